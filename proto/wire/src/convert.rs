@@ -1,12 +1,10 @@
-//! Wire messages to domain types and back: the only place where a peer's fields are checked.
+//! Messages of nodes to domain types and back, and the checks of fields that [`crate::control`] shares with them.
 
 mod codes;
-mod control;
 mod enrolment;
 mod node;
 mod renewal;
 mod server;
-mod study;
 
 use prost::Message;
 
@@ -46,13 +44,16 @@ impl ToNode {
 }
 
 /// A field of exactly `N` bytes.
-fn array<const N: usize>(field: &'static str, bytes: &[u8]) -> Result<[u8; N], WireError> {
+pub(crate) fn array<const N: usize>(
+    field: &'static str,
+    bytes: &[u8],
+) -> Result<[u8; N], WireError> {
     let found = bytes.len();
     bytes.try_into().map_err(|_| WireError::Length { field, found, min: N, max: N })
 }
 
 /// `value`, whose length `found` must be between `min` and `max`.
-fn bounded<T>(
+pub(crate) fn bounded<T>(
     field: &'static str,
     value: T,
     found: usize,
@@ -89,6 +90,10 @@ fn bytes(field: &'static str, value: Vec<u8>, max: usize) -> Result<Vec<u8>, Wir
 }
 
 /// Empty means absent.
-fn optional(field: &'static str, v: Vec<u8>, max: usize) -> Result<Option<Vec<u8>>, WireError> {
+pub(crate) fn optional(
+    field: &'static str,
+    v: Vec<u8>,
+    max: usize,
+) -> Result<Option<Vec<u8>>, WireError> {
     if v.is_empty() { Ok(None) } else { bytes(field, v, max).map(Some) }
 }

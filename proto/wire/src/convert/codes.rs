@@ -10,7 +10,7 @@ use crate::v1;
 macro_rules! code {
     ($domain:ident, $wire:ident, [$($variant:ident),+ $(,)?]) => {
         impl $domain {
-            pub(super) fn parse(field: &'static str, value: i32) -> Result<Self, WireError> {
+            pub(crate) fn parse(field: &'static str, value: i32) -> Result<Self, WireError> {
                 match v1::$wire::try_from(value) {
                     $(Ok(v1::$wire::$variant) => Ok(Self::$variant),)+
                     Ok(v1::$wire::Unspecified) | Err(_) => {
@@ -19,7 +19,7 @@ macro_rules! code {
                 }
             }
 
-            pub(super) fn to_wire(self) -> i32 {
+            pub(crate) fn to_wire(self) -> i32 {
                 match self { $(Self::$variant => v1::$wire::$variant as i32,)+ }
             }
         }

@@ -1,0 +1,181 @@
+//! Datasets: what is on offer, and studies that ask for access to it.
+
+use super::{read_notes, write_notes};
+use crate::convert::{array, bounded, optional};
+use crate::error::WireError;
+use crate::limits::{MAX_CARD_BYTES, MAX_STUDY_BYTES};
+use crate::names::{AgencyName, DatasetName, NameError};
+use crate::text::Text;
+use crate::v1;
+
+/// What is looked for in the catalogue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Wanted {
+    /// Datasets that have all of these words; every one if there are none.
+    Words(Text),
+    /// One dataset of one agency. Written as `nih/flights`.
+    Dataset(AgencyName, DatasetName),
+}
+
+impl Wanted {
+    /// One dataset, as it is written.
+    ///
+    /// # Errors
+    /// [`NameError`] if a part is not a name, or there are not two.
+    pub fn dataset(text: &str) -> Result<Self, NameError> {
+        let (agency, dataset) = text.split_once('/').ok_or(NameError)?;
+        Ok(Self::Dataset(agency.parse()?, dataset.parse()?))
+    }
+}
+
+impl TryFrom<v1::CatalogueRequest> for Wanted {
+    type Error = WireError;
+
+    fn try_from(m: v1::CatalogueRequest) -> Result<Self, WireError> {
+        if m.dataset.is_empty() {
+            return Ok(Self::Words(Text::parse("catalogue.words", m.words)?));
+        }
+        let problem = "names no agency and dataset, as in nih/flights";
+        let field = "catalogue.dataset";
+        match (Self::dataset(&m.dataset), m.words.is_empty()) {
+            (Ok(wanted), true) => Ok(wanted),
+            (Ok(_), false) => {
+                Err(WireError::Invalid { field, problem: "and words: one of them is needed" })
+            }
+            (Err(_), _) => Err(WireError::Invalid { field, problem }),
+        }
+    }
+}
+
+impl From<Wanted> for v1::CatalogueRequest {
+    fn from(wanted: Wanted) -> Self {
+        match wanted {
+            Wanted::Words(words) => Self { words: words.into_string(), dataset: String::new() },
+            Wanted::Dataset(agency, dataset) => {
+                Self { words: String::new(), dataset: format!("{agency}/{dataset}") }
+            }
+        }
+    }
+}
+
+/// A dataset that an agency has on offer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CatalogueEntry {
+    /// The agency.
+    pub agency: AgencyName,
+    /// Its name for the dataset.
+    pub dataset: DatasetName,
+    /// The declared, public number of records.
+    pub declared_records: u64,
+    /// Ed25519 key of the agency's protocol messages.
+    pub signing_key: [u8; 32],
+    /// What the agency publishes about it: canonical JSON, and the signature over its hash.
+    pub card: Option<(Vec<u8>, [u8; 64])>,
+    /// Whether the agency's node is known to have no session now.
+    pub away: bool,
+}
+
+impl TryFrom<v1::CatalogueEntry> for CatalogueEntry {
+    type Error = WireError;
+
+    fn try_from(m: v1::CatalogueEntry) -> Result<Self, WireError> {
+        let card = optional("catalogue.card", m.card, MAX_CARD_BYTES)?;
+        Ok(Self {
+            agency: AgencyName::parse("catalogue.agency", m.agency)?,
+            dataset: DatasetName::parse("catalogue.dataset", m.dataset)?,
+            declared_records: m.declared_records,
+            signing_key: array("catalogue.signing_key", &m.signing_key)?,
+            card: match card {
+                Some(card) => Some((card, array("catalogue.signature", &m.signature)?)),
+                None => None,
+            },
+            away: m.away,
+        })
+    }
+}
+
+impl From<CatalogueEntry> for v1::CatalogueEntry {
+    fn from(m: CatalogueEntry) -> Self {
+        let (card, signature) = match m.card {
+            Some((card, signature)) => (card, signature.to_vec()),
+            None => Default::default(),
+        };
+        Self {
+            agency: m.agency.into(),
+            dataset: m.dataset.into(),
+            declared_records: m.declared_records,
+            signing_key: m.signing_key.to_vec(),
+            card,
+            signature,
+            away: m.away,
+        }
+    }
+}
+
+/// Access is asked for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RequestAccess {
+    /// The text of the file that describes the study, TOML.
+    pub study_toml: String,
+}
+
+impl TryFrom<v1::AccessRequest> for RequestAccess {
+    type Error = WireError;
+
+    fn try_from(m: v1::AccessRequest) -> Result<Self, WireError> {
+        let found = m.study_toml.len();
+        let study_toml = bounded("access.study_toml", m.study_toml, found, 1, MAX_STUDY_BYTES)?;
+        Ok(Self { study_toml })
+    }
+}
+
+impl From<RequestAccess> for v1::AccessRequest {
+    fn from(m: RequestAccess) -> Self {
+        Self { study_toml: m.study_toml }
+    }
+}
+
+/// A study is closed before its last day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CloseStudy {
+    /// Its hash.
+    pub study: [u8; 32],
+}
+
+impl TryFrom<v1::CloseStudyRequest> for CloseStudy {
+    type Error = WireError;
+
+    fn try_from(m: v1::CloseStudyRequest) -> Result<Self, WireError> {
+        Ok(Self { study: array("close.study", &m.study)? })
+    }
+}
+
+impl From<CloseStudy> for v1::CloseStudyRequest {
+    fn from(m: CloseStudy) -> Self {
+        Self { study: m.study.to_vec() }
+    }
+}
+
+/// A study is on its way to the agencies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AccessRequested {
+    /// Its hash.
+    pub study: [u8; 32],
+    /// What the requester should know.
+    pub notes: Vec<Text>,
+}
+
+impl TryFrom<v1::AccessReply> for AccessRequested {
+    type Error = WireError;
+
+    fn try_from(m: v1::AccessReply) -> Result<Self, WireError> {
+        let notes = read_notes("access.notes", m.notes)?;
+        Ok(Self { study: array("access.study", &m.study)?, notes })
+    }
+}
+
+impl From<AccessRequested> for v1::AccessReply {
+    fn from(m: AccessRequested) -> Self {
+        Self { study: m.study.to_vec(), notes: write_notes(m.notes) }
+    }
+}

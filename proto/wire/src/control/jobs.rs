@@ -1,0 +1,145 @@
+//! Jobs: submitted, named and arranged.
+
+use super::{read_notes, write_notes};
+use crate::convert::bounded;
+use crate::error::WireError;
+use crate::limits::{MAX_JOB_BYTES, MAX_JOB_NAME_CHARS};
+use crate::text::Text;
+use crate::v1;
+
+/// A job's identifier: 1 to 160 printable ASCII characters without white space.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JobName(pub(crate) String);
+
+impl JobName {
+    /// The identifier.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TryFrom<v1::JobRequest> for JobName {
+    type Error = WireError;
+
+    fn try_from(m: v1::JobRequest) -> Result<Self, WireError> {
+        Self::parse("job", m.job)
+    }
+}
+
+impl From<JobName> for v1::JobRequest {
+    fn from(m: JobName) -> Self {
+        Self { job: m.0 }
+    }
+}
+
+impl JobName {
+    /// Checks a job's identifier.
+    ///
+    /// # Errors
+    /// [`WireError::Length`] or [`WireError::Invalid`].
+    pub fn parse(field: &'static str, job: String) -> Result<Self, WireError> {
+        let found = job.len();
+        let job = bounded(field, job, found, 1, MAX_JOB_NAME_CHARS)?;
+        if !job.bytes().all(|b| b.is_ascii_graphic()) {
+            let problem = "has white space or characters outside ASCII";
+            return Err(WireError::Invalid { field, problem });
+        }
+        Ok(Self(job))
+    }
+}
+
+/// A job file to be queued.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SubmitJob {
+    /// The file's text, TOML.
+    pub job_toml: String,
+    /// A job that is over, from whose model this one goes on.
+    pub from_job: Option<JobName>,
+}
+
+impl TryFrom<v1::SubmitJobRequest> for SubmitJob {
+    type Error = WireError;
+
+    fn try_from(m: v1::SubmitJobRequest) -> Result<Self, WireError> {
+        let found = m.job_toml.len();
+        let from_job = Some(m.from_job).filter(|job| !job.is_empty());
+        Ok(Self {
+            job_toml: bounded("submit.job_toml", m.job_toml, found, 1, MAX_JOB_BYTES)?,
+            from_job: from_job.map(|job| JobName::parse("submit.from_job", job)).transpose()?,
+        })
+    }
+}
+
+impl From<SubmitJob> for v1::SubmitJobRequest {
+    fn from(m: SubmitJob) -> Self {
+        Self { job_toml: m.job_toml, from_job: m.from_job.map(|job| job.0).unwrap_or_default() }
+    }
+}
+
+/// A job is queued.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Submitted {
+    /// Its identifier.
+    pub job: JobName,
+    /// What the submitter should know.
+    pub notes: Vec<Text>,
+}
+
+impl TryFrom<v1::SubmitJobReply> for Submitted {
+    type Error = WireError;
+
+    fn try_from(m: v1::SubmitJobReply) -> Result<Self, WireError> {
+        let notes = read_notes("submitted.notes", m.notes)?;
+        Ok(Self { job: JobName::parse("submitted.job", m.job)?, notes })
+    }
+}
+
+impl From<Submitted> for v1::SubmitJobReply {
+    fn from(m: Submitted) -> Self {
+        Self { job: m.job.0, notes: write_notes(m.notes) }
+    }
+}
+
+/// A job is put elsewhere in the queue, or away.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ArrangeJob {
+    /// The job.
+    pub job: JobName,
+    /// What is done to it.
+    pub arrangement: Arrangement,
+}
+
+impl TryFrom<v1::ArrangeJobRequest> for ArrangeJob {
+    type Error = WireError;
+
+    fn try_from(m: v1::ArrangeJobRequest) -> Result<Self, WireError> {
+        Ok(Self {
+            job: JobName::parse("arrange.job", m.job)?,
+            arrangement: Arrangement::parse("arrange.arrangement", m.arrangement)?,
+        })
+    }
+}
+
+impl From<ArrangeJob> for v1::ArrangeJobRequest {
+    fn from(m: ArrangeJob) -> Self {
+        Self { job: m.job.0, arrangement: m.arrangement.to_wire() }
+    }
+}
+
+/// What is done to a job in the queue, or to one that is over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Arrangement {
+    /// It waits until it is released.
+    Hold,
+    /// It takes its turn again.
+    Release,
+    /// It goes before all others that wait.
+    First,
+    /// It is over, and lists leave it out.
+    Retire,
+}
+
+impl Arrangement {
+    /// Every one, in the order of the schema.
+    pub const ALL: [Self; 4] = [Self::Hold, Self::Release, Self::First, Self::Retire];
+}

@@ -1,0 +1,128 @@
+//! What jobs leave behind: files, where they come from, and whether they may leave.
+
+use super::catalogue::Wanted;
+use super::jobs::JobName;
+use crate::convert::{array, bounded};
+use crate::error::WireError;
+use crate::limits::{MAX_FILE_CHUNK_BYTES, MAX_PATH_CHARS};
+use crate::names::{AgencyName, DatasetName};
+use crate::text::Text;
+use crate::v1;
+
+/// A piece of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileChunk {
+    /// Relative path, `/` between its parts, each of 1 to 64 of `a-z`, `0-9`, `.`, `-`, `_` and not
+    /// beginning with a dot. A new path begins a new file.
+    pub path: String,
+    /// The bytes that follow.
+    pub data: Vec<u8>,
+    /// Bytes of all files of the answer together: in its first piece, if the aggregator says it.
+    pub total_bytes: Option<u64>,
+}
+
+impl TryFrom<v1::FileChunk> for FileChunk {
+    type Error = WireError;
+
+    fn try_from(m: v1::FileChunk) -> Result<Self, WireError> {
+        let field = "file.path";
+        let found = m.path.len();
+        let path = bounded(field, m.path, found, 1, MAX_PATH_CHARS)?;
+        if !path.split('/').all(is_file_name) {
+            // Whoever writes the file must not be led out of the folder.
+            let problem = "is not a plain relative path";
+            return Err(WireError::Invalid { field, problem });
+        }
+        let found = m.data.len();
+        Ok(Self {
+            path,
+            data: bounded("file.data", m.data, found, 0, MAX_FILE_CHUNK_BYTES)?,
+            total_bytes: Some(m.total_bytes).filter(|bytes| *bytes > 0),
+        })
+    }
+}
+
+impl From<FileChunk> for v1::FileChunk {
+    fn from(m: FileChunk) -> Self {
+        Self { path: m.path, data: m.data, total_bytes: m.total_bytes.unwrap_or_default() }
+    }
+}
+
+fn is_file_name(part: &str) -> bool {
+    let allowed =
+        |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'.' | b'-' | b'_');
+    (1..=64).contains(&part.len()) && !part.starts_with('.') && part.bytes().all(allowed)
+}
+
+/// Of what the origin is asked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Traced {
+    /// A job's model or answer, by the job's identifier.
+    Job(JobName),
+    /// The same by the job's hash, as released models carry it.
+    JobHash([u8; 32]),
+    /// Which models and answers have this agency's dataset in them. Written as `nih/flights`.
+    Dataset(AgencyName, DatasetName),
+}
+
+impl TryFrom<v1::LineageRequest> for Traced {
+    type Error = WireError;
+
+    fn try_from(m: v1::LineageRequest) -> Result<Self, WireError> {
+        match (m.job.is_empty(), m.job_hash.is_empty(), m.dataset.is_empty()) {
+            (false, true, true) => Ok(Self::Job(JobName::parse("lineage.job", m.job)?)),
+            (true, false, true) => Ok(Self::JobHash(array("lineage.job_hash", &m.job_hash)?)),
+            (true, true, false) => match Wanted::dataset(&m.dataset) {
+                Ok(Wanted::Dataset(agency, dataset)) => Ok(Self::Dataset(agency, dataset)),
+                _ => {
+                    let problem = "names no agency and dataset, as in nih/flights";
+                    Err(WireError::Invalid { field: "lineage.dataset", problem })
+                }
+            },
+            _ => {
+                let problem = "job_hash and dataset: exactly one of them is needed";
+                Err(WireError::Invalid { field: "lineage.job", problem })
+            }
+        }
+    }
+}
+
+impl From<Traced> for v1::LineageRequest {
+    fn from(traced: Traced) -> Self {
+        match traced {
+            Traced::Job(job) => Self { job: job.0, ..Self::default() },
+            Traced::JobHash(hash) => Self { job_hash: hash.to_vec(), ..Self::default() },
+            Traced::Dataset(agency, dataset) => {
+                Self { dataset: format!("{agency}/{dataset}"), ..Self::default() }
+            }
+        }
+    }
+}
+
+/// A model may leave though it did not pass its job's gate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WaiveModel {
+    /// The job.
+    pub job: JobName,
+    /// Why; not empty.
+    pub reason: Text,
+}
+
+impl TryFrom<v1::WaiveModelRequest> for WaiveModel {
+    type Error = WireError;
+
+    fn try_from(m: v1::WaiveModelRequest) -> Result<Self, WireError> {
+        let (field, job) = ("waive.reason", JobName::parse("waive.job", m.job)?);
+        let reason = Text::parse(field, m.reason)?;
+        if reason.as_str().trim().is_empty() {
+            return Err(WireError::Invalid { field, problem: "is empty" });
+        }
+        Ok(Self { job, reason })
+    }
+}
+
+impl From<WaiveModel> for v1::WaiveModelRequest {
+    fn from(m: WaiveModel) -> Self {
+        Self { job: m.job.0, reason: m.reason.into_string() }
+    }
+}
