@@ -23,8 +23,10 @@ pub fn aligned(rows: &[Vec<String>], is_number: impl Fn(usize) -> bool) -> Vec<S
     let most = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widths: Vec<usize> = (0..most).map(width).collect();
     let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).enumerate().map(|(at, (cell, &width))| {
-            if is_number(at) { format!("{cell:>width$}") } else { format!("{cell:<width$}") }
+        let cells = row.iter().zip(&widths).enumerate().map(|(at, (cell, width))| {
+            // Not by `format!`, which panics at widths above 65,535.
+            let blanks = " ".repeat(width - cell.chars().count());
+            if is_number(at) { blanks + cell } else { format!("{cell}{blanks}") }
         });
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
@@ -42,5 +44,8 @@ mod tests {
         assert_eq!(aligned(&rows, |at| at == 1), ["port      n", "J FK     41", " [2J  1,300"]);
         assert_eq!(aligned(&rows, |_| false), ["port  n", "J FK  41", " [2J  1,300"]);
         assert!(aligned(&[], |_| true).is_empty());
+        let long = "a".repeat(70_000);
+        let rows = [vec![long.clone()], vec!["b".to_owned()]];
+        assert_eq!(aligned(&rows, |_| false), [&long, "b"]);
     }
 }
