@@ -3,10 +3,10 @@
 //! Must not know: what a card says, and whether its signature holds.
 
 use sqlx::Row;
-use sqlx::sqlite::SqliteRow;
 
 use crate::Store;
 use crate::model::StoreError;
+use crate::rows::{array, each};
 
 /// A dataset as its agency's node names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,19 +131,12 @@ impl Store {
         )
         .fetch_all(&self.pool)
         .await?;
-        rows.iter().map(offered).collect()
+        each(&rows, |(agency, key, dataset, records, card, signature): (_, _, _, i64, _, _)| {
+            let (signing_key, card) = (array(key, "agency.signing_key")?, signed(card, signature)?);
+            let records = u64::try_from(records).unwrap_or(0);
+            Ok(Offered { agency, signing_key, dataset, records, card })
+        })
     }
-}
-
-fn offered(row: &SqliteRow) -> Result<Offered, StoreError> {
-    let key: Vec<u8> = row.try_get(1)?;
-    Ok(Offered {
-        agency: row.try_get(0)?,
-        signing_key: key.try_into().map_err(|_| StoreError::Corrupt("agency.signing_key"))?,
-        dataset: row.try_get(2)?,
-        records: u64::try_from(row.try_get::<i64, _>(3)?).unwrap_or(0),
-        card: signed(row.try_get(4)?, row.try_get(5)?)?,
-    })
 }
 
 fn signed(
@@ -151,7 +144,5 @@ fn signed(
     signature: Option<Vec<u8>>,
 ) -> Result<Option<SignedCard>, StoreError> {
     let Some((text, signature)) = card.zip(signature) else { return Ok(None) };
-    let signature = signature.try_into();
-    let signature = signature.map_err(|_| StoreError::Corrupt("offer.signature"))?;
-    Ok(Some(SignedCard { text, signature }))
+    Ok(Some(SignedCard { text, signature: array(signature, "offer.signature")? }))
 }

@@ -7,9 +7,9 @@ use crate::model::{
     CertificateRefusal, CertifiedState, Commit, JobState, NewCertificate, Person, StoreError,
     TokenRefusal, TrustedAuthorities,
 };
+use crate::origins::StoredWaiver;
 use crate::{
-    LargeValue, Released, Store, StoredAnswer, StoredSource, StoredStudy, StoredWaiver,
-    StoredWithdrawal,
+    LargeValue, Released, Store, StoredAnswer, StoredSource, StoredStudy, StoredWithdrawal,
 };
 
 /// Runs the whole suite against an empty store.

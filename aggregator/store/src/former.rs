@@ -3,10 +3,10 @@
 //!
 //! Must not know: what a job or a study is about.
 
-use sqlx::sqlite::SqliteRow;
-use sqlx::{Row, Sqlite, Transaction};
+use sqlx::{Sqlite, Transaction};
 
 use crate::model::{JobState, StoreError};
+use crate::rows::{array, each};
 
 /// What somebody has left behind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,8 +27,7 @@ pub(crate) async fn leave(
     let open = "SELECT id, state FROM job WHERE submitter = ? AND state IN ('waiting', 'training')
          ORDER BY submitted_at, id";
     let open = sqlx::query(open).bind(member).fetch_all(&mut **tx).await?;
-    let job = |row: &SqliteRow| Ok((row.try_get(0)?, row.try_get::<String, _>(1)?.parse()?));
-    let jobs = open.iter().map(job).collect::<Result<_, StoreError>>()?;
+    let jobs = each(&open, |(id, state): (_, String)| Ok((id, state.parse()?)))?;
     if let Some(reason) = end_jobs {
         sqlx::query(
             "UPDATE job SET state = 'failed', reason = ?
@@ -42,11 +41,7 @@ pub(crate) async fn leave(
     let studies =
         "SELECT hash FROM study WHERE submitter = ? AND ended_at IS NULL ORDER BY at, hash";
     let studies = sqlx::query(studies).bind(member).fetch_all(&mut **tx).await?;
-    let study = |row: &SqliteRow| {
-        let hash: Vec<u8> = row.try_get(0)?;
-        hash.try_into().map_err(|_| StoreError::Corrupt("study.hash"))
-    };
-    let studies = studies.iter().map(study).collect::<Result<_, StoreError>>()?;
+    let studies = each(&studies, |(hash,)| array(hash, "study.hash"))?;
     for statement in [
         "UPDATE study SET ended_at = ?1 WHERE submitter = ?2 AND ended_at IS NULL",
         "UPDATE study SET submitter = submitter || ' (revoked ' || date(?1, 'unixepoch') || ')' WHERE submitter = ?2",

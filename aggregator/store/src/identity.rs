@@ -11,6 +11,7 @@ use crate::model::{
     Certificate, CertificateRefusal, MAX_VALID, NewCertificate, Person, RevokedIdentities,
     StoreError, TokenRefusal, TrustedAuthorities,
 };
+use crate::rows::{array, each};
 
 type Tx = Transaction<'static, Sqlite>;
 
@@ -68,14 +69,9 @@ impl Store {
         let rows = sqlx::query("SELECT member, authorities, said_at FROM trusting ORDER BY member")
             .fetch_all(&self.pool)
             .await?;
-        let trusting = |row: &SqliteRow| {
-            Ok(TrustedAuthorities {
-                member: row.try_get(0)?,
-                authorities: row.try_get(1)?,
-                said_at: row.try_get(2)?,
-            })
-        };
-        rows.iter().map(trusting).collect()
+        each(&rows, |(member, authorities, said_at)| {
+            Ok(TrustedAuthorities { member, authorities, said_at })
+        })
     }
 
     /// All people with a role, by name.
@@ -84,14 +80,9 @@ impl Store {
             sqlx::query("SELECT member, enrolled_at, revoked_at FROM person ORDER BY member")
                 .fetch_all(&self.pool)
                 .await?;
-        let person = |row: &SqliteRow| {
-            Ok(Person {
-                member: row.try_get(0)?,
-                enrolled_at: row.try_get(1)?,
-                revoked_at: row.try_get(2)?,
-            })
-        };
-        rows.iter().map(person).collect()
+        each(&rows, |(member, enrolled_at, revoked_at)| {
+            Ok(Person { member, enrolled_at, revoked_at })
+        })
     }
 
     /// What is refused at `now`.
@@ -116,7 +107,7 @@ impl Store {
         .bind(now)
         .fetch_all(&self.pool)
         .await?;
-        refused.keys = keys.iter().map(key_of_row).collect::<Result<_, _>>()?;
+        refused.keys = each(&keys, |(key,)| array(key, "certificate.key"))?;
         let people = sqlx::query(
             "SELECT person.member, max(certificate.revoked_at) FROM person
                  JOIN certificate ON certificate.member = person.member
@@ -125,9 +116,7 @@ impl Store {
         )
         .fetch_all(&self.pool)
         .await?;
-        for row in &people {
-            refused.signed_out.push((row.try_get(0)?, row.try_get(1)?));
-        }
+        refused.signed_out = each(&people, Ok)?;
         Ok(refused)
     }
 }
@@ -339,7 +328,7 @@ fn certificate_of_row(row: &SqliteRow) -> Result<Certificate, StoreError> {
         certificate: NewCertificate {
             member: row.try_get("member")?,
             serial: row.try_get("serial")?,
-            key: key_of_row(row)?,
+            key: array(row.try_get("key")?, "certificate.key")?,
             issuer: row.try_get("issuer")?,
             renewed_from: row.try_get("renewed_from")?,
             ends_at: row.try_get("ends_at")?,
@@ -347,9 +336,4 @@ fn certificate_of_row(row: &SqliteRow) -> Result<Certificate, StoreError> {
         issued_at: row.try_get("issued_at")?,
         revoked_at: row.try_get("revoked_at")?,
     })
-}
-
-fn key_of_row(row: &SqliteRow) -> Result<[u8; 32], StoreError> {
-    let key: Vec<u8> = row.try_get("key")?;
-    key.try_into().map_err(|_| StoreError::Corrupt("certificate.key"))
 }

@@ -14,11 +14,11 @@ pub mod origins;
 pub mod parts;
 pub mod presence;
 pub mod queue;
+mod rows;
 mod schema;
 pub mod sqlite;
 pub mod studies;
 pub mod topics;
-pub mod waivers;
 
 pub use books::StoredBook;
 pub use catalogue::{Offer, Offered, SignedCard};
@@ -36,7 +36,6 @@ pub use queue::Queued;
 pub use sqlite::Store;
 pub use studies::{StoredAnswer, StoredStudy};
 pub use topics::{ListedJob, Topic};
-pub use waivers::StoredWaiver;
 
 #[cfg(test)]
 mod conformance;

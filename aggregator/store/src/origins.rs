@@ -1,13 +1,14 @@
-//! Where models come from and where they went: what agencies took part with, what they have withdrawn, and which model
-//! files were given to whom.
+//! Where models come from and where they went: what agencies took part with, what they have withdrawn, who has let a
+//! model out that did not pass, and which model files were given to whom.
 //!
-//! Must not know: what a source says, and whether a signature holds.
+//! Must not know: what a source says, whether a signature holds, and who may decide what.
 
-use sqlx::sqlite::{SqliteArguments, SqliteRow};
-use sqlx::{Row, Sqlite};
+use sqlx::Sqlite;
+use sqlx::sqlite::SqliteArguments;
 
 use crate::Store;
 use crate::model::{StoreError, StoredSource};
+use crate::rows::{array, each};
 
 /// A dataset that its agency has withdrawn.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,15 +36,26 @@ pub struct Released {
     pub at: i64,
 }
 
+/// A decision that a job's model may leave.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredWaiver {
+    /// The job.
+    pub job: String,
+    /// Who decided.
+    pub member: String,
+    /// Why.
+    pub reason: String,
+    /// When, Unix seconds.
+    pub at: i64,
+}
+
 impl Store {
     /// What agencies said in a job, in order; what one said twice in a row, once. It comes with
     /// [`Commit::sources`](crate::Commit::sources).
     pub async fn sources(&self, job: &str) -> Result<Vec<StoredSource>, StoreError> {
         let select = "SELECT agency, text FROM source WHERE job = ? ORDER BY sequence";
         let rows = sqlx::query(select).bind(job).fetch_all(&self.pool).await?;
-        rows.iter()
-            .map(|row| Ok(StoredSource { agency: row.try_get(0)?, text: row.try_get(1)? }))
-            .collect()
+        each(&rows, |(agency, text)| Ok(StoredSource { agency, text }))
     }
 
     /// Keeps a withdrawal; the first of a dataset counts. Says whether it is new.
@@ -65,17 +77,31 @@ impl Store {
         let select =
             "SELECT agency, dataset, at, signature FROM withdrawal ORDER BY agency, dataset";
         let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        let withdrawal = |row: &SqliteRow| {
-            let signature: Vec<u8> = row.try_get(3)?;
-            let signature = signature.try_into();
-            Ok(StoredWithdrawal {
-                agency: row.try_get(0)?,
-                dataset: row.try_get(1)?,
-                at: row.try_get(2)?,
-                signature: signature.map_err(|_| StoreError::Corrupt("withdrawal.signature"))?,
-            })
-        };
-        rows.iter().map(withdrawal).collect()
+        each(&rows, |(agency, dataset, at, signature)| {
+            let signature = array(signature, "withdrawal.signature")?;
+            Ok(StoredWithdrawal { agency, dataset, at, signature })
+        })
+    }
+
+    /// Keeps a waiver; the first of a job counts. Says whether it is new.
+    pub async fn put_waiver(&self, waiver: &StoredWaiver) -> Result<bool, StoreError> {
+        let insert = "INSERT INTO waiver (job, member, reason, at) VALUES (?, ?, ?, ?)
+             ON CONFLICT (job) DO NOTHING";
+        let done = sqlx::query(insert)
+            .bind(&waiver.job)
+            .bind(&waiver.member)
+            .bind(&waiver.reason)
+            .bind(waiver.at)
+            .execute(&self.pool)
+            .await?;
+        Ok(done.rows_affected() > 0)
+    }
+
+    /// The waiver of a job.
+    pub async fn waiver(&self, job: &str) -> Result<Option<StoredWaiver>, StoreError> {
+        let select = "SELECT job, member, reason, at FROM waiver WHERE job = ?";
+        let row = sqlx::query_as(select).bind(job).fetch_optional(&self.pool).await?;
+        Ok(row.map(|(job, member, reason, at)| StoredWaiver { job, member, reason, at }))
     }
 
     /// Notes that a model file was given out.
@@ -95,16 +121,9 @@ impl Store {
     pub async fn released(&self, job: Option<&str>) -> Result<Vec<Released>, StoreError> {
         let select = "SELECT job, sha256, member, at FROM released WHERE ?1 IS NULL OR job = ?1 ORDER BY sequence";
         let rows = sqlx::query(select).bind(job).fetch_all(&self.pool).await?;
-        let released = |row: &SqliteRow| {
-            let hash: Vec<u8> = row.try_get(1)?;
-            Ok(Released {
-                job: row.try_get(0)?,
-                sha256: hash.try_into().map_err(|_| StoreError::Corrupt("released.sha256"))?,
-                member: row.try_get(2)?,
-                at: row.try_get(3)?,
-            })
-        };
-        rows.iter().map(released).collect()
+        each(&rows, |(job, hash, member, at)| {
+            Ok(Released { job, sha256: array(hash, "released.sha256")?, member, at })
+        })
     }
 }
 

@@ -2,11 +2,9 @@
 //!
 //! True only while a service runs: whoever reads it has to know whether one does.
 
-use sqlx::Row;
-use sqlx::sqlite::SqliteRow;
-
 use crate::Store;
 use crate::model::StoreError;
+use crate::rows::each;
 
 /// An agency with an open session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,14 +38,7 @@ impl Store {
         let rows = sqlx::query("SELECT agency, since, software FROM session ORDER BY agency")
             .fetch_all(&self.pool)
             .await?;
-        let connected = |row: &SqliteRow| {
-            Ok(Connected {
-                agency: row.try_get(0)?,
-                since: row.try_get(1)?,
-                software: row.try_get(2)?,
-            })
-        };
-        rows.iter().map(connected).collect()
+        each(&rows, |(agency, since, software)| Ok(Connected { agency, since, software }))
     }
 }
 

@@ -2,11 +2,9 @@
 //!
 //! Must not know: why a job waits, and whether its agencies are there.
 
-use sqlx::Row;
-use sqlx::sqlite::SqliteRow;
-
 use crate::Store;
 use crate::model::{JobState, StoreError};
+use crate::rows::each;
 
 /// Jobs that are not over, in their places. The words about `state` are those of an index: without it each look would
 /// read every job.
@@ -36,16 +34,9 @@ impl Store {
     /// Jobs that wait or train, the next one first: cheap enough to ask all the time.
     pub async fn queue(&self) -> Result<Vec<Queued>, StoreError> {
         let rows = sqlx::query(QUEUE).fetch_all(&self.pool).await?;
-        let queued = |row: &SqliteRow| {
-            Ok(Queued {
-                id: row.try_get(0)?,
-                state: row.try_get::<String, _>(1)?.parse()?,
-                held: row.try_get::<i64, _>(2)? != 0,
-                first: row.try_get::<i64, _>(3)? < 0,
-                submitter: row.try_get(4)?,
-            })
-        };
-        rows.iter().map(queued).collect()
+        each(&rows, |(id, state, held, place, submitter): (_, String, i64, i64, _)| {
+            Ok(Queued { id, state: state.parse()?, held: held != 0, first: place < 0, submitter })
+        })
     }
 
     /// Holds a waiting job back, or lets it go on; false if no such job waits.
@@ -100,7 +91,7 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    use sqlx::AssertSqlSafe;
+    use sqlx::{AssertSqlSafe, Row as _};
 
     use super::*;
     use crate::{Commit, Store};

@@ -20,6 +20,7 @@ use crate::model::{
     Agency, CertificateRefusal, CertifiedState, Commit, Job, JobHead, JobState, NewCertificate,
     StoreError, TokenRefusal,
 };
+use crate::rows::{array, each};
 use crate::{identity, origins, schema};
 
 /// How long a write waits for another program's: a step of the largest model has some gigabytes.
@@ -233,19 +234,10 @@ impl Store {
         )
         .fetch_all(&self.pool)
         .await?;
-        rows.iter()
-            .map(|row| {
-                let key: Vec<u8> = row.try_get(1)?;
-                Ok(Agency {
-                    name: row.try_get(0)?,
-                    signing_key: key
-                        .try_into()
-                        .map_err(|_| StoreError::Corrupt("agency.signing_key"))?,
-                    enrolled_at: row.try_get(2)?,
-                    revoked_at: row.try_get(3)?,
-                })
-            })
-            .collect()
+        each(&rows, |(name, key, enrolled_at, revoked_at)| {
+            let signing_key = array(key, "agency.signing_key")?;
+            Ok(Agency { name, signing_key, enrolled_at, revoked_at })
+        })
     }
 
     /// Revokes a member with every certificate and unused token; `None` if there is neither a member of that name nor
@@ -319,11 +311,7 @@ impl Store {
         )
         .fetch_all(&self.pool)
         .await?;
-        let head = |row: &SqliteRow| {
-            let state = row.try_get::<String, _>(1)?.parse()?;
-            Ok(JobHead { id: row.try_get(0)?, state })
-        };
-        rows.iter().map(head).collect()
+        each(&rows, |(id, state): (_, String)| Ok(JobHead { id, state: state.parse()? }))
     }
 
     /// Where a job stands, and why; `None` if there is no such job. As cheap as

@@ -3,10 +3,10 @@
 //! Must not know: what a study says, and what an answer means.
 
 use sqlx::Row;
-use sqlx::sqlite::SqliteRow;
 
 use crate::Store;
 use crate::model::StoreError;
+use crate::rows::{array, each};
 
 /// An access request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,17 +92,9 @@ impl Store {
     pub async fn studies(&self) -> Result<Vec<StoredStudy>, StoreError> {
         let select = "SELECT hash, text, submitter, at, ended_at FROM study ORDER BY at DESC, hash";
         let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        let study = |row: &SqliteRow| {
-            let hash: Vec<u8> = row.try_get(0)?;
-            Ok(StoredStudy {
-                hash: hash.try_into().map_err(|_| StoreError::Corrupt("study.hash"))?,
-                text: row.try_get(1)?,
-                submitter: row.try_get(2)?,
-                at: row.try_get(3)?,
-                ended_at: row.try_get(4)?,
-            })
-        };
-        rows.iter().map(study).collect()
+        each(&rows, |(hash, text, submitter, at, ended_at)| {
+            Ok(StoredStudy { hash: array(hash, "study.hash")?, text, submitter, at, ended_at })
+        })
     }
 
     /// Keeps what an agency says to a study in the place of what it said before; false if there is no such study.
@@ -131,14 +123,6 @@ impl Store {
         let select =
             "SELECT agency, answer, until, at FROM study_answer WHERE study = ? ORDER BY agency";
         let rows = sqlx::query(select).bind(study.as_slice()).fetch_all(&self.pool).await?;
-        let answer = |row: &SqliteRow| {
-            Ok(StoredAnswer {
-                agency: row.try_get(0)?,
-                answer: row.try_get(1)?,
-                until: row.try_get(2)?,
-                at: row.try_get(3)?,
-            })
-        };
-        rows.iter().map(answer).collect()
+        each(&rows, |(agency, answer, until, at)| Ok(StoredAnswer { agency, answer, until, at }))
     }
 }

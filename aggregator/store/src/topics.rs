@@ -7,6 +7,7 @@ use sqlx::sqlite::SqliteRow;
 
 use crate::Store;
 use crate::model::{JobState, StoreError};
+use crate::rows::each;
 
 /// All jobs, the newest first. Those of one second are in the order in which they came.
 const LISTED: &str =
@@ -70,8 +71,7 @@ impl Store {
         let select =
             "SELECT id, specification FROM job WHERE id NOT IN (SELECT job FROM topic) LIMIT ?";
         let rows = sqlx::query(select).bind(most).fetch_all(&self.pool).await?;
-        let job = |row: &SqliteRow| Ok((row.try_get(0)?, row.try_get(1)?));
-        rows.iter().map(job).collect()
+        each(&rows, Ok)
     }
 
     /// Says of these jobs what they are about.
