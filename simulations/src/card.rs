@@ -77,18 +77,13 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let refuse = |problem: String| SimulationError::evidence(path.display().to_string(), problem);
     let stated = serde_json::from_str::<Value>(&read_text(path)?);
     let stated = stated.map_err(|e| refuse(format!("not a model card: {e}")))?;
-    let mut derived = serde_json::to_value(build(replayed)?).map_err(|e| refuse(e.to_string()))?;
+    // Some of what is said of groups is known to the aggregator alone.
+    let groups = stated.get("fairness").and_then(|said| serde_json::from_value(said.clone()).ok());
+    let derived = serde_json::to_value(build(replayed)?.with_stated(groups));
+    let mut derived = derived.map_err(|e| refuse(e.to_string()))?;
     // Terms and withdrawals are no figures: they follow from the lineage.
     if let (Some(origin), Some(fields)) = (stated.get("origin"), derived.as_object_mut()) {
         fields.insert("origin".to_owned(), origin.clone());
-    }
-    // Who let the model out, and how many were tried before, is known to the aggregator alone.
-    if let (Some(said), Some(Value::Object(fields))) =
-        (stated.get("fairness"), derived.get_mut("fairness"))
-    {
-        for word in ["waiver", "earlier"] {
-            fields.extend(said.get(word).map(|value| (word.to_owned(), value.clone())));
-        }
     }
     if let Some(place) = first_difference(&stated, &derived, "") {
         return Err(refuse(format!("{place} is not what the evidence gives")));

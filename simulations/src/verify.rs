@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_job::query::{Answer, QuerySpec};
 use tributary_sql::show;
-use tributary_training::card::{Fairness, Waiver};
+use tributary_training::card::Fairness;
 use tributary_training::description::KEY_FROM_JOB;
 use tributary_training::export::{ModelFile, read_with_metadata};
 
@@ -32,8 +32,8 @@ pub struct Verdict {
     answer: Option<Answer>,
     /// Of a job that compares groups of people, computed again.
     fairness: Option<Fairness>,
-    /// Who let its model out, as the card says: no evidence shows that.
-    waiver: Option<Waiver>,
+    /// What the card says of that and no evidence shows.
+    not_checked: Option<String>,
 }
 
 /// Verifies the run in `dir` (or in `dir/run`), the statement, and the model file and its card beside it.
@@ -68,9 +68,10 @@ pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, Simulatio
     let card = dir.join(card::FILE);
     let card = card.is_file().then_some(card);
     let fairness = Fairness::of(&replay.job, &replay.state);
-    let mut waiver = None;
+    let mut not_checked = None;
     if let Some(path) = &card {
-        waiver = card::check(path, &run, &replay)?.fairness.and_then(|said| said.waiver);
+        let stated = card::check(path, &run, &replay)?.fairness;
+        not_checked = stated.as_ref().and_then(Fairness::not_checked);
     }
     Ok(Verdict {
         replay,
@@ -82,7 +83,7 @@ pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, Simulatio
         withdrawn,
         answer,
         fairness,
-        waiver,
+        not_checked,
     })
 }
 
@@ -141,23 +142,6 @@ fn forged(
     let key = "tributary.held_out";
     let holds = metadata.get(key).is_none_or(|stated| card::is_quality(stated, replay));
     Ok((!holds).then_some(key))
-}
-
-impl Verdict {
-    /// How a model left that did not pass, which nothing here can prove.
-    fn let_out(&self, f: &mut fmt::Formatter<'_>, found: &Fairness) -> fmt::Result {
-        match &self.waiver {
-            Some(waiver) => write!(
-                f,
-                "\n\nNOT CHECKED, the card's word alone: {waiver}\nIf so, the aggregator's own record has it, too \
-                 (`aggregator audit export`, model-waived)."
-            ),
-            None if self.card.is_some() && !found.passes() => {
-                write!(f, "\n\nThe model did not pass, and its card names nobody who let it out.")
-            }
-            None => Ok(()),
-        }
-    }
 }
 
 impl fmt::Display for Verdict {
@@ -277,7 +261,9 @@ impl fmt::Display for Verdict {
         if let Some(found) = &self.fairness {
             let title = "Groups of people, computed again from the sums:";
             write!(f, "\n\n{title}\n{}", found.to_string().trim_end())?;
-            self.let_out(f, found)?;
+        }
+        if let Some(words) = &self.not_checked {
+            write!(f, "\n\n{words}")?;
         }
         if record.end.is_none() {
             write!(

@@ -19,7 +19,8 @@ use tributary_simulations::release::{Request, is_release, verify};
 use tributary_simulations::replay::Replay;
 use tributary_simulations::scenario::Scenario;
 use tributary_simulations::{card, federation, lineage};
-use tributary_training::card::{Fairness, ModelCard, Waiver};
+use tributary_training::card::fairness::Waiver;
+use tributary_training::card::{Fairness, ModelCard};
 use tributary_training::provenance::{KEY, LINEAGE, Lineage, MODEL, SIGNED_KEY, release_files};
 
 use crate::toy;

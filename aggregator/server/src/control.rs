@@ -258,7 +258,7 @@ impl Control for ControlService {
         let WaiveModel { job, reason } =
             WaiveModel::try_from(request.into_inner()).map_err(malformed)?;
         let (who, actor) = (caller.member(), self.actor(&caller));
-        fairness::waive(&self.store, job.as_str(), reason.as_str(), who, &actor).await?;
+        fairness::gate::waive(&self.store, job.as_str(), reason.as_str(), who, &actor).await?;
         Ok(Response::new(v1::WaiveModelReply {}))
     }
 

@@ -10,9 +10,10 @@ use tributary_model::description::KEY_FROM_JOB;
 use tributary_model::{ModelCard, ModelDescription};
 use tributary_store::{CertifiedState, Job, LargeValue, Store, StoreError};
 
+use crate::fairness::gate;
 use crate::file_receiver::{MANIFEST, MODEL};
 use crate::file_sender::FileSender;
-use crate::{fairness, lineage, predecessor, unix_now};
+use crate::{lineage, predecessor, unix_now};
 
 /// A job's evidence: `manifest.json`, `rounds.jsonl` and `sums/NNNN.bin`; `sources.jsonl`, if agencies said what they
 /// take part with, and `withdrawals.jsonl`, if they have withdrawn it since; and in `start/` the state that the job goes
@@ -114,7 +115,7 @@ pub struct Release {
 /// If there is none, the job is not over yet, or its model did not pass its gate and nobody has let it out.
 pub async fn release(store: &Store, job: &Job) -> anyhow::Result<Release> {
     let planned = trained(job)?;
-    let (waiver, earlier) = fairness::check_leaves(store, &job.id, &planned).await?;
+    let groups = gate::check_leaves(store, &job.id, &planned).await?;
     let (spec, plan) = (planned.spec(), planned.plan());
     let Some(CertifiedState { bytes, certificate, .. }) = store.state(&job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
@@ -136,8 +137,7 @@ pub async fn release(store: &Store, job: &Job) -> anyhow::Result<Release> {
     if let Some(quality) = held_out(&sums, &state, &planned) {
         metadata.insert("tributary.held_out".into(), serde_json::to_string(&quality)?);
     }
-    let card = card_of(store, job, &planned, &state, &sums).await?;
-    let card = card.with_waiver(waiver).with_earlier(earlier);
+    let card = card_of(store, job, &planned, &state, &sums).await?.with_stated(groups);
     metadata.insert("tributary.training_rounds".into(), card.training.rounds.to_string());
     metadata.insert("tributary.choice".into(), card.training.choice.clone());
     metadata.insert("tributary.rounds".into(), state.completed.to_string());
@@ -155,7 +155,7 @@ pub async fn release(store: &Store, job: &Job) -> anyhow::Result<Release> {
 /// As [`release`].
 pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
     let planned = trained(job)?;
-    let (waiver, earlier) = fairness::check_leaves(store, &job.id, &planned).await?;
+    let groups = gate::check_leaves(store, &job.id, &planned).await?;
     let rounds = lineage::certified_rounds(store, &job.id).await?;
     let Some((last, _)) = rounds.last() else {
         bail!("job {} has no certified round yet", job.id);
@@ -163,8 +163,7 @@ pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
     let sums = evaluation_sums(store, &job.id, planned.plan()).await?;
     let checks = fairness_sums(store, &job.id, planned.plan()).await?;
     let state = outline(planned.plan(), last + 1, &sums, &checks);
-    let card = card_of(store, job, &planned, &state, &sums).await?;
-    Ok(card.with_waiver(waiver).with_earlier(earlier))
+    Ok(card_of(store, job, &planned, &state, &sums).await?.with_stated(groups))
 }
 
 /// A job whose model may leave.

@@ -37,7 +37,7 @@ pub async fn check(store: &Store, id: &str, spec: &JobSpec) -> Result<(), Operat
     }
     let other = read(&job)?;
     fits(other.manifest(), spec).map_err(|e| OperationError::Refused(e.to_string()))?;
-    fairness::check_next(store, id, &other, spec).await
+    fairness::gate::check_next(store, id, &other, spec).await
 }
 
 impl Predecessor {

@@ -10,12 +10,14 @@ use maud::{Markup, PreEscaped, Render, html};
 use tributary_value::terminal::{aligned, printable};
 
 use crate::table::{Column, scrolling, table};
-use crate::text::Text;
+use crate::text::{Text, literal};
 
 /// What stands under one heading.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Section {
     title: String,
+    /// Of what it tells; may be empty.
+    subject: String,
     parts: Vec<Part>,
 }
 
@@ -46,7 +48,14 @@ pub struct Table {
 impl Section {
     /// An empty one.
     pub fn new(title: impl Into<String>) -> Self {
-        Self { title: title.into(), parts: Vec::new() }
+        Self { title: title.into(), ..Self::default() }
+    }
+
+    /// The same about one thing among others of its kind: a line with its name and state. A terminal has it, as it is
+    /// written, in the place of the title.
+    #[must_use]
+    pub fn about(self, subject: &str) -> Self {
+        Self { subject: printable(subject), ..self }
     }
 
     fn with(mut self, part: Part) -> Self {
@@ -69,6 +78,12 @@ impl Section {
     pub fn say(self, text: impl Into<Text>) -> Self {
         let text = text.into();
         if text.is_empty() { self } else { self.with(Part::Sentence(text)) }
+    }
+
+    /// A paragraph for each of these.
+    #[must_use]
+    pub fn say_all<T: Into<Text>>(self, texts: impl IntoIterator<Item = T>) -> Self {
+        texts.into_iter().fold(self, Self::say)
     }
 
     /// Points, each by itself; nothing where there are none.
@@ -122,6 +137,8 @@ impl Section {
             Part::Table(table) => table.markdown(),
             Part::Drawing(..) => String::new(),
         });
+        let subject = Some(&self.subject).filter(|subject| !subject.is_empty());
+        let parts = subject.map(|subject| literal(subject) + "\n").into_iter().chain(parts);
         format!("## {}\n{}", self.title, parts.map(|part| format!("\n{part}")).collect::<String>())
     }
 }
@@ -134,7 +151,10 @@ pub fn in_lines(sections: &[Section]) -> String {
 /// For a terminal.
 impl fmt::Display for Section {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}", printable(&self.title.to_uppercase()))?;
+        match self.subject.as_str() {
+            "" => writeln!(f, "{}", printable(&self.title.to_uppercase()))?,
+            subject => writeln!(f, "{subject}")?,
+        }
         for part in &self.parts {
             match part {
                 Part::Facts(facts) => {
@@ -166,6 +186,7 @@ impl Render for Section {
         html! {
             section {
                 h2 { (self.title) }
+                @if !self.subject.is_empty() { p.note { (self.subject) } }
                 @for part in &self.parts {
                     @match part {
                         Part::Facts(facts) => { dl { @for (word, text) in facts { dt { (word) } dd { (text) } } } },
@@ -252,6 +273,15 @@ impl Render for Table {
 mod tests {
     use super::*;
     use crate::text::Text;
+
+    #[test]
+    fn a_subject_keeps_its_letters_in_every_drawing() {
+        let told = Section::new("Where it stands").about("toy_1  <done>\n").say_all(["a", "", "b"]);
+        assert_eq!(told.to_string(), "toy_1  <done> \n  a\n  b\n");
+        assert_eq!(told.markdown(), "## Where it stands\n\ntoy\\_1  &lt;done> \n\na\n\nb\n");
+        let page = told.render().into_string();
+        assert!(page.contains("</h2><p class=\"note\">toy_1  &lt;done&gt; </p><p>a</p>"), "{page}");
+    }
 
     #[test]
     fn what_is_told_once_is_drawn_three_times() {

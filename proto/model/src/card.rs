@@ -26,7 +26,7 @@ use crate::export::ExportError;
 use crate::provenance::Lineage;
 
 pub use difference::first_difference;
-pub use fairness::{Fairness, Waiver};
+pub use fairness::Fairness;
 pub use figures::{Figure, Quality};
 
 /// Version of the form.
@@ -225,16 +225,12 @@ impl ModelCard {
         })
     }
 
-    /// The same with who let the model out though it did not pass; as it is where groups are not compared.
+    /// The same with what the aggregator alone knows about groups, as somebody has stated it; as it is where groups are not
+    /// compared.
     #[must_use]
-    pub fn with_waiver(self, waiver: Option<Waiver>) -> Self {
-        Self { fairness: self.fairness.map(|fairness| Fairness { waiver, ..fairness }), ..self }
-    }
-
-    /// The same with how many jobs before this one have tried to pass; as it is where groups are not compared.
-    #[must_use]
-    pub fn with_earlier(self, earlier: u32) -> Self {
-        Self { fairness: self.fairness.map(|fairness| Fairness { earlier, ..fairness }), ..self }
+    pub fn with_stated(self, stated: Option<Fairness>) -> Self {
+        let fairness = self.fairness.map(|found| found.with_stated(stated.unwrap_or_default()));
+        Self { fairness, ..self }
     }
 
     /// The same with terms, markings and withdrawals of the datasets in the model.

@@ -71,9 +71,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let stated =
         files.get(card::FILE).and_then(|text| serde_json::from_slice::<ModelCard>(text).ok());
     if let Some(found) = stated.and_then(|card| card.fairness) {
-        let waiver = found.waiver.as_ref().map(|waiver| format!("; {waiver}"));
-        let text = format!("{}{}", found.in_a_sentence(), waiver.unwrap_or_default());
-        verdict.say("groups", text);
+        verdict.say("groups", found.in_a_line());
     }
     let aggregator = match &checked.lineage {
         Some(stated) => proof::check(request, stated, &mut verdict)?,

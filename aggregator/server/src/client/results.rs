@@ -34,7 +34,7 @@ impl Client {
     /// # Errors
     /// The aggregator's words.
     pub async fn waive(&mut self, job: &str, reason: &str) -> anyhow::Result<()> {
-        let reason = fairness::reason(reason)?;
+        let reason = fairness::gate::reason(reason)?;
         let job = JobName::parse("job", job.to_owned())?;
         let request = v1::WaiveModelRequest::from(WaiveModel { job, reason });
         let reply = self.client.waive_model(request).await;

@@ -11,6 +11,7 @@ use tributary_model::card::Fairness;
 use tributary_store::JobState;
 
 use super::target::TargetArgs;
+use crate::fairness::gate::what_to_do;
 use crate::fairness::repair::repaired;
 use crate::status::clean;
 
@@ -102,22 +103,6 @@ impl Found {
     }
 }
 
-/// What can be done about a model that does not leave; `None` of one that does.
-fn what_to_do(job: &str, found: &Fairness) -> Option<String> {
-    if found.may_leave() {
-        return None;
-    }
-    // Without counts there is nothing to go by.
-    let repair = found.checked.as_ref().map(|_| {
-        format!(" To bring the groups together in another job: aggregator fairness repair {job}.")
-    });
-    Some(format!(
-        "The model does not leave.{} To let it out all the same, an operator who did not submit the job: aggregator model \
-         waive {job} --reason TEXT",
-        repair.unwrap_or_default()
-    ))
-}
-
 /// Somebody's own job file is not lost for it.
 fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
     let file = File::create_new(path);
@@ -128,23 +113,6 @@ fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tributary_job::fairness::{Checked, Verdict};
-
-    #[test]
-    fn what_can_be_done_is_possible() {
-        let found = |verdict| {
-            let checked = Some(Checked { verdict, lines: Vec::new(), figures: Vec::new() });
-            what_to_do("toy-1", &Fairness { checked, ..Fairness::default() })
-        };
-        assert_eq!(found(Verdict::Pass), None);
-        let todo = found(Verdict::Fail).unwrap();
-        assert!(
-            todo.contains("fairness repair toy-1") && todo.contains("an operator who"),
-            "{todo}"
-        );
-        let todo = what_to_do("toy-1", &Fairness::default()).unwrap();
-        assert!(todo.contains("model waive toy-1") && !todo.contains("repair"), "{todo}");
-    }
 
     #[test]
     fn a_file_that_is_there_stays_as_it_is() {

@@ -3,29 +3,21 @@
 //! The same for commands, pages and calls from elsewhere. What follows from the certified sums is for `tributary-job` to
 //! say, and how it reads for `tributary-model`.
 
+pub mod gate;
 mod models_tried;
-mod next;
 pub mod repair;
 #[cfg(test)]
 pub(crate) mod tests;
-mod waiver;
 
-use std::cmp::Reverse;
-
-use anyhow::ensure;
 use tokio::sync::Semaphore;
-use tributary_job::fairness::Verdict;
 use tributary_job::{JobSpec, Plan};
-use tributary_model::card::{Fairness, Waiver};
+use tributary_model::card::Fairness;
 use tributary_store::{CertifiedState, Job, JobState, Store, StoreError};
 use tributary_transport::Member;
 
 use crate::operations::{self, OperationError};
 use crate::status::JobStatus;
 use crate::{arrange, export, lineage, studies};
-
-pub use next::check_next;
-pub use waiver::{reason, waive};
 
 /// Jobs that are looked at at a time: their plans are derived and equations solved, and rounds that run meanwhile need the
 /// machine, too.
@@ -50,11 +42,8 @@ pub async fn of(
     if job.attributes_by_clip_norm() {
         state.clip_factor = clip_factor(store, id, plan).await?;
     }
-    let found = Fairness::of(job, &state);
-    let waiver = waiver::of_job(store, id).await?;
-    let passes = found.as_ref().is_some_and(Fairness::passes);
-    let earlier = if passes { models_tried::before(store, id, job.spec()).await? } else { 0 };
-    Ok(found.map(|found| Fairness { waiver, earlier, ..found }))
+    let Some(found) = Fairness::of(job, &state) else { return Ok(None) };
+    gate::with_stated(store, id, job.spec(), found).await.map(Some)
 }
 
 /// How far training has moved a job's clip norm.
@@ -113,33 +102,4 @@ pub async fn status(
         }
     }
     Ok(status)
-}
-
-/// Refuses to give out a model that did not pass its job's gate, unless somebody has let it out: returns who, and how many
-/// jobs have tried before.
-///
-/// # Errors
-/// Which lines do not hold, and what to do; or from the store.
-pub async fn check_leaves(
-    store: &Store,
-    id: &str,
-    job: &tributary_job::Job,
-) -> anyhow::Result<(Option<Waiver>, u32)> {
-    let Some(found) = of(store, id, job).await? else { return Ok((None, 0)) };
-    ensure!(found.may_leave(), "{}", refusal(id, &found));
-    Ok((found.waiver, found.earlier))
-}
-
-/// What to do comes first: on its way to another machine the text may lose its end.
-fn refusal(id: &str, found: &Fairness) -> String {
-    let todo =
-        "(`aggregator fairness show` has the figures, `aggregator model waive` lets its model out)";
-    let mut lines = found.lines();
-    lines.retain(|line| line.verdict != Verdict::Pass);
-    lines.sort_by_key(|line| Reverse(line.verdict));
-    if lines.is_empty() {
-        return format!("job {id} ended before its groups were compared {todo}");
-    }
-    let lines: Vec<String> = lines.iter().map(ToString::to_string).collect();
-    format!("job {id} did not pass its gate {todo}: {}", lines.join("; "))
 }

@@ -7,13 +7,15 @@ use serde_json::json;
 use tributary_job::ModelState;
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::{
-    Cells, Checked, Direction, GateLine, GateSpec, GroupFigure, GroupFigures, Metric, OTHER, Scores,
+    Cells, Checked, Direction, GateLine, GateSpec, GroupFigure, GroupFigures, Metric, OTHER,
+    Scores, Verdict,
 };
 use tributary_ledger::Chain;
 use tributary_round::record::KIND_ROUND;
 use tributary_secagg::Identity;
 use tributary_store::{Commit, Store};
 
+use super::gate::waive;
 use super::repair::repaired;
 use super::*;
 use crate::audit::{Act, Actor};
@@ -283,14 +285,19 @@ async fn a_status_says_how_groups_are_treated_once_the_job_is_over() {
     add(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     let eve: Member = "researcher/eve".parse().unwrap();
     let status = status(&store, "unfair", Some(&eve)).await.unwrap();
-    assert!(status.to_text().contains("groups        fail (`aggregator fairness show unfair`)"));
+    assert!(
+        status
+            .section()
+            .to_string()
+            .contains("groups        fail (`aggregator fairness show unfair`)")
+    );
     let json = serde_json::to_string(&status).unwrap();
     let far = JobStatus::from_afar(&json).unwrap();
     let found: Fairness = serde_json::from_value(far.fairness.unwrap()).unwrap();
     assert_eq!(found.verdict(), Some(Verdict::Fail));
     assert_eq!(far.specification.as_deref(), Some(fair().as_str()));
     decide(&store, "unfair", "operator/bob").await.unwrap();
-    let text = super::status(&store, "unfair", None).await.unwrap().to_text();
+    let text = super::status(&store, "unfair", None).await.unwrap().section().to_string();
     assert!(text.contains("groups        fail, let out by operator/bob (`"), "{text}");
     let listed = arrange::statuses(&store).await.unwrap();
     assert!(listed.iter().all(|status| status.fairness.is_none()));

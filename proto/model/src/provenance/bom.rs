@@ -118,9 +118,7 @@ fn by_group(fairness: &Fairness) -> Vec<Value> {
 
 /// Each line of the job's gate: between whom, and what came of it.
 fn assessments(fairness: &Fairness) -> Vec<Value> {
-    let waiver = fairness.waiver.as_ref();
-    let waiver = waiver.map(|waiver| format!("The model left all the same: {waiver}"));
-    let mitigation = waiver.unwrap_or_else(|| format!("{}.", fairness.in_a_sentence()));
+    let mitigation = fairness.mitigation();
     let Some(checked) = &fairness.checked else {
         return vec![json!({"harms": fairness.in_a_sentence(), "mitigationStrategy": mitigation})];
     };

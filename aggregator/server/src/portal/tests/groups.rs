@@ -1,8 +1,8 @@
 //! A model that treats groups unequally, on its pages and on those of its job.
 
 use super::*;
+use crate::fairness::gate::waive;
 use crate::fairness::tests::{actor, add};
-use crate::fairness::waive;
 
 #[tokio::test]
 async fn pages_show_why_a_model_stays_and_who_let_it_out() {

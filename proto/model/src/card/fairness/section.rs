@@ -9,19 +9,18 @@ use tributary_pages::groups::{Bar, bars};
 use tributary_pages::{Section, Text, in_lines, literal};
 
 use super::lines::in_a_word;
-use super::{Fairness, Line, Waiver};
+use super::{Fairness, Line};
 
 impl Fairness {
     /// What a card says: no verdict is marked there, since cards on file are compared with their text.
     pub(in crate::card) fn on_card(&self) -> Section {
-        self.groups_with("It left all the same", str::to_owned)
+        self.groups_with(true, str::to_owned)
     }
 
     /// All that is known, also what names agencies.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
-        let groups =
-            self.groups_with("The model may leave all the same", |word| format!("**{word}**"));
+        let groups = self.groups_with(false, |word| format!("**{word}**"));
         let agencies = self.agencies().zip(self.about_agencies());
         let agencies = agencies.map(|(table, [about, limits])| {
             Section::new(table.title.clone()).say(about).table(table).say(limits)
@@ -29,11 +28,7 @@ impl Fairness {
         [groups].into_iter().chain(agencies).collect()
     }
 
-    fn groups_with(&self, leaves: &str, verdict: impl Fn(&str) -> String) -> Section {
-        let waiver = self
-            .waiver
-            .as_ref()
-            .map(|waiver| Text::marked(format!("**{leaves}**: {}", literal(&waiver.to_string()))));
+    fn groups_with(&self, has_left: bool, verdict: impl Fn(&str) -> String) -> Section {
         let line = |line: Line| {
             let remedy = line.remedy.map(|remedy| format!(" ({})", literal(&remedy)));
             let verdict = verdict(in_a_word(line.verdict));
@@ -45,8 +40,7 @@ impl Fairness {
         };
         let section = Section::new("Groups of people")
             .say(Text::marked(format!("**{}.**", self.in_a_sentence())))
-            .say(waiver.unwrap_or_default())
-            .say(self.about_earlier().unwrap_or_default())
+            .say_all(self.stated(has_left))
             .list(self.lines().into_iter().map(line))
             .drawings(self.checked.iter().flat_map(drawings))
             .say(self.about_groups().unwrap_or_default());
@@ -57,13 +51,6 @@ impl Fairness {
 impl fmt::Display for Fairness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&in_lines(&self.sections()))
-    }
-}
-
-impl fmt::Display for Waiver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let said = format!("{} let it out on {}, because: {}", self.by, self.day(), self.reason);
-        write!(f, "{}", printable(&said))
     }
 }
 

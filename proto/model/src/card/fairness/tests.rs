@@ -101,7 +101,7 @@ fn a_card_has_verdict_figures_and_waiver_and_others_have_no_such_part() {
         assert!(page.contains(part), "{part}: {page}");
     }
     assert!(!page.contains("any other") && !page.contains("left all the same"), "{page}");
-    let card = card.with_waiver(Some(waiver()));
+    let card = card.with_stated(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
     let page = card.to_string();
     assert!(page.contains("**It left all the same**: operator/bob let it out on 2026-12-21"));
     assert!(page.contains("A &lt;pilot> without decisions"), "{page}");
@@ -109,7 +109,7 @@ fn a_card_has_verdict_figures_and_waiver_and_others_have_no_such_part() {
 
     let plain = Job::new(manifest(JOB)).unwrap();
     let card = ModelCard::of(&plain, &plain.initial_state(), []).unwrap();
-    let card = card.with_waiver(Some(waiver()));
+    let card = card.with_stated(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
     let json = card.to_json().unwrap();
     assert!(!json.contains("fairness") && !json.contains("comparisons"), "{json}");
     assert!(!card.to_string().contains("Groups of people"));
