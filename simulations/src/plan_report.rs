@@ -10,6 +10,7 @@ use tributary_dp::Adversary;
 use tributary_job::fairness::{Gate, GateSpec, Metric};
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{JobSpec, Operation, OperationPlan, Plan, PlanError};
+use tributary_pages::{Section, Table, in_lines};
 use tributary_secagg::CHUNK_LANES;
 
 /// Declared records of an agency where nothing is known yet.
@@ -124,16 +125,8 @@ impl PlanReport {
         let t = plan.thresholds;
         let d = plan.layout.total();
         let main = plan.main();
-        let sent = match plan.grows_trees() {
-            true => plan.main().vector_len as usize,
-            false => {
-                if main.operation.answers() {
-                    main.vector_len as usize
-                } else {
-                    d
-                }
-            }
-        };
+        let sends_sums = plan.grows_trees() || main.operation.answers();
+        let sent = if sends_sums { main.vector_len as usize } else { d };
         let noise = |operation: &OperationPlan| {
             let divisor = if operation.operation.trains() { plan.batch } else { 1.0 };
             operation.release.as_ref().map(|release| NoiseReport {
@@ -186,69 +179,89 @@ impl PlanReport {
     }
 }
 
-impl fmt::Display for PlanReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let records: u64 = self.agencies.iter().map(|(_, n)| n).sum();
+impl PlanReport {
+    /// For people.
+    pub fn sections(&self) -> Vec<Section> {
         let n = self.agencies.len();
-        writeln!(f, "job {}: {n} agencies, {records} declared records", self.job)?;
-        writeln!(f, "\nsecure aggregation")?;
-        writeln!(f, "  sums are opened with at least    {} of {n} agencies", self.min_survivors)?;
-        writeln!(f, "  colluding agencies tolerated     {}", self.corrupt)?;
-        writeln!(f, "  quorum                           {} signatures", self.quorum)?;
-        writeln!(f, "\ntraining")?;
-        writeln!(f, "  model parameters                 {}", self.parameters)?;
-        if self.personal > 0 {
-            writeln!(f, "  of them stay at the agencies     {}", self.personal)?;
-        }
-        writeln!(f, "  secure rounds                    {}", self.rounds)?;
-        writeln!(f, "  attempts charged in advance      {}", self.attempts)?;
-        if let Some([rounds, attempts]) = self.evaluations {
-            writeln!(f, "  evaluations among the rounds     {rounds}, up to {attempts} attempts")?;
-        }
-        writeln!(f, "  records per round, on average    {:.0}", self.batch)?;
-        writeln!(
-            f,
-            "  vector of an agency and round    {} bytes in {} chunk{}",
-            self.vector_bytes,
-            self.chunks,
-            if self.chunks == 1 { "" } else { "s" }
-        )?;
-        for (kind, noise) in &self.noise {
-            let Some(noise) = noise else { continue };
-            writeln!(f, "\nnoise of each {} release", kind.name())?;
-            writeln!(f, "  noise multiplier z               {:.3}", noise.noise_multiplier)?;
-            writeln!(f, "  sampling rate q                  {}", noise.sampling_rate)?;
-            writeln!(f, "  sigma of an agency's share       {:.1} units", noise.sigma_local)?;
-            writeln!(f, "  sensitivity                      {:.1} units", noise.sensitivity)?;
-            let what = if kind.trains() { "average gradient" } else { "sums" };
-            writeln!(f, "  sigma in the {what:<20}{:.3e}", noise.sigma_average)?;
-        }
-        if !self.gate.is_empty() {
-            writeln!(
-                f,
-                "\nheld-out records that every listed group needs: with fewer no model passes"
-            )?;
-        }
-        for GateReport { metric, by, records } in &self.gate {
+        let records: u64 = self.agencies.iter().map(|(_, records)| records).sum();
+        let job = Section::new("The job")
+            .about(&format!("job {}: {n} agencies, {records} declared records", self.job))
+            .say(format!("mode {:?}: {}", self.mode.name(), self.mode.promise()));
+        let aggregation = Section::new("Secure aggregation").facts([
+            ("sums are opened with at least", format!("{} of {n} agencies", self.min_survivors)),
+            ("colluding agencies tolerated", self.corrupt.to_string()),
+            ("quorum", format!("{} signatures", self.quorum)),
+        ]);
+        let noise =
+            self.noise.iter().filter_map(|(kind, noise)| Some(noise.as_ref()?.section(*kind)));
+        let first = [job, aggregation, self.training()].into_iter().chain(noise);
+        first.chain(self.groups()).chain([self.cost()]).collect()
+    }
+
+    fn training(&self) -> Section {
+        let personal = (self.personal > 0).then(|| self.personal.to_string());
+        let evaluations = self.evaluations.map(|[n, most]| format!("{n}, up to {most} attempts"));
+        let (bytes, chunks) = (self.vector_bytes, self.chunks);
+        let plural = if chunks == 1 { "" } else { "s" };
+        Section::new("Training").facts([
+            ("model parameters", self.parameters.to_string()),
+            ("of them stay at the agencies", personal.unwrap_or_default()),
+            ("secure rounds", self.rounds.to_string()),
+            ("attempts charged in advance", self.attempts.to_string()),
+            ("evaluations among the rounds", evaluations.unwrap_or_default()),
+            ("records per round, on average", format!("{:.0}", self.batch)),
+            ("vector of an agency and round", format!("{bytes} bytes in {chunks} chunk{plural}")),
+        ])
+    }
+
+    fn groups(&self) -> Option<Section> {
+        let line = |GateReport { metric, by, records }: &GateReport| {
             let kind = match metric.label() {
                 Some(true) => " with a positive label",
                 Some(false) => " with a negative label",
                 None => "",
             };
-            let metric = metric.name().replace('_', " ");
-            writeln!(f, "  {records:>6}{kind}, for the {metric} by {by:?}")?;
-        }
-        writeln!(f, "\nmode {:?}: {}", self.mode.name(), self.mode.promise())?;
+            format!("{records}{kind}, for the {} by {by:?}", metric.name().replace('_', " "))
+        };
+        let section = Section::new("Groups of people")
+            .say("Held-out records that every listed group needs: with fewer no model passes")
+            .list(self.gate.iter().map(line));
+        (!self.gate.is_empty()).then_some(section)
+    }
+
+    fn cost(&self) -> Section {
+        let section = Section::new("Privacy");
         if self.epsilon.is_empty() {
-            return write!(f, "\nprivacy: mode \"none\": NO differential privacy");
+            return section.warn(["mode \"none\": NO differential privacy"]);
         }
-        write!(f, "\nepsilon of the whole job at delta {:e}, against", self.delta)?;
-        for line in &self.epsilon {
-            let who = line.adversary.in_words();
+        let row = |line: &AdversaryReport| {
             let epsilon = line.epsilon.map_or("none stated".to_owned(), |e| format!("{e:.3}"));
-            write!(f, "\n  {epsilon:>12}  {who} ({} noise shares)", line.honest_shares)?;
-        }
-        Ok(())
+            [epsilon, line.honest_shares.to_string(), line.adversary.in_words().to_owned()]
+        };
+        let table = Table::of_words("Epsilon by adversary", ["epsilon", "noise shares", "against"]);
+        section
+            .say(format!("epsilon of the whole job at delta {:e}", self.delta))
+            .table(Table { numbers: 0..2, ..table.rows(self.epsilon.iter().map(row)) })
+    }
+}
+
+impl NoiseReport {
+    fn section(&self, kind: Operation) -> Section {
+        let sigma =
+            if kind.trains() { "sigma in the average gradient" } else { "sigma in the sums" };
+        Section::new(format!("Noise of each {} release", kind.name())).facts([
+            ("noise multiplier z", format!("{:.3}", self.noise_multiplier)),
+            ("sampling rate q", self.sampling_rate.to_string()),
+            ("sigma of an agency's share", format!("{:.1} units", self.sigma_local)),
+            ("sensitivity", format!("{:.1} units", self.sensitivity)),
+            (sigma, format!("{:.3e}", self.sigma_average)),
+        ])
+    }
+}
+
+impl fmt::Display for PlanReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(in_lines(&self.sections()).trim_end())
     }
 }
 
@@ -273,7 +286,7 @@ mod tests {
         assert_eq!(json["training"]["sampling_rate"], 0.1);
         let text = report.to_string();
         assert!(
-            text.contains("at least    4 of 5") && text.contains("(in the budget book)"),
+            text.contains("at least  4 of 5") && text.contains("(in the budget book)"),
             "{text}"
         );
     }

@@ -6,8 +6,11 @@ mod joined;
 
 use std::collections::BTreeMap;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
-use tributary_job::draft::{Draft, Kind, Promise, name_of, up_to, usual_delta, usual_family};
+use tributary_job::draft::{
+    Draft, FAMILIES, Kind, Promise, name_of, up_to, usual_delta, usual_family,
+};
 use tributary_job::nearest::nearest;
 
 use self::joined::{Joined, feature, joined, learned};
@@ -19,24 +22,33 @@ const LEAST: usize = 3;
 /// What is said of bounds and values.
 const BOUNDS: &str = "Bounds and values are those that the agencies publish.";
 
-/// What somebody wants to predict.
-#[derive(Debug, Clone)]
+/// What somebody wants to predict: the options of the command.
+#[derive(Debug, Clone, clap::Args)]
 pub struct Wish {
-    /// The dataset.
+    /// The dataset, by the name that agencies have for it.
     pub dataset: String,
-    /// The label's column.
+    /// What is to be predicted.
+    #[arg(long, value_name = "COLUMN")]
     pub target: String,
-    /// The column that says how long a record was followed, where the label says whether something happened.
+    /// How long each record was followed, where the target says whether something happened: then it is learned when it
+    /// does.
+    #[arg(long, value_name = "COLUMN")]
     pub duration: Option<String>,
-    /// What it holds, if bounds or values could mean several things.
+    /// What that column holds, where its bounds or values could mean several things.
+    #[arg(long, value_name = "KIND",
+        value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
     pub kind: Option<Kind>,
     /// Of a count, the column that says how long, or how much, was counted.
+    #[arg(long, value_name = "COLUMN")]
     pub exposure: Option<String>,
-    /// The column that says whose a record is.
+    /// Which person a record belongs to, where people have several: then it is persons who are hidden.
+    #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// The promise.
+    /// Epsilon of the differential privacy, or `none` for a model without.
+    #[arg(long, value_name = "E", default_value_t)]
     pub epsilon: Promise,
-    /// The model family.
+    /// The model family [default: trees, or mlp (cox with --duration) where records are few for the promise].
+    #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
 }
 

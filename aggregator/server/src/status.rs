@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tributary_job::spec::is_printable;
+use tributary_model::card::Fairness;
+use tributary_pages::Section;
 use tributary_round::Progress;
 use tributary_store::{Job, JobState, Topic};
 use tributary_value::calendar::utc;
@@ -71,7 +73,7 @@ pub struct JobStatus {
     /// The job from whose model it goes on.
     #[serde(default)]
     pub from_job: Option<String>,
-    /// What it has found out about groups of people: see [`Fairness`](tributary_model::card::Fairness). Not in lists, and
+    /// What it has found out about groups of people: see [`Fairness`]. Not in lists, and
     /// only of a job that is over and compares groups.
     // Newer software may say more: that must not hide the rest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -90,8 +92,8 @@ impl JobStatus {
 
     /// The same where it is known what the job is about.
     pub fn about(job: &Job, topic: Topic) -> Self {
-        let progress: Option<Progress> = serde_json::from_str(&job.progress).ok();
-        let mut status = Self {
+        let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
+        Self {
             id: job.id.clone(),
             hash: hash_of(job),
             name: job.name.clone(),
@@ -101,34 +103,22 @@ impl JobStatus {
             submitter: job.submitter.clone(),
             state: job.state,
             reason: job.reason.clone(),
-            round: 0,
-            rounds: 0,
-            attempt: 0,
-            step: String::new(),
-            waiting_for: Vec::new(),
-            missing: Vec::new(),
-            sits_out: BTreeMap::new(),
-            survivors_last: Vec::new(),
-            asked: Vec::new(),
+            round: progress.round,
+            rounds: progress.rounds,
+            attempt: progress.attempt,
+            step: progress.step,
+            waiting_for: progress.waiting_for,
+            missing: progress.missing,
+            sits_out: progress.sits_out,
+            survivors_last: progress.survivors_last,
+            asked: progress.asked,
             before: Vec::new(),
             held: false,
             retired: false,
             from_job: job.from_job.clone(),
             fairness: None,
             specification: None,
-        };
-        if let Some(p) = progress {
-            status.round = p.round;
-            status.rounds = p.rounds;
-            status.attempt = p.attempt;
-            status.step = p.step;
-            status.waiting_for = p.waiting_for;
-            status.missing = p.missing;
-            status.sits_out = p.sits_out;
-            status.survivors_last = p.survivors_last;
-            status.asked = p.asked;
         }
-        status
     }
 
     /// Agencies without a session whose nodes stay away of their own accord: no connection is broken.
@@ -194,33 +184,30 @@ impl JobStatus {
         out
     }
 
-    /// Lines for people.
-    pub fn to_text(&self) -> String {
-        let mut out = self.to_line();
-        let mut line = |label: &str, text: String| {
-            if !text.is_empty() {
-                out += &format!("\n  {label:<14}{text}");
-            }
-        };
-        line("hash", self.short_hash());
-        line("dataset", self.dataset.clone());
-        line("purpose", self.purpose.clone());
-        line("submitted by", self.submitted());
-        line("goes on from", self.from_job.clone().unwrap_or_default());
-        line("reason", self.reason.clone());
-        line("before it", self.before.join(", "));
+    /// Where it stands, and who takes part.
+    pub fn section(&self) -> Section {
+        let mut facts = vec![
+            ("hash", self.short_hash()),
+            ("dataset", self.dataset.clone()),
+            ("purpose", self.purpose.clone()),
+            ("submitted by", self.submitted()),
+            ("goes on from", self.from_job.clone().unwrap_or_default()),
+            ("reason", self.reason.clone()),
+            ("before it", self.before.join(", ")),
+        ];
         if self.state == JobState::Training {
-            line("step", format!("{}, attempt {}", self.step, self.attempt));
-            line("waiting for", self.waiting_for.join(", "));
-            line("not connected", self.missing.join(", "));
-            line("not answered", self.asked.join(", "));
-            for (agency, why) in &self.sits_out {
-                line("sits out", format!("{agency}: {why}"));
-            }
+            facts.extend([
+                ("step", format!("{}, attempt {}", self.step, self.attempt)),
+                ("waiting for", self.waiting_for.join(", ")),
+                ("not connected", self.missing.join(", ")),
+                ("not answered", self.asked.join(", ")),
+            ]);
+            let sits_out = self.sits_out.iter();
+            facts.extend(sits_out.map(|(agency, why)| ("sits out", format!("{agency}: {why}"))));
         }
-        line("survivors", self.survivors_last.join(", "));
-        line("groups", self.groups_in_words());
-        out
+        facts.push(("survivors", self.survivors_last.join(", ")));
+        facts.push(("groups", self.groups_in_words()));
+        Section::new("Where it stands").about(&self.to_line()).facts(facts)
     }
 
     /// Who submitted it, and when.
@@ -234,11 +221,7 @@ impl JobStatus {
     /// Whether the model passes its gate; empty where groups are not compared.
     fn groups_in_words(&self) -> String {
         let Some(found) = &self.fairness else { return String::new() };
-        let verdict = found.pointer("/checked/verdict").and_then(Value::as_str);
-        let verdict = verdict.unwrap_or("never compared");
-        let waiver = found.pointer("/waiver/by").and_then(Value::as_str);
-        let waiver = waiver.map(|by| format!(", let out by {by}")).unwrap_or_default();
-        format!("{verdict}{waiver} (`aggregator fairness show {}`)", self.id)
+        format!("{} (`aggregator fairness show {}`)", Fairness::in_short(found), self.id)
     }
 }
 
@@ -280,16 +263,16 @@ mod tests {
     #[test]
     fn an_older_aggregator_is_understood_and_places_are_said() {
         let mut status: JobStatus = serde_json::from_str(OLDER).unwrap();
-        assert_eq!(status.to_text().lines().next(), Some("toy-1  toy  waiting"));
-        assert!(!status.to_text().contains("before it"));
-        assert!(!status.to_text().contains("goes on from"));
-        assert!(!status.to_text().contains("hash"));
+        assert_eq!(status.section().to_string().lines().next(), Some("toy-1  toy  waiting"));
+        assert!(!status.section().to_string().contains("before it"));
+        assert!(!status.section().to_string().contains("goes on from"));
+        assert!(!status.section().to_string().contains("hash"));
         status.hash = Some("603fdff3de6a".to_owned() + &"0".repeat(52));
-        assert!(status.to_text().contains("\n  hash          603fdff3de6a\n"));
+        assert!(status.section().to_string().contains("\n  hash          603fdff3de6a\n"));
         status.from_job = Some("toy-0".to_owned());
         status.held = true;
         status.before = vec!["a-1".to_owned(), "b-2".to_owned()];
-        let text = status.to_text();
+        let text = status.section().to_string();
         assert!(text.starts_with("toy-1  toy  waiting  held\n"), "{text}");
         assert!(text.contains("before it     a-1, b-2"), "{text}");
         assert!(text.contains("goes on from  toy-0"), "{text}");

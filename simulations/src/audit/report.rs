@@ -5,6 +5,7 @@
 use std::fmt;
 
 use serde::Serialize;
+use tributary_pages::{Table, Text};
 
 /// Whether a check holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -172,23 +173,18 @@ impl fmt::Display for Report {
             c.delta
         )?;
         writeln!(f)?;
-        let width = self.checks.iter().map(|c| c.name.len()).max().unwrap_or(0).max(5);
-        writeln!(f, "{:width$}  {:>10}  {:>22}  {:8}", "check", "measured", "allowed", "verdict")?;
-        for check in &self.checks {
+        let row = |check: &Check| {
             let verdict = match check.verdict {
                 Verdict::Pass => "pass",
                 Verdict::Fail => "FAIL",
                 Verdict::Estimate => "estimate",
             };
-            writeln!(
-                f,
-                "{:width$}  {:>10}  {:>22}  {verdict:8}  {}",
-                check.name,
-                number(check.measured),
-                allowed(check),
-                check.what
-            )?;
-        }
+            let (measured, allowed) = (number(check.measured), allowed(check));
+            [&check.name, &measured, &allowed, verdict, &check.what].map(Text::from)
+        };
+        let table = Table::of_words("Checks", ["check", "measured", "allowed", "verdict", ""]);
+        let table = Table { numbers: 1..3, ..table.rows(self.checks.iter().map(row)) };
+        table.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f)?;
         for line in LIMITS {
             writeln!(f, "{}", wrapped(line))?;

@@ -3,112 +3,86 @@
 
 use std::fmt;
 
+use tributary_pages::{Section, in_lines};
+
 use super::Calculation;
 
 impl fmt::Display for Calculation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let n = self.nodes;
-        writeln!(
-            f,
-            "secure aggregation among {n} agencies, {} lanes of {} bits",
-            self.dim, self.bits
-        )?;
-        writeln!(f, "\nthresholds")?;
-        let peers = if self.graph == "complete" {
-            "every other agency".to_owned()
-        } else {
-            format!("{} others, drawn by a coin of all agencies", self.degree)
-        };
-        writeln!(f, "  an agency shares keys with       {peers}")?;
-        writeln!(f, "  C, agencies that may collude     {}", self.corrupt)?;
-        writeln!(f, "  signatures of a quorum           {}", self.quorum)?;
-        writeln!(f, "  shares that open a seed          {} of {}", self.shamir_t, self.holders())?;
-        writeln!(f, "  sums are opened with at least    {} of {n} agencies", self.u_min)?;
-        writeln!(f, "  a lane takes values up to        {} from every agency", self.max_value)?;
-        writeln!(f, "\ntolerated")?;
-        writeln!(
-            f,
-            "  {} of the {} agencies invited to a round may vanish at any point; with one more the \
-             attempt ends with its reason and the next begins with fresh noise and masks",
-            self.tolerated_dropouts, self.cohort
-        )?;
-        self.fmt_costs(f)?;
-        self.fmt_meaning(f)
+        let Self { nodes, dim, bits, .. } = self;
+        writeln!(f, "secure aggregation among {nodes} agencies, {dim} lanes of {bits} bits\n")?;
+        let sections = [&self.thresholds()[..], &self.costs(), &self.meaning()].concat();
+        f.write_str(in_lines(&sections).trim_end())
     }
 }
 
 impl Calculation {
-    fn holders(&self) -> u16 {
-        if self.graph == "complete" { self.cohort } else { self.degree }
+    fn thresholds(&self) -> [Section; 2] {
+        let Self { nodes, cohort, degree, tolerated_dropouts, .. } = *self;
+        let (peers, holders) = match self.graph {
+            "complete" => ("every other agency".to_owned(), cohort),
+            _ => (format!("{degree} others, drawn by a coin of all agencies"), degree),
+        };
+        [
+            Section::new("Thresholds").facts([
+                ("an agency shares keys with", peers),
+                ("C, agencies that may collude", self.corrupt.to_string()),
+                ("signatures of a quorum", self.quorum.to_string()),
+                ("shares that open a seed", format!("{} of {holders}", self.shamir_t)),
+                ("sums are opened with at least", format!("{} of {nodes} agencies", self.u_min)),
+                ("a lane takes values up to", format!("{} from every agency", self.max_value)),
+            ]),
+            Section::new("Tolerated").say(format!(
+                "{tolerated_dropouts} of the {cohort} agencies invited to a round may vanish at any point; with one more \
+                 the attempt ends with its reason and the next begins with fresh noise and masks"
+            )),
+        ]
     }
 
-    fn fmt_costs(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let t = &self.traffic;
-        writeln!(f, "\ntraffic of a round, frames only")?;
-        writeln!(
-            f,
-            "  an agency sends                  {} + {} of control",
-            bytes(t.vector_up),
-            bytes(t.control_up)
-        )?;
-        writeln!(
-            f,
-            "  an agency receives               {} + {} of control",
-            bytes(t.sum_down),
-            bytes(t.control_down)
-        )?;
-        writeln!(f, "  the aggregator moves             {}", bytes(t.aggregator))?;
-        writeln!(f, "\ncomputation of a round on one core of this machine, masks only")?;
-        writeln!(f, "  an agency puts its masks on in   {}", seconds(self.times.node_masking))?;
-        writeln!(f, "  the aggregator takes them off in {}", seconds(self.times.unmasking))?;
-        writeln!(
-            f,
-            "  with the expected dropouts in    {}",
-            seconds(self.times.unmasking_with_dropouts)
-        )
+    fn costs(&self) -> [Section; 2] {
+        let Self { traffic, times, .. } = self;
+        let both = |vector, control| format!("{} + {} of control", bytes(vector), bytes(control));
+        [
+            Section::new("Traffic of a round, frames only").facts([
+                ("an agency sends", both(traffic.vector_up, traffic.control_up)),
+                ("an agency receives", both(traffic.sum_down, traffic.control_down)),
+                ("the aggregator moves", bytes(traffic.aggregator)),
+            ]),
+            Section::new("Computation of a round on one core of this machine, masks only").facts([
+                ("an agency puts its masks on in", seconds(times.node_masking)),
+                ("the aggregator takes them off in", seconds(times.unmasking)),
+                ("with the expected dropouts in", seconds(times.unmasking_with_dropouts)),
+            ]),
+        ]
     }
 
-    fn fmt_meaning(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (c, h) = (self.corrupt, self.honest_survivors);
-        writeln!(f, "\nwhat the aggregator can learn")?;
-        writeln!(
-            f,
-            "  - one sum a round, over at least {} agencies, however it cheats",
-            self.u_min
-        )?;
-        if c > 0 {
-            writeln!(
-                f,
-                "  - with up to {c} agencies on its side: that sum less their own vectors, which is a \
-                 sum over at least {h} honest agencies"
-            )?;
-        }
-        writeln!(f, "  - who took part, when, from where, and how many bytes were sent")?;
-        writeln!(f, "what it cannot learn")?;
-        writeln!(
-            f,
-            "  - any single agency's vector, as long as no more than {c} of {} agencies help it",
-            self.nodes
-        )?;
-        writeln!(
-            f,
-            "  - anything of a round that is over, from a node that is broken into afterwards; also \
-             not with a quantum computer that records everything today"
-        )?;
-        writeln!(f, "what secure aggregation alone does not promise")?;
-        write!(
-            f,
-            "  - that a sum over {h} honest agencies hides one of them well: that is what the noise of \
-             differential privacy is for; that an agency sends a useful vector; that a round ends"
-        )?;
-        if h < 5 {
-            write!(
-                f,
-                "\n  NOTE: only {h} honest agencies are sure to be in a sum; with so few each one's part \
-                 is large. Use noise, or enrol more agencies"
-            )?;
-        }
-        Ok(())
+    fn meaning(&self) -> [Section; 3] {
+        let Self { nodes, u_min, corrupt: c, honest_survivors: h, .. } = *self;
+        let sum = format!("one sum a round, over at least {u_min} agencies, however it cheats");
+        let colluding = format!(
+            "with up to {c} agencies on its side: that sum less their own vectors, which is a sum over at least {h} \
+             honest agencies"
+        );
+        let few = format!(
+            "NOTE: only {h} honest agencies are sure to be in a sum; with so few each one's part is large. Use noise, or \
+             enrol more agencies"
+        );
+        [
+            Section::new("What the aggregator can learn")
+                .list([sum].into_iter().chain((c > 0).then_some(colluding)))
+                .list(["who took part, when, from where, and how many bytes were sent"]),
+            Section::new("What it cannot learn").list([
+                &format!("any single agency's vector, as long as no more than {c} of {nodes} agencies help it"),
+                "anything of a round that is over, from a node that is broken into afterwards; also not with a quantum \
+                 computer that records everything today",
+            ]),
+            Section::new("What secure aggregation alone does not promise")
+                .list([format!(
+                    "that a sum over {h} honest agencies hides one of them well: that is what the noise of differential \
+                     privacy is for; that an agency sends a useful vector; that a round ends"
+                )])
+                .say_all((h < 5).then_some(few)),
+        ]
     }
 }
 

@@ -53,7 +53,7 @@ impl Audit {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Export { dir } => {
-                let storage = DataDir::open(&dir.data_dir)?.storage_as_it_is().await?;
+                let storage = dir.open()?.storage_as_it_is().await?;
                 if let Err(error) = storage.check_audit().await {
                     eprintln!("warning: {error}");
                 }
@@ -88,7 +88,7 @@ impl Audit {
             }
             Self::Recover { dir, reason } => {
                 ensure!(!reason.trim().is_empty(), "--reason: say what happened");
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let _lock = dir.lock("audit recover")?;
                 let storage = dir.storage_as_it_is().await?;
                 let at = context::now(&storage).await?.0;

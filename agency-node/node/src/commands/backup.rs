@@ -73,7 +73,7 @@ impl Backup {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Create { dir, out, with_keys } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let made = create(&dir, &out, with_keys).await?;
                 let bytes: u64 = made.files.values().map(|item| item.bytes).sum();
                 println!("{}: {} files, {bytes} bytes", out.display(), made.files.len());

@@ -7,8 +7,6 @@ use clap::Subcommand;
 use super::context::{self, done};
 use super::plan::PlanArgs;
 use super::{Dir, book};
-use crate::aside;
-use crate::data_dir::DataDir;
 
 /// Look at what has been spent of each dataset's privacy budget.
 #[derive(Debug, Subcommand)]
@@ -107,31 +105,28 @@ pub struct Recover {
 impl Budget {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Show { dir, json } => book::show(&DataDir::open(&dir.data_dir)?, json).await,
+            Self::Show { dir, json } => book::show(&dir.open()?, json).await,
             Self::Plan(args) => args.run().await,
             Self::Tighten { dir, dataset, epsilon_limit } => {
-                let dir = DataDir::open(&dir.data_dir)?;
-                let _lock = aside::take(dir.path(), "budget tighten").await?;
+                let (dir, _lock) = dir.alone("budget tighten").await?;
                 book::tighten(&dir, &dataset, epsilon_limit).await?;
                 let event = done("budget tighten", format!("{dataset}: epsilon {epsilon_limit}"));
                 context::note(&dir.storage().await?, &event).await
             }
             Self::Absorb { dir, file, key } => {
-                let dir = DataDir::open(&dir.data_dir)?;
-                let _lock = aside::take(dir.path(), "budget absorb").await?;
+                let (dir, _lock) = dir.alone("budget absorb").await?;
                 book::absorb(&dir, &file, key.as_deref()).await?;
                 let event = done("budget absorb", file.display().to_string());
                 context::note(&dir.storage().await?, &event).await
             }
-            Self::Export { dir } => book::export(&DataDir::open(&dir.data_dir)?).await,
+            Self::Export { dir } => book::export(&dir.open()?).await,
             Self::Verify { dir, export, head } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 book::verify(&dir, export.as_deref(), head.as_deref()).await
             }
             Self::Audit { file, key } => book::audit(&file, &key),
             Self::Recover { dir, how } => {
-                let dir = DataDir::open(&dir.data_dir)?;
-                let _lock = aside::take(dir.path(), "budget recover").await?;
+                let (dir, _lock) = dir.alone("budget recover").await?;
                 let what = match how {
                     Recover { export: Some(file), .. } => {
                         book::recover_from(&dir, &file).await?;

@@ -4,7 +4,6 @@ use clap::Subcommand;
 
 use super::Dir;
 use super::context::{self, done};
-use crate::data_dir::DataDir;
 use crate::session::timestamp;
 use crate::storage::Change;
 
@@ -28,13 +27,13 @@ impl Clock {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Show { dir } => {
-                let storage = DataDir::open(&dir.data_dir)?.storage_as_it_is().await?;
+                let storage = dir.open()?.storage_as_it_is().await?;
                 println!("the system's clock: {}", timestamp());
                 println!("this node goes by:  {}", context::now(&storage).await?.0);
                 Ok(())
             }
             Self::Accept { dir } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let _lock = dir.lock("clock accept")?;
                 let storage = dir.storage_as_it_is().await?;
                 let before = storage.highest_time().await?.unwrap_or_default();

@@ -77,7 +77,7 @@ pub struct CommandContext {
 impl CommandContext {
     /// Reads everything.
     pub async fn open(dir: &Dir) -> anyhow::Result<Self> {
-        Self::of(DataDir::open(&dir.data_dir)?).await
+        Self::of(dir.open()?).await
     }
 
     /// As [`CommandContext::open`], of a directory that is open already.

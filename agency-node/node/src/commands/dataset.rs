@@ -17,9 +17,7 @@ use tributary_wire::DatasetName;
 
 use self::add::BudgetSource;
 use super::Dir;
-use crate::aside;
 use crate::book::ProtectedUnit;
-use crate::data_dir::DataDir;
 use crate::records::Kind;
 use crate::storage::Source;
 
@@ -216,8 +214,7 @@ impl Dataset {
                     Some(other) => BudgetSource::SharedWith(other),
                     None => BudgetSource::Own(add::terms(epsilon_limit, delta)?.for_unit(unit)),
                 };
-                let dir = DataDir::open(&dir.data_dir)?;
-                let _lock = aside::take(dir.path(), "dataset add").await?;
+                let (dir, _lock) = dir.alone("dataset add").await?;
                 let path = std::fs::canonicalize(&path)
                     .with_context(|| format!("dataset file {}", path.display()))?;
                 let mapping = mapping.as_deref().map(check::read_mapping).transpose()?;
@@ -252,38 +249,31 @@ impl Dataset {
                 Ok(())
             }
             Self::Check { dir, name, job, mapping, codes } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let (storage, assets) = (dir.storage().await?, dir.assets());
                 let (name, mapping) = (name.as_str(), mapping.as_deref());
                 let check = check::Check { name, job: &job, mapping, codes, assets };
                 check::check(&storage.datasets().await?, &check)
             }
             Self::Map { dir, name, mapping } => {
-                let dir = DataDir::open(&dir.data_dir)?;
-                let _lock = aside::take(dir.path(), "dataset map").await?;
+                let (dir, _lock) = dir.alone("dataset map").await?;
                 check::map(&dir, &name, mapping.as_deref()).await
             }
             Self::Declare { dir, name, declared_records } => {
-                let dir = DataDir::open(&dir.data_dir)?;
-                let _lock = aside::take(dir.path(), "dataset declare").await?;
+                let (dir, _lock) = dir.alone("dataset declare").await?;
                 declare::declare(&dir, &name, declared_records).await
             }
-            Self::Retire { dir, name, undo } => {
-                retire::retire(&DataDir::open(&dir.data_dir)?, &name, undo).await
-            }
+            Self::Retire { dir, name, undo } => retire::retire(&dir.open()?, &name, undo).await,
             Self::Withdraw { dir, name, reason, yes } => {
-                withdraw::withdraw(&DataDir::open(&dir.data_dir)?, &name, &reason, yes).await
+                withdraw::withdraw(&dir.open()?, &name, &reason, yes).await
             }
             Self::ShareBudget { dir, name, with, leave_nothing } => {
-                let dir = DataDir::open(&dir.data_dir)?;
-                let _lock = aside::take(dir.path(), "dataset share-budget").await?;
+                let (dir, _lock) = dir.alone("dataset share-budget").await?;
                 share::share(&dir, (&name, &with), leave_nothing).await
             }
-            Self::Card { dir, name, action } => {
-                card::card(&DataDir::open(&dir.data_dir)?, &name, &action).await
-            }
+            Self::Card { dir, name, action } => card::card(&dir.open()?, &name, &action).await,
             Self::List { dir } => {
-                let storage = DataDir::open(&dir.data_dir)?.storage().await?;
+                let storage = dir.open()?.storage().await?;
                 let (retired, withdrawn) = (storage.retired().await?, storage.withdrawn().await?);
                 for row in storage.datasets().await? {
                     let how = row.records().map_or_else(|e| e, |r| r.description());

@@ -6,7 +6,6 @@ use anyhow::Context;
 use tributary_daemon::browser;
 
 use super::Dir;
-use crate::data_dir::DataDir;
 use crate::desk::Listening;
 use crate::steward_key::KeyFile;
 
@@ -32,7 +31,7 @@ pub struct Desk {
 
 impl Desk {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let dir = DataDir::open(&self.dir.data_dir)?;
+        let dir = self.dir.open()?;
         if let Some(path) = &self.key {
             KeyFile::look(path)?;
         }

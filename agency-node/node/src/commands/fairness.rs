@@ -47,7 +47,7 @@ pub enum Fairness {
 impl Fairness {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let Self::Records { dir, job, by, top, json } = self;
-        let report = records(&DataDir::open(&dir.data_dir)?, &job, &by, top).await?;
+        let report = records(&dir.open()?, &job, &by, top).await?;
         match json {
             true => println!("{}", serde_json::to_string_pretty(&report)?),
             false => print!("{report}"),

@@ -40,13 +40,13 @@ pub enum Job {
 impl Job {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Show { dir } => show(&DataDir::open(&dir.data_dir)?).await,
+            Self::Show { dir } => show(&dir.open()?).await,
             Self::Checkpoints { dir, evidence } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 super::history::checkpoints(&dir, evidence.as_deref()).await
             }
             Self::Abandon { dir } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let _lock = dir.lock("job abandon")?;
                 abandon(&dir).await
             }

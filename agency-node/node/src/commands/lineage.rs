@@ -55,7 +55,7 @@ struct Registered {
 
 impl Lineage {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let report = report(&DataDir::open(&self.dir.data_dir)?, &self.job).await?;
+        let report = report(&self.dir.open()?, &self.job).await?;
         match self.json {
             true => println!("{}", serde_json::to_string_pretty(&report)?),
             false => print!("{report}"),

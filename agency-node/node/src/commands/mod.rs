@@ -33,6 +33,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use tributary_training::TrainerKind;
 
 use crate::data_dir::DataDir;
+use crate::lock::DirLock;
 
 /// The agency's side of a Tributary federation: trains beside the data, adds differential-privacy
 /// noise, and sends only masked sums. Connects outwards; needs no inbound port.
@@ -59,6 +60,20 @@ pub(crate) struct Dir {
     /// Directory with keys, state and configuration, made by `agency-node enrol`.
     #[arg(long, env = "TRIBUTARY_NODE_DIR", value_name = "DIR")]
     data_dir: PathBuf,
+}
+
+impl Dir {
+    /// The directory, which has to be there.
+    fn open(&self) -> anyhow::Result<DataDir> {
+        DataDir::open(&self.data_dir)
+    }
+
+    /// The same for one command alone: a running daemon pauses as long as the lock is held.
+    async fn alone(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
+        let dir = self.open()?;
+        let lock = crate::aside::take(dir.path(), command).await?;
+        Ok((dir, lock))
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -177,7 +192,7 @@ impl Cli {
         match self.command {
             Command::Enrol(enrol) => enrol.run().await,
             Command::Renew(renew) => renew.run().await,
-            Command::Fingerprint(dir) => renew::fingerprints(&DataDir::open(&dir.data_dir)?),
+            Command::Fingerprint(dir) => renew::fingerprints(&dir.open()?),
             Command::Dataset(dataset) => dataset.run().await,
             Command::Job(job) => job.run().await,
             Command::Lineage(lineage) => lineage.run().await,
@@ -190,26 +205,22 @@ impl Cli {
             Command::Audit(audit) => audit.run().await,
             Command::Clock(clock) => clock.run().await,
             Command::Backup(backup) => backup.run().await,
-            Command::Serve { dir, trainer } => {
-                crate::serve::serve(&DataDir::open(&dir.data_dir)?, trainer).await
-            }
-            Command::Status { dir, json } => {
-                status::status(&DataDir::open(&dir.data_dir)?, json).await
-            }
-            Command::Health { dir, alive } => daemon::health(&DataDir::open(&dir.data_dir)?, alive),
+            Command::Serve { dir, trainer } => crate::serve::serve(&dir.open()?, trainer).await,
+            Command::Status { dir, json } => status::status(&dir.open()?, json).await,
+            Command::Health { dir, alive } => daemon::health(&dir.open()?, alive),
             Command::Budget(budget) => budget.run().await,
             Command::Policy(Policy::Example) => {
                 print!("{}", crate::policy::EXAMPLE);
                 Ok(())
             }
             Command::Policy(Policy::Check(dir)) => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let policy = dir.policy(&dir.config()?)?;
                 println!("the policy is valid");
                 policy.remarks().into_iter().for_each(|remark| println!("note: {remark}"));
                 Ok(())
             }
-            Command::CheckConfig(dir) => check::check(&DataDir::open(&dir.data_dir)?).await,
+            Command::CheckConfig(dir) => check::check(&dir.open()?).await,
             Command::Reference { file } => {
                 print!("{}", file.markdown());
                 Ok(())

@@ -65,11 +65,9 @@ pub enum Model {
 impl Model {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Export { dir, job, out } => {
-                export(&DataDir::open(&dir.data_dir)?, &job, &out).await
-            }
+            Self::Export { dir, job, out } => export(&dir.open()?, &job, &out).await,
             Self::Fetch { dir, job, from } => base::fetch(&dir, &job, from.as_deref()).await,
-            Self::Forget { dir, job } => forget(&DataDir::open(&dir.data_dir)?, &job).await,
+            Self::Forget { dir, job } => forget(&dir.open()?, &job).await,
         }
     }
 }

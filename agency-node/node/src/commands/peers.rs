@@ -11,7 +11,6 @@ use super::context::CommandContext;
 use crate::audit::{self, Event};
 use crate::consent::PeerRow;
 use crate::consent::pins::parse_fingerprint;
-use crate::data_dir::DataDir;
 use crate::storage::Change;
 
 /// Manage this agency's own list of the other agencies' signing keys.
@@ -62,7 +61,7 @@ impl Peers {
         match self {
             Self::List { dir, json } => list(&CommandContext::open(&dir).await?, json).await,
             Self::Fingerprint { dir } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let key = dir.identity()?.verifying_key();
                 println!("{} {}", dir.config()?.agency, key.fingerprint());
                 Ok(())

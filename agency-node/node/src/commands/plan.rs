@@ -14,7 +14,6 @@ use tributary_job::{JobSpec, Operation, Plan};
 
 use super::Dir;
 use crate::book::{Book, DatasetBook, DeltaCost, JobCost, PlannedReleases, ProtectedUnit, largest};
-use crate::data_dir::DataDir;
 
 /// Declared records of an agency where nothing is given; the cost does not depend on it.
 const ASSUMED_RECORDS: u64 = 10_000;
@@ -91,7 +90,7 @@ struct Request {
 impl PlanArgs {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let request = self.request()?;
-        let storage = DataDir::open(&self.dir.data_dir)?.storage().await?;
+        let storage = self.dir.open()?.storage().await?;
         let book = Book::replay(&storage.book().await?)?;
         let wanted = |name: &String| self.dataset.as_ref().is_none_or(|only| only == name);
         let accounts = book.datasets().iter().filter(|(name, _)| wanted(name));

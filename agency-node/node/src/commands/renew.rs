@@ -27,7 +27,7 @@ pub struct Renew {
 impl Renew {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         tributary_transport::install_provider();
-        let dir = DataDir::open(&self.dir.data_dir)?;
+        let dir = self.dir.open()?;
         let _lock = dir.lock("renew")?;
         let config = dir.config()?;
         match self.token_file {

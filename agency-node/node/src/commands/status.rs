@@ -1,10 +1,13 @@
 //! `agency-node status`: whether the daemon does its work, and what waits for whom.
 
 mod overview;
+mod sections;
 mod waiting;
 
+use tributary_pages::in_lines;
 use tributary_transport::{NodeCredentials, certificate};
 
+use self::waiting::Request;
 use super::context;
 use super::daemon::Daemon;
 use crate::config::Config;
@@ -12,7 +15,7 @@ use crate::data_dir::DataDir;
 use crate::disk;
 
 pub(crate) use self::overview::{DatasetState, Overview};
-pub(crate) use self::waiting::Request;
+pub(crate) use self::sections::this_node;
 
 /// Shows the daemon, identity, datasets, the job in progress and what waits.
 ///
@@ -32,8 +35,6 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let key = dir.identity()?.verifying_key();
     let overview = Overview::of(dir, &config, &storage).await?;
     context::warn(overview.clock_problem.as_deref());
-    let for_steward: Vec<_> =
-        overview.requests.iter().filter(|r| r.for_steward).map(ToString::to_string).collect();
     if json {
         let data: Vec<_> = overview
             .datasets
@@ -50,7 +51,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "datasets": data,
             "job": overview.jobs.first().map(|job| &job.spec.name),
             "question": overview.questions.first().map(|job| &job.spec.name),
-            "requests_waiting": for_steward,
+            "requests_waiting": overview.for_steward(),
             "waiting": overview.requests.iter().map(Request::json).collect::<Vec<_>>(),
             "larger_models": crate::trainers::noted(dir.path()),
             "last_refusal": overview.refused, "record_conflicts": overview.contradictions,
@@ -59,77 +60,14 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         println!("{status}");
         return daemon.verdict();
     }
-    println!("agency {} at {}", config.agency, config.aggregator);
-    println!("{}", daemon.line());
-    if let Daemon::Runs(daemon_status) = &daemon
-        && let Some(waits) = &daemon_status.waits
-    {
-        println!("waits: {waits}");
+    let mut node = this_node(dir, &config, &daemon);
+    for problem in overview.problems() {
+        // Mistakes of a file have a line each.
+        let mut lines = problem.lines();
+        node = node.warn(lines.next()).say_all(lines);
     }
-    println!("signing key {}", key.fingerprint());
-    let pinned = tributary_secagg::VerifyingKey::from_hex(&config.aggregator_key)?;
-    println!("aggregator's signing key {}", pinned.fingerprint());
-    println!("{}", certificate_line(dir, &config));
-    for d in &overview.datasets {
-        let spent = match &d.budget {
-            Some(s) if s.unprotected => "no bound: exact sums have left (mode none)".to_owned(),
-            Some(s) => format!("epsilon {:.3} committed", s.committed),
-            None => "no budget".to_owned(),
-        };
-        let since = match (&d.withdrawn, &d.retired) {
-            (Some(since), _) => format!("; withdrawn since {since}"),
-            (None, Some(since)) => format!("; retired since {since}"),
-            (None, None) => String::new(),
-        };
-        let problem = d.problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
-        println!(
-            "dataset {}: {} records declared, {spent}{since}{problem}",
-            d.row.name, d.row.declared_records
-        );
-        d.beyond.iter().for_each(|remark| println!("  warning: {remark}"));
-    }
-    if overview.jobs.is_empty() {
-        println!("in no job");
-    }
-    for job in overview.jobs.iter().chain(&overview.questions) {
-        println!("in job {}: {}", job.spec.name, job.spec.purpose());
-    }
-    overview.contradictions.iter().for_each(|line| println!("ATTENTION: {line}"));
-    match for_steward.as_slice() {
-        [] => println!("no job waits for a data steward"),
-        all => println!("waiting for a data steward: {}; see `requests list`", all.join(", ")),
-    }
-    for request in &overview.requests {
-        println!("  {request}: {}", request.why);
-    }
-    if let Some(trained) = crate::trainers::noted(dir.path()) {
-        println!("larger models are trained {trained}");
-    }
-    if let Some(roster) = overview.roster {
-        println!("keys of other agencies: roster = {roster:?}");
-    }
-    if let Some(problem) = &overview.no_policy {
-        println!("no job can run here: {problem}");
-    }
-    if let Some(refused) = &overview.refused {
-        println!("last refusal: {refused}");
-    }
+    print!("{node}\n{}", in_lines(&overview.sections()));
     daemon.verdict()
-}
-
-/// When the certificate ends and when it is renewed; what is wrong with it, if something is.
-pub(crate) fn certificate_line(dir: &DataDir, config: &Config) -> String {
-    let line = |credentials: NodeCredentials| {
-        let (serial, end) = (credentials.certificate()?.serial, credentials.not_after()?);
-        let (end, due) = (certificate::utc(end), certificate::utc(credentials.renewal_due()?));
-        let renewal = match (&config.tls, credentials.not_after()? < std::time::SystemTime::now()) {
-            (Some(_), _) => "renewed by the agency's own authority".to_owned(),
-            (None, true) => "ENDED: `agency-node renew --token-file` with a new token".to_owned(),
-            (None, false) => format!("renewal due {due}"),
-        };
-        anyhow::Ok(format!("certificate {serial} until {end}; {renewal}"))
-    };
-    dir.credentials(config).and_then(line).unwrap_or_else(|e| format!("certificate: {e:#}"))
 }
 
 fn certificate_json(dir: &DataDir, config: &Config) -> serde_json::Value {

@@ -1,8 +1,7 @@
-//! The catalogue for people at a terminal. Cards hold printable characters alone, so their text stays text.
+//! The catalogue for people, at a terminal and on pages.
 
-use std::fmt::Write as _;
-
-use tributary_job::catalogue::{DatasetCard, card_digest};
+use tributary_job::catalogue::{DatasetCard, Facts, card_digest};
+use tributary_pages::{Section, Table};
 use tributary_secagg::VerifyingKey;
 pub use tributary_value::number::thousands;
 
@@ -23,18 +22,9 @@ const OPEN: [&str; 2] = ["NRES", "GRU"];
 
 /// What was found: each dataset once, with its agencies, the columns that have one of the words, and the reader's own
 /// studies of it.
-pub fn list(entries: &[Entry], words: &str, own: &[StudyStatus]) -> String {
-    let mut names: Vec<&str> = Vec::new();
-    for entry in entries {
-        let name = entry.report.dataset.as_str();
-        if !names.contains(&name) {
-            names.push(name);
-        }
-    }
-    let entries_of = |name: &str| -> Vec<&Entry> {
-        entries.iter().filter(|entry| entry.report.dataset.as_str() == name).collect()
-    };
-    names.into_iter().map(|name| dataset(name, &entries_of(name), words, own)).collect()
+pub fn list(entries: &[Entry], words: &str, own: &[StudyStatus]) -> Vec<Section> {
+    let by_name = grouped(entries.iter().map(|entry| (entry.report.dataset.as_str(), entry)));
+    by_name.into_iter().map(|(name, entries)| dataset(name, &entries, words, own)).collect()
 }
 
 /// Why nothing was found, and what to do.
@@ -81,65 +71,43 @@ pub fn needs_study(entry: &Entry) -> bool {
     })
 }
 
-fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> String {
+fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> Section {
     let records =
         entries.iter().fold(0, |sum: u64, entry| sum.saturating_add(entry.report.declared_records));
     let agencies = match entries.len() {
         1 => "1 agency".to_owned(),
         several => format!("{several} agencies"),
     };
-    let cards = || entries.iter().filter_map(|entry| Some((*entry, entry.card.as_ref()?)));
-    // Each agency calls its own table as it likes.
-    let mut titles: Vec<(&str, Vec<&str>)> = Vec::new();
-    for (entry, card) in cards() {
-        let (title, agency) = (card.title.as_str(), entry.report.agency.as_str());
-        match titles.iter_mut().find(|(known, _)| *known == title) {
-            Some((_, agencies)) => agencies.push(agency),
-            None => titles.push((title, vec![agency])),
-        }
-    }
+    let cards = || {
+        entries
+            .iter()
+            .filter_map(|entry| Some((entry.report.agency.as_str(), entry.card.as_ref()?)))
+    };
+    // Each agency calls its own table as it likes, and has its own terms.
+    let titles = grouped(cards().map(|(agency, card)| (card.title.clone(), agency)));
+    let terms = grouped(cards().map(|(agency, card)| (card.terms.words(), agency)));
+    let whose =
+        |(text, agencies): &(String, Vec<&str>)| format!("{text} ({})", agencies.join(", "));
     let title = match &titles[..] {
         [] => ": no card".to_owned(),
         [(title, _)] => format!(": {title}"),
         _ => String::new(),
     };
-    let mut out = format!("{name}  {agencies}, {} records{title}\n", thousands(records));
-    let mut line = |label: &str, text: String| {
-        if !text.is_empty() {
-            // Writing to a string does not fail.
-            let _ = writeln!(out, "  {label:<10}{text}");
-        }
-    };
     let names: Vec<&str> = entries.iter().map(|entry| entry.report.agency.as_str()).collect();
-    line("agencies", names.join(", "));
+    let mut facts = vec![("agencies", names.join(", "))];
     if titles.len() > 1 {
-        let more = titles.len().saturating_sub(TITLES);
-        for (title, agencies) in titles.iter().take(TITLES) {
-            line("title", format!("{title} ({})", agencies.join(", ")));
-        }
-        line("", if more > 0 { format!("and {more} other titles") } else { String::new() });
+        facts.extend(titles.iter().take(TITLES).map(|title| ("title", whose(title))));
     }
-    // Agencies with the same terms stand together.
-    let mut terms: Vec<(String, Vec<&str>)> = Vec::new();
-    for (entry, card) in cards() {
-        let (words, agency) = (card.terms.words(), entry.report.agency.as_str());
-        match terms.iter_mut().find(|(known, _)| *known == words) {
-            Some((_, agencies)) => agencies.push(agency),
-            None => terms.push((words, vec![agency])),
-        }
+    if titles.len() > TITLES {
+        facts.push(("", format!("and {} other titles", titles.len() - TITLES)));
     }
-    for (words, agencies) in terms {
-        line("terms", format!("{words} ({})", agencies.join(", ")));
-    }
+    facts.extend(terms.iter().map(|terms| ("terms", whose(terms))));
     let mut columns: Vec<String> = Vec::new();
-    for (_, card) in cards() {
-        for (name, column) in search::columns(card, words) {
-            let range = column.range();
-            let shown =
-                if range.is_empty() { name.to_owned() } else { format!("{name} ({range})") };
-            if !columns.contains(&shown) {
-                columns.push(shown);
-            }
+    for (name, column) in cards().flat_map(|(_, card)| search::columns(card, words)) {
+        let range = column.range();
+        let shown = if range.is_empty() { name.to_owned() } else { format!("{name} ({range})") };
+        if !columns.contains(&shown) {
+            columns.push(shown);
         }
     }
     if columns.len() > COLUMNS {
@@ -147,47 +115,47 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
         columns.truncate(COLUMNS);
         columns.push(format!("and {more} more"));
     }
-    line("columns", columns.join(", "));
+    facts.push(("columns", columns.join(", ")));
     for study in own.iter().filter(|study| study.study.dataset == name).take(STUDIES) {
-        line("you", format!("study {}: {}", study.short(), study.in_short()));
+        facts.push(("you", format!("study {}: {}", study.short(), study.in_short())));
     }
-    out
+    let subject = format!("{name}  {agencies}, {} records{title}", thousands(records));
+    Section::new("Dataset").about(&subject).facts(facts)
 }
 
 /// All that is known of one dataset.
-pub fn card(entry: &Entry) -> String {
-    let name = entry.name();
+pub fn card(entry: &Entry) -> Section {
+    let (section, name) = (Section::new("What it is"), entry.name());
+    let records = thousands(entry.report.declared_records);
     let Some(card) = &entry.card else {
-        let records = thousands(entry.report.declared_records);
-        return format!("{name}: {records} records declared; the agency has published no card\n");
+        let forged = "There is a card, which is not valid and is left out.";
+        return section
+            .about(&format!("{name}: {records} records declared; the agency has published no card"))
+            .warn(entry.is_forged().then_some(forged));
     };
-    let mut out = format!("{name}: {}\n", card.title);
-    let mut line = |label: &str, text: &str| {
-        if !text.is_empty() {
-            let _ = writeln!(out, "  {label:<12}{text}");
-        }
-    };
-    facts(entry, card).iter().for_each(|(label, text)| line(label, text));
-    for (name, column) in &card.columns {
-        let about = [column.range(), column.about.clone()];
-        let about: Vec<String> = about.into_iter().filter(|text| !text.is_empty()).collect();
-        let text = format!("{name}: {}", about.join("; "));
-        line("column", text.trim_end_matches([':', ' ']));
-    }
-    out
-}
-
-/// What a card says besides its title and its columns, each with a word for it. Some may be empty.
-pub fn facts(entry: &Entry, card: &DatasetCard) -> Vec<(&'static str, String)> {
-    let (records, facts) = (thousands(entry.report.declared_records), &card.facts);
     let text = entry.report.card.as_ref().map(|(text, _)| text.as_slice()).unwrap_or_default();
     let hash = hex::encode(card_digest(text).0);
-    let key = VerifyingKey(entry.report.signing_key).fingerprint();
     let hash = hash.get(..12).unwrap_or_default();
-    let mut all = card.in_words();
-    let records = format!("{records} declared; the budget protects each {}", facts.unit);
-    all.insert(1, ("records", records));
-    let version = format!("version {} of {}, signed with {key}", facts.version, facts.date);
-    all.push(("card", format!("{hash}, {version}")));
-    all
+    let key = VerifyingKey(entry.report.signing_key).fingerprint();
+    let Facts { unit, version, date, .. } = &card.facts;
+    let mut facts = card.in_words();
+    facts.insert(1, ("records", format!("{records} declared; the budget protects each {unit}")));
+    facts.push(("card", format!("{hash}, version {version} of {date}, signed with {key}")));
+    let columns = card.columns.iter();
+    let columns =
+        columns.map(|(name, column)| [name.clone(), column.range(), column.about.clone()]);
+    let table = Table::of_words("Columns of the dataset", ["column", "range", "about"]);
+    section.about(&format!("{name}: {}", card.title)).facts(facts).table(table.rows(columns))
+}
+
+/// Values by their keys, which are in the order in which they come first.
+fn grouped<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let mut groups: Vec<(K, Vec<V>)> = Vec::new();
+    for (key, value) in pairs {
+        match groups.iter_mut().find(|(known, _)| *known == key) {
+            Some((_, values)) => values.push(value),
+            None => groups.push((key, vec![value])),
+        }
+    }
+    groups
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow};
 use clap::Subcommand;
 use tributary_job::catalogue::{Asked, Study};
+use tributary_pages::in_lines;
 use tributary_value::calendar::utc_day;
 
 use super::target::TargetArgs;
@@ -78,7 +79,7 @@ impl Access {
                 if json {
                     println!("{}", serde_json::to_string(&status)?);
                 } else {
-                    print!("{}", status.to_text());
+                    print!("{}", in_lines(&status.sections()));
                 }
                 Ok(())
             }
@@ -88,7 +89,7 @@ impl Access {
                 if json {
                     println!("{}", serde_json::to_string_pretty(&studies)?);
                 } else {
-                    studies.iter().for_each(|study| print!("{}", study.to_text()));
+                    studies.iter().for_each(|study| print!("{}", in_lines(&study.sections())));
                 }
                 Ok(())
             }

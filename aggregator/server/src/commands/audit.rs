@@ -45,7 +45,7 @@ impl Audit {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Export { dir } => {
-                let store = DataDir::open(&dir.data_dir)?.store().await?;
+                let store = dir.open()?.store().await?;
                 store.own_record().await?.iter().for_each(|line| println!("{line}"));
                 Ok(())
             }

@@ -47,7 +47,7 @@ impl Backup {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Create { dir, out, with_keys } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let made = backup::create(&dir, &out, with_keys, unix_now()).await?;
                 let event = Act::BackupMade { keys: with_keys };
                 Actor::local(&dir)?.note(&dir.store().await?, event).await?;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, ensure};
 use clap::{Subcommand, ValueEnum};
 use serde_json::Value;
+use tributary_pages::in_lines;
 use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 use tributary_wire::limits::MAX_TEXT_CHARS;
@@ -88,7 +89,8 @@ impl Catalogue {
                 } else if found.is_empty() {
                     println!("{}", text::nothing(&words));
                 } else {
-                    print!("{}", text::list(&found, &words, &own_studies(&mut client).await));
+                    let own = own_studies(&mut client).await;
+                    print!("{}", in_lines(&text::list(&found, &words, &own)));
                 }
                 Ok(())
             }
@@ -104,10 +106,9 @@ impl Catalogue {
                 };
                 let shown = match format {
                     Format::Text => {
-                        print!("{}", text::card(entry));
-                        if let Some(access) = text::access(entry, &own_studies(&mut client).await) {
-                            println!("  {:<12}{access}", "you");
-                        }
+                        let access = text::access(entry, &own_studies(&mut client).await);
+                        let card = text::card(entry).facts(access.map(|access| ("you", access)));
+                        print!("{}", in_lines(&[card]));
                         return Ok(());
                     }
                     Format::Json => entry.to_json(),

@@ -69,7 +69,7 @@ impl CertificateCommand {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::List { dir, all } => {
-                let store = DataDir::open(&dir.data_dir)?.store().await?;
+                let store = dir.open()?.store().await?;
                 let now = unix_now();
                 for c in store.certificates().await? {
                     if all || c.certificate.ends_at >= now {
@@ -105,9 +105,9 @@ fn line(c: &Certificate, now: i64) -> String {
 impl Ca {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Status { dir } => status(&DataDir::open(&dir.data_dir)?).await,
+            Self::Status { dir } => status(&dir.open()?).await,
             Self::Rotate { dir, name } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let next = authorities::rotate(&dir, &name, SystemTime::now())?;
                 let event = Act::AuthorityRotated { authority: next.to_string() };
                 Actor::local(&dir)?.note(&dir.store().await?, event).await?;
@@ -116,7 +116,7 @@ impl Ca {
                 Ok(())
             }
             Self::Retire { dir, force } => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let store = dir.store().await?;
                 let loaded = Authorities::load(&dir)?;
                 let behind = match loaded.next() {

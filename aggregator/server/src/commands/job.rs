@@ -4,9 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Subcommand;
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_job::JobSpec;
-use tributary_job::draft::{FAMILIES, Kind, Promise};
+use tributary_pages::in_lines;
 use tributary_wire::Text;
 use tributary_wire::control::{Arrangement, Wanted};
 
@@ -31,31 +30,8 @@ pub enum JobCommand {
     New {
         #[command(flatten)]
         target: TargetArgs,
-        /// The dataset, by the name that agencies have for it.
-        dataset: String,
-        /// What is to be predicted.
-        #[arg(long = "target", value_name = "COLUMN")]
-        column: String,
-        /// How long each record was followed, where the target says whether something happened: then it is learned when it
-        /// does.
-        #[arg(long, value_name = "COLUMN")]
-        duration: Option<String>,
-        /// What that column holds, where its bounds or values could mean several things.
-        #[arg(long, value_name = "KIND",
-            value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
-        kind: Option<Kind>,
-        /// Of a count, the column that says how long, or how much, was counted.
-        #[arg(long, value_name = "COLUMN")]
-        exposure: Option<String>,
-        /// Which person a record belongs to, where people have several: then it is persons who are hidden.
-        #[arg(long, value_name = "COLUMN")]
-        person: Option<String>,
-        /// Epsilon of the differential privacy, or `none` for a model without.
-        #[arg(long, value_name = "E", default_value_t)]
-        epsilon: Promise,
-        /// The model family [default: trees, or mlp (cox with --duration) where records are few for the promise].
-        #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
-        family: Option<String>,
+        #[command(flatten)]
+        wish: Wish,
     },
     /// Check a job file and queue it. Prints the job's identifier as the last line.
     Submit {
@@ -153,34 +129,14 @@ pub(super) struct JobTarget {
 impl JobCommand {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::New {
-                target,
-                dataset,
-                column,
-                duration,
-                kind,
-                exposure,
-                person,
-                epsilon,
-                family,
-            } => {
+            Self::New { target, wish } => {
                 let (mut client, wanted) =
                     (target.open().await?, |words: &str| Wanted::Words(Text::clipped(words)));
-                let mut entries = client.find(wanted(&dataset)).await?;
-                if first_job::of_dataset(&entries, &dataset).next().is_none() {
+                let mut entries = client.find(wanted(&wish.dataset)).await?;
+                if first_job::of_dataset(&entries, &wish.dataset).next().is_none() {
                     // Among all there may be one with nearly that name.
                     entries = client.find(wanted("")).await?;
                 }
-                let wish = Wish {
-                    dataset,
-                    target: column,
-                    duration,
-                    kind,
-                    exposure,
-                    person,
-                    epsilon,
-                    family,
-                };
                 let (text, notes) =
                     first_job::write(&wish, &entries).map_err(anyhow::Error::msg)?;
                 notes.iter().for_each(|note| eprintln!("note: {note}"));
@@ -217,7 +173,7 @@ impl JobCommand {
                 if json {
                     println!("{}", serde_json::to_string(&status)?);
                 } else {
-                    println!("{}", status.to_text());
+                    print!("{}", in_lines(&[status.section()]));
                 }
                 Ok(())
             }

@@ -55,6 +55,13 @@ struct Dir {
     data_dir: PathBuf,
 }
 
+impl Dir {
+    /// The directory, which has to be there.
+    fn open(&self) -> anyhow::Result<DataDir> {
+        DataDir::open(&self.data_dir)
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Create a data directory: certificate authority, signing key, configuration.
@@ -167,9 +174,9 @@ impl Cli {
     pub async fn run(self) -> anyhow::Result<()> {
         match self.command {
             Command::Init(init) => init.run().await,
-            Command::Serve(dir) => crate::serve::serve(DataDir::open(&dir.data_dir)?).await,
+            Command::Serve(dir) => crate::serve::serve(dir.open()?).await,
             Command::CheckConfig(dir) => {
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let config = dir.config()?;
                 dir.identity()?;
                 crate::trust::check(&dir, &config)?;
@@ -179,9 +186,7 @@ impl Cli {
                 println!("{} is valid", dir.config_file().display());
                 Ok(())
             }
-            Command::Status { dir, json } => {
-                status::status(&DataDir::open(&dir.data_dir)?, json).await
-            }
+            Command::Status { dir, json } => status::status(&dir.open()?, json).await,
             Command::Enrol(enrol) => enrol.run().await,
             Command::Node(node) => node.run().await,
             Command::Role(role) => role.run().await,

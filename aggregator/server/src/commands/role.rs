@@ -11,7 +11,6 @@ use super::Dir;
 use super::node::{revoke, token};
 use super::target::TargetArgs;
 use crate::client;
-use crate::data_dir::DataDir;
 use crate::portal::links;
 
 /// Give people a role, or take it away.
@@ -83,14 +82,14 @@ impl RoleCommand {
             }
             Self::Link { dir, member } => {
                 let member = person(&member)?;
-                let dir = DataDir::open(&dir.data_dir)?;
+                let dir = dir.open()?;
                 let link = super::portal::link(&dir, &member, links::HANDED_OVER).await?;
                 eprintln!("signs {member} in, once and within an hour; hand it over safely:");
                 println!("{}", *link);
                 Ok(())
             }
             Self::List { dir } => {
-                let store = DataDir::open(&dir.data_dir)?.store().await?;
+                let store = dir.open()?.store().await?;
                 for person in store.persons().await? {
                     let state = if person.revoked_at.is_some() { "revoked" } else { "enrolled" };
                     println!("{:<32} {state}", person.member);

@@ -1,11 +1,11 @@
 //! `aggregator status`: whether the service runs, who is connected, and where the jobs stand.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use anyhow::bail;
 use serde_json::json;
 use tributary_daemon::disk::{self, DiskCause};
+use tributary_pages::{Section, Table, in_lines};
 use tributary_store::{Agency, Certificate, Connected, JobState};
 use tributary_value::calendar::utc;
 
@@ -59,7 +59,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         let release_key = release::key::fingerprint(dir);
         let release_key =
             release_key.unwrap_or_else(|error| Some(format!("not usable: {error:#}")));
-        print!("{}", overview.to_text(&key.to_string(), release_key.as_deref()));
+        print!("{}", in_lines(&overview.sections(&key.to_string(), release_key.as_deref())));
     }
     if overview.service.is_some() {
         return match overview.problem {
@@ -104,59 +104,60 @@ impl Overview {
         })
     }
 
-    fn to_text(&self, key: &str, release_key: Option<&str>) -> String {
+    fn sections(&self, key: &str, release_key: Option<&str>) -> Vec<Section> {
         let state = match (&self.service, &self.problem) {
             (Some(_), None) => "serving",
             (Some(_), Some(_)) => "cannot write its state",
             (None, _) => "not running",
         };
-        let mut out = format!("aggregator at {}: {state}\n", self.config.listen);
-        let mut line = |text: String| {
-            // Writing to a string does not fail.
-            let _ = writeln!(out, "{text}");
+        let since = |Service { process, since, .. }: &Service| {
+            format!("running since {} as process {process}", utc(*since))
         };
-        if let Some(Service { process, since, .. }) = &self.service {
-            line(format!("running since {} as process {process}", time(*since)));
-        }
-        self.problem.iter().for_each(|problem| line(problem.clone()));
-        if let Some(portal) = self.portal() {
-            line(format!("web pages at {portal}; `aggregator portal` opens them"));
-        }
-        line(format!("signing key {key}"));
-        release_key.into_iter().for_each(|key| line(format!("release key {key}")));
-        let enrolled: Vec<&Agency> =
-            self.agencies.iter().filter(|a| a.revoked_at.is_none()).collect();
-        line(format!("{} agencies enrolled", enrolled.len()));
-        if self.service.is_some() {
-            line(format!("{} agencies connected", self.connected.len()));
-            for Connected { agency, since, software } in &self.connected {
-                line(format!("  {agency:<24} since {}, version {software}", time(*since)));
-            }
-            let there = |a: &&&Agency| !self.connected.iter().any(|c| c.agency == a.name);
-            let words = |a: &&Agency| match self.away.get(&a.name) {
-                _ if self.shut_out.contains(&a.name) => {
-                    format!("{} (no valid certificate known)", a.name)
-                }
-                Some(since) => format!("{} ({})", a.name, stays_away(*since)),
-                None => a.name.clone(),
-            };
-            let missing: Vec<String> = enrolled.iter().filter(there).map(words).collect();
-            if !missing.is_empty() {
-                line(format!("  not connected: {}", missing.join(", ")));
-            }
-            if !self.jobs.iter().any(|job| job.state == JobState::Training) {
-                line("no job runs".to_owned());
-            }
-        }
+        let portal = |portal| format!("web pages at {portal}; `aggregator portal` opens them");
+        let service = Section::new("The service")
+            .about(&format!("aggregator at {}: {state}", self.config.listen))
+            .say_all(self.service.as_ref().map(since))
+            .warn(&self.problem)
+            .say_all(self.portal().map(portal))
+            .say(format!("signing key {key}"))
+            .say_all(release_key.map(|key| format!("release key {key}")));
+
         let is_over = |job: &&JobStatus| matches!(job.state, JobState::Done | JobState::Failed);
         let earlier = self.jobs.iter().filter(is_over).count().saturating_sub(OVER);
+        let runs = self.jobs.iter().any(|job| job.state == JobState::Training);
+        let jobs = Section::new("Jobs")
+            .say_all((self.service.is_some() && !runs).then_some("no job runs"))
+            .say_all(
+                (earlier > 0).then(|| format!("{earlier} earlier jobs: `aggregator job list`")),
+            );
         let newest = self.jobs.iter().filter(is_over).skip(earlier);
-        let open = self.jobs.iter().filter(|job| !is_over(job));
-        newest.chain(open).for_each(|job| line(job.to_text()));
-        if earlier > 0 {
-            line(format!("and {earlier} earlier jobs: `aggregator job list`"));
+        let shown = newest.chain(self.jobs.iter().filter(|job| !is_over(job)));
+        [service, self.members(), jobs].into_iter().chain(shown.map(JobStatus::section)).collect()
+    }
+
+    /// Who is enrolled, and who of them is there.
+    fn members(&self) -> Section {
+        let enrolled = || self.agencies.iter().filter(|a| a.revoked_at.is_none());
+        let section =
+            Section::new("Agencies").say(format!("{} agencies enrolled", enrolled().count()));
+        if self.service.is_none() {
+            return section;
         }
-        out
+        let row = |c: &Connected| [c.agency.clone(), utc(c.since), c.software.clone()];
+        let sessions = Table::of_words("Connected agencies", ["agency", "since", "version"]);
+        let is_missing = |a: &&Agency| !self.connected.iter().any(|c| c.agency == a.name);
+        let words = |Agency { name, .. }: &Agency| match self.away.get(name) {
+            _ if self.shut_out.contains(name) => format!("{name} (no valid certificate known)"),
+            Some(since) => format!("{name} ({})", stays_away(*since)),
+            None => name.clone(),
+        };
+        let missing: Vec<String> = enrolled().filter(is_missing).map(words).collect();
+        section
+            .say(format!("{} agencies connected", self.connected.len()))
+            .table(sessions.rows(self.connected.iter().map(row)))
+            .say_all(
+                (!missing.is_empty()).then(|| format!("not connected: {}", missing.join(", "))),
+            )
     }
 }
 
@@ -169,14 +170,16 @@ fn shut_out(certificates: &[Certificate], now: i64) -> BTreeSet<String> {
     all.filter(|member| !valid.contains(member)).cloned().collect()
 }
 
-fn time(seconds: i64) -> String {
-    utc(seconds)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use tributary_store::NewCertificate;
+
+    impl Overview {
+        fn to_text(&self, key: &str, release_key: Option<&str>) -> String {
+            in_lines(&self.sections(key, release_key))
+        }
+    }
 
     fn overview(service: Option<Service>) -> Overview {
         let config = "listen = \"127.0.0.1:7443\"\nhosts = [\"localhost\"]\n";
@@ -208,9 +211,9 @@ mod tests {
         for expected in [
             "aggregator at 127.0.0.1:7443: serving\n",
             "running since 1970-01-01T00:00:00Z as process 7",
-            "signing key KEY\n2 agencies enrolled\n1 agencies connected\n",
-            "since 1970-01-01T00:01:00Z, version 0.1.0",
-            "not connected: nasa\nno job runs\n",
+            "signing key KEY\n\nAGENCIES\n  2 agencies enrolled\n  1 agencies connected\n",
+            "nih     1970-01-01T00:01:00Z  0.1.0\n",
+            "not connected: nasa\n\nJOBS\n  no job runs\n",
         ] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
@@ -256,12 +259,12 @@ mod tests {
             text.starts_with("aggregator at 127.0.0.1:7443: cannot write its state\n"),
             "{text}"
         );
-        assert!(text.contains("\nthere is no room left in /x\n"), "{text}");
+        assert!(text.contains("\n  ATTENTION: there is no room left in /x\n"), "{text}");
         assert_eq!(full.to_json()["problem"], "there is no room left in /x");
 
         let down = overview(None);
         let text = down.to_text("KEY", Some("OTHER"));
-        assert!(text.contains("signing key KEY\nrelease key OTHER\n"), "{text}");
+        assert!(text.contains("signing key KEY\n  release key OTHER\n"), "{text}");
         assert!(text.starts_with("aggregator at 127.0.0.1:7443: not running\n"), "{text}");
         assert!(!text.contains("connected"), "{text}");
         assert_eq!(down.to_json()["serving"], false);

@@ -2,13 +2,12 @@
 //!
 //! Must not know: the store and the connections.
 
-use std::fmt::Write as _;
-
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tributary_job::Operation;
 use tributary_job::catalogue::{Study, study_digest};
+use tributary_pages::{Section, Table};
 use tributary_store::former::member_of;
 use tributary_value::calendar::{utc, utc_day};
 use tributary_wire::session::StudyAnswer;
@@ -177,8 +176,8 @@ impl StudyStatus {
         format!("{short}  {dataset}  {stands}  {}  {title}", self.submitter)
     }
 
-    /// What it says besides its title, each with a word for it.
-    pub fn facts(&self) -> Vec<(&'static str, String)> {
+    /// What is asked for, and what the agencies say.
+    pub fn sections(&self) -> [Section; 2] {
         let study = &self.study;
         let commercial = if study.commercial { "commercial" } else { "not commercial" };
         let ethics = match study.ethics.as_str() {
@@ -187,7 +186,7 @@ impl StudyStatus {
         };
         let operations = study.operations.iter().copied().map(Operation::name);
         let operations = operations.collect::<Vec<_>>().join(", ");
-        vec![
+        let facts = [
             ("hash", self.hash.clone()),
             ("dataset", study.dataset.clone()),
             ("asked by", format!("{} on {}", self.submitter, study.asked.on)),
@@ -202,19 +201,17 @@ impl StudyStatus {
                 },
             ),
             ("stands", self.in_short()),
-        ]
-    }
-
-    /// Lines for people.
-    pub fn to_text(&self) -> String {
-        let mut out = format!("{}: {}\n", self.short(), self.study.title);
-        let mut line = |label: &str, text: &str| {
-            // Writing to a string does not fail.
-            let _ = writeln!(out, "  {label:<14}{text}");
+        ];
+        let row = |one: &AgencyStanding| {
+            [one.agency.clone(), one.words(), one.since.map(utc_day).unwrap_or_default()]
         };
-        self.facts().iter().for_each(|(label, text)| line(label, text));
-        self.agencies.iter().for_each(|one| line(&one.agency, &one.words()));
-        out
+        let answers = Table::of_words("What each agency says", ["agency", "says", "since"]);
+        let subject = format!("{}: {}", self.short(), study.title);
+        [
+            Section::new("What is asked for").about(&subject).facts(facts),
+            Section::new("What the agencies say")
+                .table(answers.rows(self.agencies.iter().map(row))),
+        ]
     }
 
     /// From an aggregator elsewhere. What a terminal would obey and not show becomes a blank.

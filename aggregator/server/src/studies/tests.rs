@@ -210,13 +210,13 @@ async fn each_agency_stands_where_its_newest_answer_says() {
     let why = status.lacks("cdc").unwrap();
     assert!(why.contains("was approved until 1970-01-01 00:00 UTC"), "{why}");
     assert!(status.lacks("doe").unwrap().contains("not sent"));
-    let text = status.to_text();
+    let text = tributary_pages::in_lines(&status.sections());
     for line in [
         format!("{}: Delays by hour\n", &asked.to_string()[..12]),
-        format!("  hash          {asked}\n"),
-        format!("  nih           approved until {}\n", utc_day(later - 1)),
-        "  va            refused by a data steward there\n".to_owned(),
-        "  stands        approved by 1 of 3; ends 2999-01-01\n".to_owned(),
+        format!("  hash      {asked}\n"),
+        format!("  nih     approved until {}  ", utc_day(later - 1)),
+        "  va      refused by a data steward there  ".to_owned(),
+        "  stands    approved by 1 of 3; ends 2999-01-01\n".to_owned(),
     ] {
         assert!(text.contains(&line), "{line}{text}");
     }

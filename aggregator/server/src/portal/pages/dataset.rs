@@ -5,8 +5,6 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use maud::{Markup, html};
-use tributary_job::catalogue::DatasetCard;
-use tributary_pages::{Table, facts};
 use tributary_wire::control::Wanted;
 
 use super::{Here, ask};
@@ -34,12 +32,10 @@ pub async fn page(
 ) -> Result<PageContent, Problem> {
     let entry = entry(&portal, &agency, &dataset).await?;
     let (name, access) = (entry.name(), access(&portal, &visitor, &entry).await?);
-    let main = match &entry.card {
-        Some(card) => html! {
-            p.lead { (name) }
-            section { h2 { "What it is" } (facts(&text::facts(&entry, card))) }
-            @if !card.columns.is_empty() { section { h2 { "Columns" } (columns(card)) } }
-            (access)
+    let main = html! {
+        (text::card(&entry))
+        (access)
+        @if entry.card.is_some() {
             section {
                 h2 { "For programs" }
                 ul {
@@ -48,14 +44,7 @@ pub async fn page(
                     }
                 }
             }
-        },
-        None => html! {
-            p { (text::card(&entry)) }
-            @if entry.is_forged() {
-                p.problem { "There is a card, which is not valid and is left out." }
-            }
-            (access)
-        },
+        }
     };
     let title = entry.card.as_ref().map_or(name, |card| card.title.clone());
     Ok(PageContent::new(title, main))
@@ -122,10 +111,4 @@ async fn access(portal: &Portal, visitor: &Visitor, entry: &Entry) -> Result<Mar
             }
         }
     })
-}
-
-fn columns(card: &DatasetCard) -> Table {
-    let rows = card.columns.iter();
-    let rows = rows.map(|(name, column)| [name.clone(), column.range(), column.about.clone()]);
-    Table::of_words("Columns of the dataset", ["column", "range", "about"]).rows(rows)
 }

@@ -9,7 +9,7 @@ use tributary_job::JobSpec;
 use tributary_job::evaluation::{Interval, Measured, SQUARED_ERROR};
 use tributary_model::card::Fairness;
 use tributary_pages::rounds::{self, Reading};
-use tributary_pages::{Table, facts, scrolling};
+use tributary_pages::{Section, Table, scrolling};
 use tributary_store::JobState;
 
 use super::Here;
@@ -19,7 +19,6 @@ use crate::portal::figures::Figures;
 use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
-use crate::status::JobStatus;
 use crate::{arrange, fairness, operations};
 
 /// Seconds between two looks at a job that trains, and at one that waits.
@@ -62,15 +61,12 @@ pub async fn page(
     let spec = JobSpec::from_toml(&job.specification).ok();
     let is_question = spec.as_ref().is_some_and(|spec| spec.query.is_some());
     let main = html! {
-        // A question is described below.
-        @if let Some(spec) = spec.as_ref().filter(|_| !is_question) { p.lead { (spec.description) } }
-        section { h2 { "Where it stands" } (progress(&status)) }
+        // The page has its name already.
+        (status.section().about(&status.stands()))
         @if let Some(spec) = &spec {
-            @if let Some(question) = &spec.query {
-                section { h2 { "What it asks" } @for line in question.in_words() { p { (line) } } }
-            }
-            section { h2 { "Agencies" } (agencies(spec, &status)) }
-            section { h2 { "What it costs" } (costs(spec, &figures)) }
+            @if let Some(question) = &spec.query { (Section::new("What it asks").say_all(question.in_words())) }
+            (Section::new("Agencies").say(spec.agencies.join(", ")))
+            (costs(spec, &figures))
         }
         @if let Ok(figures) = &figures { (quality(figures)) }
         @for part in groups.iter().flat_map(Fairness::sections) { (part) }
@@ -94,57 +90,26 @@ pub async fn page(
     Ok(PageContent { reload, ..PageContent::new(status.id.clone(), main) })
 }
 
-fn progress(status: &JobStatus) -> Markup {
-    let step = match status.state {
-        JobState::Training => format!("{}, attempt {}", status.step, status.attempt),
-        _ => String::new(),
-    };
-    facts(&[
-        ("state", status.stands()),
-        ("step", step),
-        ("reason", status.reason.clone()),
-        ("before it", status.before.join(", ")),
-        ("hash at agencies", status.short_hash()),
-        ("submitted by", status.submitted()),
-        ("goes on from", status.from_job.clone().unwrap_or_default()),
-    ])
-}
-
-fn agencies(spec: &JobSpec, status: &JobStatus) -> Markup {
-    let is_in = |all: &[String], agency: &String| all.contains(agency);
-    let stands = |agency: &String| match status.sits_out.get(agency) {
-        Some(why) => format!("sits out: {why}"),
-        None if is_in(&status.missing, agency) => "not connected".to_owned(),
-        None if is_in(&status.asked, agency) => "has not answered the offer".to_owned(),
-        None if is_in(&status.waiting_for, agency) => "is waited for".to_owned(),
-        None if is_in(&status.survivors_last, agency) => "in the last sum".to_owned(),
-        None => String::new(),
-    };
-    let rows = spec.agencies.iter().map(|agency| [agency.clone(), stands(agency)]);
-    let table = Table::of_words("Agencies of the job", ["agency", "stands"]).rows(rows);
-    html! { p.note { "Each with its dataset " (spec.dataset) "." } (table) }
-}
-
-fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Markup {
+fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Section {
+    let (section, promise) = (Section::new("What it costs"), spec.privacy.mode.promise());
     let figures = match figures {
         Ok(figures) => figures,
-        Err(error) => return html! { p.problem { (format!("This cannot be said: {error:#}")) } },
+        Err(error) => return section.warn([format!("This cannot be said: {error:#}")]),
     };
     let Some(reserved) = figures.reserved else {
-        return html! { p { "No budget, since no noise is added: it " (spec.privacy.mode.promise()) "." } };
+        return section.say(format!("No budget, since no noise is added: it {promise}."));
     };
     let (most, delta) = (reserved.epsilon, reserved.delta);
     let spent = figures.spent.last().map(|spent| format!("{spent:.3} of it, by the record"));
-    html! {
-        p { "It " (spec.privacy.mode.promise()) "." }
-        (facts(&[
+    let drawing = (spent.is_some() && figures.rounds > 1)
+        .then(|| rounds::spent(&figures.spent, most, figures.rounds));
+    section
+        .say(format!("It {promise}."))
+        .facts([
             ("epsilon", format!("at most {most:.3} at delta {delta:e}, of every agency's budget")),
             ("spent", spent.unwrap_or_default()),
-        ]))
-        @if !figures.spent.is_empty() && figures.rounds > 1 {
-            (drawing("Privacy spent by round", rounds::spent(&figures.spent, most, figures.rounds)))
-        }
-    }
+        ])
+        .drawings(drawing.map(|svg| ("Privacy spent by round".to_owned(), svg)))
 }
 
 /// What evaluations have said: the AUC of a binary model, what is explained where the label is a number or a count, the
@@ -184,7 +149,7 @@ fn quality(figures: &Figures) -> Markup {
                     p.note { "On records that the agencies hold out, with 95 % intervals: records and noise." }
                 }
                 @if readings.len() > 1 {
-                    (drawing("Quality by round", rounds::held_out(&readings, measure, figures.rounds)))
+                    (scrolling("Quality by round", &PreEscaped(rounds::held_out(&readings, measure, figures.rounds))))
                     details { summary { "The same as a table" } (table) }
                 } @else if !readings.is_empty() {
                     (table)
@@ -192,8 +157,4 @@ fn quality(figures: &Figures) -> Markup {
             }
         }
     }
-}
-
-fn drawing(label: &str, svg: String) -> Markup {
-    scrolling(label, &PreEscaped(svg))
 }

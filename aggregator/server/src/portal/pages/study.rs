@@ -4,9 +4,8 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use maud::html;
 use tributary_job::JobSpec;
-use tributary_pages::{Table, Text, facts};
+use tributary_pages::{Table, Text};
 use tributary_store::{Job, Store};
-use tributary_value::calendar::utc_day;
 
 use super::Here;
 use super::close::may_close;
@@ -16,7 +15,7 @@ use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
 use crate::status::JobStatus;
-use crate::studies::{self, AgencyStanding, StudyStatus};
+use crate::studies;
 
 /// The page.
 ///
@@ -39,8 +38,7 @@ pub async fn page(
         && visitor.owns(&study.submitter)
         && portal.admits(&visitor, "/ask");
     let main = html! {
-        section { h2 { "What is asked for" } (facts(&study.facts())) }
-        section { h2 { "What the agencies say" } (agencies(&study)) }
+        @for section in study.sections() { (section) }
         section {
             h2 { "Its jobs" }
             @if jobs.is_empty() { p { "No job has named it yet." } } @else { (list(&jobs)) }
@@ -68,14 +66,6 @@ async fn jobs(store: &Store, hash: &str) -> Result<Vec<(JobStatus, bool)>, Opera
         Some((positions.status(job), spec.query.is_some()))
     };
     Ok(store.jobs().await?.iter().rev().filter_map(of).collect())
-}
-
-fn agencies(study: &StudyStatus) -> Table {
-    let row = |one: &AgencyStanding| {
-        [one.agency.clone(), one.words(), one.since.map(utc_day).unwrap_or_default()]
-    };
-    let table = Table::of_words("What each agency says", ["agency", "says", "since"]);
-    table.rows(study.agencies.iter().map(row))
 }
 
 fn list(jobs: &[(JobStatus, bool)]) -> Table {

@@ -1,0 +1,146 @@
+//! How a node stands, in words: told once for `agency-node status` and for the desk's first page.
+
+use tributary_job::Manifest;
+use tributary_pages::{Section, Table, Text};
+use tributary_secagg::VerifyingKey;
+use tributary_transport::{NodeCredentials, certificate};
+
+use super::overview::{DatasetState, Overview};
+use super::waiting::Request;
+use crate::commands::daemon::Daemon;
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::trainers;
+
+/// Who the node is, and what its daemon says. Needs no database.
+pub(crate) fn this_node(dir: &DataDir, config: &Config, daemon: &Daemon) -> Section {
+    let waits = match daemon {
+        Daemon::Runs(status) => status.waits.as_ref(),
+        Daemon::Down(_) => None,
+    };
+    let own = dir.identity().ok().map(|identity| identity.verifying_key());
+    let pinned = VerifyingKey::from_hex(&config.aggregator_key).ok();
+    let trained = trainers::noted(dir.path());
+    Section::new("This node")
+        .about(&format!("agency {} at {}", config.agency, config.aggregator))
+        .say(daemon.line())
+        .say_all(waits.map(|waits| format!("waits: {waits}")))
+        .say_all(own.map(|key| format!("signing key {}", key.fingerprint())))
+        .say_all(pinned.map(|key| format!("aggregator's signing key {}", key.fingerprint())))
+        .say(certificate_line(dir, config))
+        .say_all(trained.map(|trained| format!("larger models are trained {trained}")))
+}
+
+impl Overview {
+    /// What somebody has to look after.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let no_policy = self.no_policy.iter().map(|why| format!("no job can run here: {why}"));
+        let mut all: Vec<String> = no_policy.chain(self.contradictions.clone()).collect();
+        for DatasetState { row, problem, beyond, .. } in &self.datasets {
+            let problems = problem.iter().chain(beyond);
+            all.extend(problems.map(|problem| format!("dataset {}: {problem}", row.name)));
+        }
+        all
+    }
+
+    /// What waits, what runs and what is spent.
+    pub(crate) fn sections(&self) -> [Section; 3] {
+        [self.waiting(), self.running(), self.spent()]
+    }
+
+    /// Jobs and studies that wait for a data steward, by name.
+    pub(super) fn for_steward(&self) -> Vec<String> {
+        self.requests.iter().filter(|r| r.for_steward).map(ToString::to_string).collect()
+    }
+
+    fn waiting(&self) -> Section {
+        let row = |request: &Request| {
+            let kind = if request.kind == "study" { "study: " } else { "" };
+            let Request { name, job, dataset, why, .. } = request;
+            let name = Text::link(&format!("{kind}{name}"), format!("/requests/{job}"));
+            [name, job.get(..12).unwrap_or(job).into(), dataset.into(), why.into()]
+        };
+        let table = Table::of_words("Requests that wait", ["request", "hash", "on", "waits"]);
+        let for_steward = match self.for_steward().as_slice() {
+            [] => "no job waits for a data steward".to_owned(),
+            all => format!("waiting for a data steward: {}", all.join(", ")),
+        };
+        Section::new("What waits").say(for_steward).table(table.rows(self.requests.iter().map(row)))
+    }
+
+    fn running(&self) -> Section {
+        let job = |job: &Manifest| {
+            let address = job.hash().map(|hash| format!("/requests/{hash}")).unwrap_or_default();
+            Text::link(&format!("in job {}: {}", job.spec.name, job.spec.purpose()), address)
+        };
+        Section::new("What runs")
+            .say_all(self.jobs.is_empty().then_some("in no job"))
+            .say_all(self.jobs.iter().chain(&self.questions).map(job))
+            .say_all(self.roster.map(|word| format!("keys of other agencies: roster = {word:?}")))
+            .say_all(self.refused.iter().map(|refused| format!("last refusal: {refused}")))
+    }
+
+    fn spent(&self) -> Section {
+        let line = |DatasetState { row, budget, withdrawn, retired, .. }: &DatasetState| {
+            let spent = match budget {
+                Some(s) if s.unprotected => "no bound: exact sums have left (mode none)".to_owned(),
+                Some(s) => format!("epsilon {:.3} committed of {}", s.committed, s.limit),
+                None => "no budget".to_owned(),
+            };
+            let since = match (withdrawn, retired) {
+                (Some(since), _) => format!("; withdrawn since {since}"),
+                (None, Some(since)) => format!("; retired since {since}"),
+                (None, None) => String::new(),
+            };
+            format!(
+                "dataset {}: {} records declared, {spent}{since}",
+                row.name, row.declared_records
+            )
+        };
+        let none = || Text::marked("No dataset is registered: `agency-node dataset add` does it.");
+        Section::new("What is spent")
+            .say_all(self.datasets.is_empty().then(none))
+            .say_all(self.datasets.iter().map(line))
+    }
+}
+
+/// When the certificate ends and when it is renewed; what is wrong with it, if something is.
+fn certificate_line(dir: &DataDir, config: &Config) -> String {
+    let line = |credentials: NodeCredentials| {
+        let (serial, end) = (credentials.certificate()?.serial, credentials.not_after()?);
+        let (end, due) = (certificate::utc(end), certificate::utc(credentials.renewal_due()?));
+        let renewal = match (&config.tls, credentials.not_after()? < std::time::SystemTime::now()) {
+            (Some(_), _) => "renewed by the agency's own authority".to_owned(),
+            (None, true) => "ENDED: `agency-node renew --token-file` with a new token".to_owned(),
+            (None, false) => format!("renewal due {due}"),
+        };
+        anyhow::Ok(format!("certificate {serial} until {end}; {renewal}"))
+    };
+    dir.credentials(config).and_then(line).unwrap_or_else(|e| format!("certificate: {e:#}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_pages::in_lines;
+
+    use super::*;
+    use crate::fixtures::steward::waiting;
+
+    #[tokio::test]
+    async fn what_waits_what_is_spent_and_a_missing_table_are_told() {
+        let (root, dir, job) = waiting().await;
+        let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
+        let overview = Overview::of(&dir, &config, &storage).await.unwrap();
+        let text = in_lines(&overview.sections());
+        let waits = format!("waiting for a data steward: toy ({})", &job[..12]);
+        for words in
+            [&waits, "in no job", "dataset d: 10 records declared, epsilon 0.000 committed"]
+        {
+            assert!(text.contains(words), "{words}: {text}");
+        }
+        assert!(overview.problems().is_empty(), "{:?}", overview.problems());
+        std::fs::remove_file(root.path().join("t.csv")).unwrap();
+        let problems = Overview::of(&dir, &config, &storage).await.unwrap().problems();
+        assert!(matches!(&problems[..], [one] if one.starts_with("dataset d: ")), "{problems:?}");
+    }
+}
