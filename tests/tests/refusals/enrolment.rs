@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::path::Path;
 
 use tributary_tests::lossy::{LossyLine, ProxyRule};
 use tributary_tests::{Aggregator, Node, SOON, contents};
@@ -69,15 +70,46 @@ fn the_port_of_the_web_pages_is_named_and_a_proxys_password_stays_secret() {
 }
 
 #[cfg(unix)]
-fn mode(path: &std::path::Path) -> u32 {
+fn mode(path: &Path) -> u32 {
     use std::os::unix::fs::PermissionsExt;
     fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
 #[cfg(unix)]
-fn set_mode(path: &std::path::Path, mode: u32) {
+fn set_mode(path: &Path, mode: u32) {
     use std::os::unix::fs::PermissionsExt;
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+}
+
+/// With `--settings` both commands may run again: they take settings that are valid, and touch nothing else.
+fn settings_are_all_that_changes(aggregator: &Aggregator, node: &Node, root: &Path) {
+    let file = root.join("settings.toml");
+    let path = file.to_str().unwrap();
+    let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    let url = aggregator.url();
+    let enrol = ["enrol", "--aggregator", &url, "--token-file", "gone", "--settings", path];
+    let before = contents(node.dir());
+    for (wrong, word) in [("thread = 1", "thread"), ("agency = \"south\"", "enrolment")] {
+        fs::write(&file, wrong).unwrap();
+        node.call(&enrol).refused(&[path, word]);
+        // Before the token is looked at.
+        Node::new("unborn", root).call(&enrol).refused(&[path, word]);
+        assert_eq!(contents(node.dir()), before);
+    }
+    let keys = node.call(&["fingerprint"]).ok();
+    fs::write(&file, "threads = 3").unwrap();
+    node.call(&enrol).ok();
+    assert!(read(node.dir(), "node.toml").ends_with("threads = 3"));
+    assert_eq!(node.call(&["fingerprint"]).ok(), keys);
+
+    let (dir, init) = (aggregator.dir(), ["init", "--settings", path]);
+    let (old, key) = (read(dir, "aggregator.toml"), read(dir, "ca-key.pem"));
+    aggregator.call(&init).refused(&[path, "threads"]);
+    assert_eq!(read(dir, "aggregator.toml"), old);
+    let new = format!("# Given.\n{old}");
+    fs::write(&file, &new).unwrap();
+    aggregator.call(&init).ok();
+    assert_eq!((read(dir, "aggregator.toml"), read(dir, "ca-key.pem")), (new, key));
 }
 
 #[test]
@@ -96,6 +128,7 @@ fn setting_up_twice_changes_nothing() {
     let token = aggregator.token("north");
     node.try_enrol(&aggregator.url(), &token).refused(&["enrolled already", "nothing was changed"]);
     assert_eq!(contents(node.dir()), before);
+    settings_are_all_that_changes(&aggregator, &node, root.path());
     // The token was not used up by that.
     Node::new("fresh", root.path()).try_enrol(&aggregator.url(), &token).ok();
     // But it has put another key in the place of north's, which the operator has to hear of.

@@ -13,6 +13,7 @@ use tributary_transport::{
 };
 
 use super::context;
+use super::given_settings::GivenSettings;
 use crate::audit::{self, Event};
 use crate::config::{Config, OwnTls};
 use crate::data_dir::DataDir;
@@ -44,11 +45,28 @@ pub struct Enrol {
     /// revoked: else what is spent under both is in two books.
     #[arg(long, value_name = "AGENCY")]
     formerly: Option<String>,
+    /// Take node.toml from this file, which has all but `aggregator`, `agency` and `aggregator_key`. A directory that is
+    /// enrolled already gets these settings and the address, needs no token and stays as it is otherwise, so the command
+    /// can run before every start.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["own_certificate", "own_key", "proxy"])]
+    settings: Option<PathBuf>,
 }
 
 impl Enrol {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(mut self) -> anyhow::Result<()> {
         tributary_transport::install_provider();
+        let given = self.settings.as_deref().map(GivenSettings::read).transpose()?;
+        if let Some(given) = &given {
+            if let Ok(dir) = DataDir::open(&self.data_dir) {
+                return given.replace(&dir, &self.aggregator);
+            }
+            // Before the token is used up.
+            let config = given.check(&self.aggregator)?;
+            self.proxy = config.proxy;
+            let within = |path| self.data_dir.join(path);
+            let own = config.tls.map(|own| (within(own.certificate), within(own.key)));
+            (self.own_certificate, self.own_key) = own.unzip();
+        }
         let token = EnrolmentToken::parse(&read_token(&self.token_file)?)?;
         let dir = DataDir::create(&self.data_dir)?;
         check_owner(&dir, &token.member().to_string(), self.formerly.as_deref()).await?;
@@ -111,8 +129,12 @@ impl Enrol {
         context::note(&storage, &event).await?;
         storage.close().await;
         // The configuration last: its presence is what makes the directory complete.
-        let text = toml::to_string(&config)?;
-        tributary_files::save(&dir.config_file(), text.as_bytes(), config.names_password())?;
+        if let Some(given) = &given {
+            given.save(&dir, &config.aggregator, &config.agency, &config.aggregator_key)?;
+        } else {
+            let text = toml::to_string(&config)?;
+            tributary_files::save(&dir.config_file(), text.as_bytes(), config.names_password())?;
+        }
         println!("enrolled as {}", config.agency);
         println!(
             "this directory has an empty budget book. If {} took part before, count what it has spent then, before a \
@@ -122,10 +144,10 @@ impl Enrol {
         println!("compare with the central team, through another channel than this connection:");
         println!("  this agency's signing key    {}", identity.verifying_key().fingerprint());
         println!("  the aggregator's signing key {}", pinned.fingerprint());
-        println!(
-            "next: write {} (see `agency-node policy example`)",
-            dir.path().join(&config.policy).display()
-        );
+        let policy = dir.path().join(dir.config()?.policy);
+        if !policy.exists() {
+            println!("next: write {} (see `agency-node policy example`)", policy.display());
+        }
         Ok(())
     }
 }

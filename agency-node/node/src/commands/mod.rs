@@ -13,6 +13,7 @@ pub(crate) mod dataset;
 mod desk;
 mod enrol;
 mod fairness;
+mod given_settings;
 mod history;
 mod job;
 mod lineage;

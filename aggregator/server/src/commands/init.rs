@@ -31,11 +31,28 @@ pub struct Init {
     /// Name of the federation, shown in its certificates.
     #[arg(long, default_value = "tributary")]
     name: String,
+    /// Take all of aggregator.toml from this file. A directory that is set up already gets these settings and stays
+    /// as it is otherwise, so the command can run before every start.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["listen", "hosts"])]
+    settings: Option<PathBuf>,
 }
 
 impl Init {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let mut hosts = self.hosts;
+        let Some(file) = &self.settings else { return self.create(&self.first_settings()?).await };
+        let text = tributary_files::read_text(file)?;
+        Config::parse(&text)
+            .map_err(anyhow::Error::msg)
+            .with_context(|| format!("settings {}", file.display()))?;
+        let Ok(dir) = DataDir::open(&self.data_dir) else { return self.create(&text).await };
+        tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;
+        println!("set up already; the settings are those of {}", file.display());
+        Ok(())
+    }
+
+    /// `aggregator.toml` by the options.
+    fn first_settings(&self) -> anyhow::Result<String> {
+        let mut hosts = self.hosts.clone();
         let ip = self.listen.ip();
         if !ip.is_unspecified() && !hosts.contains(&ip.to_string()) {
             hosts.push(ip.to_string());
@@ -55,6 +72,10 @@ impl Init {
         Config::parse(&text)
             .map_err(anyhow::Error::msg)
             .context("give the name under which nodes reach the service with --host")?;
+        Ok(text)
+    }
+
+    async fn create(&self, text: &str) -> anyhow::Result<()> {
         let dir = DataDir::create(&self.data_dir)?;
         let identity = Identity::generate()?;
         dir.save_identity(&identity)?;
