@@ -50,6 +50,7 @@ pub struct Metrics {
     seen: Mutex<Seen>,
     /// The same for commands on this machine.
     status_file: StatusFile,
+    ready: Gauge,
     connected: Gauge,
     sessions: Counter,
     job: Family<Job, Gauge>,
@@ -100,6 +101,7 @@ impl Metrics {
             chain: data_dir.join(CHAIN),
             seen: Mutex::default(),
             status_file: StatusFile::begin(data_dir),
+            ready: set.made("ready", "Whether there is a session and a policy, as /readyz says"),
             connected: set.made("connected", "Whether the session is open"),
             sessions: set.made("sessions", "Sessions that were opened"),
             job: set.made("job", "The job in progress; none if there is no sample"),
@@ -138,6 +140,12 @@ impl Metrics {
             resident: set.bytes("process_resident_memory", "Memory of this process in use"),
             set,
         }
+    }
+
+    /// For a node whose certificate is of the agency's own authority, and lies in this file.
+    #[must_use]
+    pub fn with_certificate(self, chain: PathBuf) -> Self {
+        Self { chain, ..self }
     }
 
     /// A session is open, until the result is dropped.
@@ -269,6 +277,7 @@ impl Metrics {
 
 impl Observed for Metrics {
     fn metrics(&self) -> String {
+        self.ready.set(Observed::ready(self).is_ok().into());
         self.not_after.set(self.certificate_end().unwrap_or(0));
         self.resident.set(gauge(process::resident_bytes()));
         self.set.text()
@@ -301,6 +310,7 @@ mod tests {
         metrics.ready().unwrap();
         metrics.policy(Some("no policy at x"));
         assert_eq!(metrics.ready().unwrap_err(), "no policy at x");
+        assert!(metrics.metrics().contains("tributary_node_ready 0\n"));
         metrics.policy(None);
         metrics.ready().unwrap();
         let federation = Federation::new(JOB);
@@ -309,6 +319,7 @@ mod tests {
         metrics.handled(Duration::from_millis(30), &[Output::Send(FromNode::Heartbeat)]);
         let text = metrics.metrics();
         for line in [
+            "tributary_node_ready 1",
             "tributary_node_connected 1",
             "tributary_node_sessions_total 1",
             "tributary_node_work_duration_seconds_count 1",

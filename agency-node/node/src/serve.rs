@@ -38,7 +38,11 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     let mut lock = dir.lock("serve").map_err(|e| disk::explain(dir.path(), e.into()))?;
     let config = dir.config()?;
     logs::init(config.log_json);
-    let metrics = Arc::new(Metrics::new(dir.path()));
+    let metrics = Metrics::new(dir.path());
+    let metrics = Arc::new(match &config.tls {
+        Some(own) => metrics.with_certificate(dir.path().join(&own.certificate)),
+        None => metrics,
+    });
     let observer = match config.metrics {
         Some(address) => Some(observe::bind(address).await.map_err(anyhow::Error::msg)?),
         None => None,

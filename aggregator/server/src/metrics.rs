@@ -62,6 +62,7 @@ pub struct Metrics {
     seen: AtomicU64,
     /// Why nothing can be written, if that is so.
     disk: Mutex<Option<String>>,
+    ready: Gauge,
     writable: Gauge,
     sessions: Gauge,
     connected: Family<Agency, Gauge>,
@@ -99,6 +100,7 @@ impl Metrics {
             seen: AtomicU64::new(0),
             disk: Mutex::default(),
             current: Mutex::default(),
+            ready: set.made("ready", "Whether jobs and sessions are served, as /readyz says"),
             writable: set.made(
                 "state_writable",
                 "Whether the aggregator can write its state: 0 while its disk is full or read-only",
@@ -142,6 +144,11 @@ impl Metrics {
             set,
         };
         new.writable.set(1);
+        // A counter that first appears with 1 has not increased, as Prometheus sees it.
+        for outcome in [true, false].map(Outcome::of) {
+            new.jobs.get_or_create(&outcome).inc_by(0);
+            new.questions.get_or_create(&outcome).inc_by(0);
+        }
         new
     }
 
@@ -242,6 +249,7 @@ impl Metrics {
 
 impl Observed for Metrics {
     fn metrics(&self) -> String {
+        self.ready.set(Observed::ready(self).is_ok().into());
         self.resident.set(gauge(process::resident_bytes()));
         self.peak.set(gauge(process::peak_resident_bytes()));
         self.set.text()
@@ -275,6 +283,7 @@ mod tests {
         assert!(metrics.disk(Some("no room")) && !metrics.disk(Some("no room at all")));
         assert_eq!(metrics.ready().unwrap_err(), "no room at all");
         assert!(metrics.metrics().contains("tributary_aggregator_state_writable 0\n"));
+        assert!(metrics.metrics().contains("tributary_aggregator_ready 0\n"));
         assert!(metrics.disk(None));
         metrics.ready().unwrap();
         metrics.session_opened("nih");
@@ -290,6 +299,8 @@ mod tests {
         metrics.certificate("server", UNIX_EPOCH + Duration::from_secs(1_900_000_000));
         let text = metrics.metrics();
         for line in [
+            "tributary_aggregator_ready 1",
+            "tributary_aggregator_jobs_ended_total{outcome=\"stopped\"} 0",
             "tributary_aggregator_state_writable 1",
             "tributary_aggregator_sessions 1",
             "tributary_aggregator_agency_connected{agency=\"nasa\"} 0",
