@@ -4,6 +4,8 @@
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+mod controls;
+
 use std::collections::BTreeMap;
 use std::fs;
 

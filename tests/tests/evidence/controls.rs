@@ -1,0 +1,134 @@
+//! The controls of NIST SP 800-53 that the programs help to meet, from `controls.toml`: as a page, and as an OSCAL
+//! component definition. A control without tests, or with one that is gone, is noticed.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tributary_ledger::Chain;
+use tributary_tests::call::call;
+use tributary_tests::{python, root};
+
+use crate::documents::hold;
+
+const DEFINITION: &str = "deploy/compliance/component-definition.json";
+
+/// Of our own properties. It names, and leads nowhere.
+const NAMESPACE: &str = "urn:tributary:oscal";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Table {
+    modified: String,
+    catalog: String,
+    /// The beginning and the end of the page.
+    head: String,
+    tail: String,
+    component: Vec<Component>,
+    control: Vec<Control>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Component {
+    name: String,
+    description: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Control {
+    /// As the catalog has it: `sc-8.1` for SC-8(1).
+    id: String,
+    title: String,
+    /// Names of components.
+    of: Vec<String>,
+    does: String,
+    /// What remains for the organisation.
+    left: String,
+    tests: Vec<String>,
+}
+
+#[test]
+fn every_control_has_tests_that_exist() {
+    let text = std::fs::read_to_string(root().join("tests/tests/evidence/controls.toml"));
+    let table: Table = toml::from_str(&text.unwrap()).unwrap();
+    let tests = super::tests();
+    let mut page = table.head.clone();
+    page += "\n| control | in | what the program does | what is left to you | tests |\n|---|---|---|---|---|\n";
+    for Control { id, title, of, does, left, tests: named } in &table.control {
+        let is_known = |name: &String| table.component.iter().any(|known| known.name == *name);
+        assert!(!of.is_empty() && of.iter().all(is_known), "{id}: of {of:?}");
+        assert!(!named.is_empty(), "{id} is claimed without a test");
+        let link = |name: &String| {
+            let folder = tests.get(name).unwrap_or_else(|| panic!("{id}: there is no test {name}"));
+            format!("[`{name}`](../../../{folder}/)")
+        };
+        let links = named.iter().map(link).collect::<Vec<_>>().join(", ");
+        let label = id.split_once('.').map_or(id.clone(), |(base, more)| format!("{base}({more})"));
+        let (label, of) = (label.to_uppercase(), of.join(", "));
+        page += &format!("| {label} {title} | {of} | {does} | {left} | {links} |\n");
+    }
+    hold("deploy/docs/trust/controls.md", &format!("{page}\n{}", table.tail), "evidence");
+    let definition = serde_json::to_string_pretty(&definition(&table)).unwrap();
+    hold(DEFINITION, &format!("{definition}\n"), "evidence");
+}
+
+#[test]
+fn trestle_reads_the_component_definition() {
+    if std::env::var_os("TRIBUTARY_ALL").is_none() {
+        println!("skipped: long; `cargo xtask test --all` runs it");
+        return;
+    }
+    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let Some(python) = python::with("trestle", "requirements-oscal.txt", temporary) else { return };
+    let script = python::folder().join("check_oscal.py");
+    call(Command::new(python).arg(script).arg(root().join(DEFINITION))).ok();
+}
+
+fn definition(table: &Table) -> Value {
+    let components: Vec<Value> = table.component.iter().map(|c| component(table, c)).collect();
+    let metadata = json!({
+        "title": "Tributary",
+        "last-modified": table.modified,
+        "version": env!("CARGO_PKG_VERSION"),
+        "oscal-version": "1.1.2",
+    });
+    // OSCAL wants another one for every revision of a document, and the same ones for its parts.
+    let uuid = uuid(json!([metadata, components]));
+    json!({"component-definition": {"uuid": uuid, "metadata": metadata, "components": components}})
+}
+
+fn component(table: &Table, Component { name, description }: &Component) -> Value {
+    let requirement = |control: &Control| {
+        let test = |test: &String| json!({"name": "test", "ns": NAMESPACE, "value": test});
+        json!({
+            "uuid": uuid(json!([name, control.id])),
+            "control-id": control.id,
+            "description": control.does,
+            "props": control.tests.iter().map(test).collect::<Vec<_>>(),
+            "remarks": format!("Left to the organisation: {}", control.left),
+        })
+    };
+    let controls = table.control.iter().filter(|control| control.of.contains(name));
+    json!({
+        "uuid": uuid(json!([name])),
+        "type": "software",
+        "title": format!("Tributary {name}"),
+        "description": description,
+        "control-implementations": [{
+            "uuid": uuid(json!([name, table.catalog])),
+            "source": table.catalog,
+            "description": "The program's part in controls of NIST SP 800-53 revision 5. Nobody outside has assessed it.",
+            "implemented-requirements": controls.map(requirement).collect::<Vec<_>>(),
+        }],
+    })
+}
+
+/// In the form of version 4, with the bits of a hash: that of a record's first entry about the subject.
+fn uuid(subject: Value) -> String {
+    let hash = Chain::new().append("", NAMESPACE, subject, |_| [0; 64]).unwrap().hash;
+    let part = |from: usize, to: usize| hash.get(from..to).unwrap();
+    format!("{}-{}-4{}-8{}-{}", part(0, 8), part(8, 12), part(12, 15), part(15, 18), part(18, 30))
+}
