@@ -18,6 +18,7 @@ pub mod node;
 pub mod process;
 pub mod python;
 pub mod session;
+pub mod tool;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -46,6 +46,8 @@ pub const ALL: &[Package] = &[
             "config/mapping-north.toml",
             "config/mapping-south.toml",
             "config/postgres.toml",
+            "monitoring/node.rules.yml",
+            "monitoring/node.dashboard.json",
         ],
     },
     Package {
@@ -59,6 +61,12 @@ pub const ALL: &[Package] = &[
         state: "/var/lib/tributary-aggregator",
         guide: "central-team.md",
         pages: "central",
-        examples: &["config/aggregator.toml", "demo/flights.toml", "demo/survival.toml"],
+        examples: &[
+            "config/aggregator.toml",
+            "demo/flights.toml",
+            "demo/survival.toml",
+            "monitoring/aggregator.rules.yml",
+            "monitoring/aggregator.dashboard.json",
+        ],
     },
 ];

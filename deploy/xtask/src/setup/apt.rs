@@ -10,15 +10,59 @@ use anyhow::Result;
 use tributary_flights::python::runs;
 
 use crate::support::command::capture;
+use crate::support::repo::Repo;
 
 /// Names a browser, as the test has it.
 const NAMED: &str = "TRIBUTARY_CHROMIUM";
 
-/// Chromium, for the test of the web pages.
+/// What only `--all` needs: Chromium, for the test of the web pages, promtool and Helm.
 pub fn bring_browser() {
     if std::env::var_os(NAMED).is_none() && !runs("chromium", &["--version"]) {
         bring("Chromium, for the test of the web pages", &["chromium"]);
     }
+    if let Ok(repo) = Repo::locate() {
+        bring_tools(repo.root());
+    }
+}
+
+/// promtool and Helm, for the tests of alerts and charts: into `target/tools/bin`, where those look. Debian has no Helm, and
+/// may have promtool only in the package of the server, which would start if it were installed.
+fn bring_tools(root: &Path) {
+    let tools = root.join("target").join("tools");
+    let lacks = |tool, flag| !tools.join("bin").join(tool).exists() && !runs(tool, &[flag]);
+    if lacks("helm", "--help") {
+        let mut create = Command::new("micromamba");
+        create.args(["create", "-q", "-y", "-c", "conda-forge", "kubernetes-helm", "-p"]);
+        let brought =
+            capture(create.arg(tools.join("helm"))).and_then(|_| link(&tools, "helm/bin/helm"));
+        if let Err(problem) = brought {
+            println!("  not installed: Helm, and its tests will be skipped: {problem:#}");
+        }
+    }
+    if lacks("promtool", "--version") {
+        let unpacked = unpack("promtool", &tools).or_else(|_| unpack("prometheus", &tools));
+        if let Err(problem) = unpacked.and_then(|()| link(&tools, "usr/bin/promtool")) {
+            println!("  not installed: promtool, and its tests will be skipped: {problem:#}");
+        }
+    }
+}
+
+/// The files of a package in a folder, without installing it.
+fn unpack(package: &str, into: &Path) -> Result<()> {
+    let download = into.join(package);
+    fs::create_dir_all(&download)?;
+    capture(Command::new("apt-get").args(["download", package]).current_dir(&download))?;
+    for file in fs::read_dir(&download)? {
+        capture(Command::new("dpkg-deb").arg("--extract").arg(file?.path()).arg(into))?;
+    }
+    Ok(())
+}
+
+/// Makes a program below a folder one of its `bin`.
+fn link(tools: &Path, program: &str) -> Result<()> {
+    let name = program.rsplit('/').next().unwrap_or(program);
+    fs::create_dir_all(tools.join("bin"))?;
+    Ok(fs::hard_link(tools.join(program), tools.join("bin").join(name))?)
 }
 
 /// PostgreSQL and PgBouncer, for the tests of datasets that are queries. Whether they are there now.

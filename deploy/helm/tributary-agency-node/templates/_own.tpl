@@ -1,0 +1,47 @@
+{{- define "tributary.directoryVariable" }}TRIBUTARY_NODE_DIR{{ end }}
+
+{{- define "tributary.volumes" -}}
+- name: token
+  secret:
+    secretName: {{ .Values.tokenSecret | default (printf "%s-token" .Release.Name) | quote }}
+    defaultMode: 288
+    # It works once, and may be deleted then.
+    optional: true
+{{- if .Values.certificateSecret }}
+- name: certificate
+  secret:
+    secretName: {{ .Values.certificateSecret | quote }}
+    defaultMode: 288
+{{- end }}
+{{- range $name, $claim := .Values.data }}
+- name: data-{{ $name }}
+  persistentVolumeClaim:
+    claimName: {{ $claim | quote }}
+    # Here too, so that the kubelet leaves the tables' group and modes alone.
+    readOnly: true
+{{- end }}
+{{- end }}
+
+{{- define "tributary.mounts" -}}
+- {name: token, mountPath: /etc/tributary/token, readOnly: true}
+{{- if .Values.certificateSecret }}
+- {name: certificate, mountPath: /etc/tributary/certificate, readOnly: true}
+{{- end }}
+{{- range $name, $_ := .Values.data }}
+- {name: data-{{ $name }}, mountPath: /srv/{{ $name }}, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{/* node.toml, without what the enrolment decides. */}}
+{{- define "tributary.settings" -}}
+policy = "/etc/tributary/settings/policy.toml"
+{{- if .Values.metrics.enabled }}
+metrics = "0.0.0.0:9444"
+{{- end }}
+{{ .Values.settings }}
+{{- if .Values.certificateSecret }}
+[tls]
+certificate = "/etc/tributary/certificate/tls.crt"
+key = "/etc/tributary/certificate/tls.key"
+{{- end }}
+{{- end }}

@@ -1,0 +1,117 @@
+{{/* The same in both charts. Each defines tributary.directoryVariable, tributary.volumes and tributary.mounts. */}}
+
+{{- define "tributary.selector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/component: daemon
+{{- end }}
+
+{{- define "tributary.labels" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{/* One daemon, or none: two with one key would contradict each other. */}}
+{{- define "tributary.replicas" -}}
+{{ if or .Values.stopped .Values.maintenance }}0{{ else }}1{{ end }}
+{{- end }}
+
+{{/* Seconds until SIGKILL: `drain_seconds` of the settings, else .drain, and .more on top. */}}
+{{- define "tributary.grace" -}}
+{{- $line := regexFind "(?m)^[^#\n]*drain_seconds\\s*=\\s*[0-9_]+" .settings -}}
+{{- $given := regexFind "[0-9_]+$" $line | replace "_" "" -}}
+{{ add (atoi (default .drain $given)) .more }}
+{{- end }}
+
+{{- define "tributary.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: {{ int64 .Values.user }}
+  runAsGroup: {{ int64 .Values.user }}
+  fsGroup: {{ int64 .Values.user }}
+  # Else the kubelet makes the keys writable for the group at every start, and the program refuses them.
+  fsGroupChangePolicy: OnRootMismatch
+  {{- with .Values.supplementalGroups }}
+  supplementalGroups: {{ toJson . }}
+  {{- end }}
+  seccompProfile:
+    type: RuntimeDefault
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "affinity" }}
+{{- with get $.Values $key }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+volumes:
+  - name: state
+    persistentVolumeClaim:
+      claimName: {{ .Values.state.existingClaim | default (printf "%s-state" .Release.Name) | quote }}
+  - name: tmp
+    emptyDir: {}
+  - name: settings
+    configMap:
+      name: {{ .Release.Name }}-settings
+  {{- range $name, $secret := .Values.secrets }}
+  - name: secret-{{ $name }}
+    secret:
+      secretName: {{ $secret | quote }}
+      # 0440. Kubernetes' own 0644 is refused.
+      defaultMode: 288
+  {{- end }}
+  {{- with .Values.backupClaim }}
+  - name: backup
+    persistentVolumeClaim:
+      claimName: {{ quote . }}
+  {{- end }}
+  {{- include "tributary.volumes" . | nindent 2 }}
+{{- end }}
+
+{{- define "tributary.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+env:
+  # Below the volume's root, which the group may write to: the program makes this one private.
+  - name: {{ include "tributary.directoryVariable" . }}
+    value: /var/lib/tributary/state
+  # As in the service units: memory that was used once is kept.
+  - name: GLIBC_TUNABLES
+    value: glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=67108864
+  {{- range .Values.env }}
+  - {{ toJson . }}
+  {{- end }}
+resources: {{ toJson .Values.resources }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+terminationMessagePolicy: FallbackToLogsOnError
+volumeMounts:
+  - {name: state, mountPath: /var/lib/tributary}
+  - {name: tmp, mountPath: /tmp}
+  - {name: settings, mountPath: /etc/tributary/settings, readOnly: true}
+  {{- range $name, $_ := .Values.secrets }}
+  - {name: secret-{{ $name }}, mountPath: /etc/tributary/secrets/{{ $name }}, readOnly: true}
+  {{- end }}
+  {{- if .Values.backupClaim }}
+  - {name: backup, mountPath: /backup}
+  {{- end }}
+  {{- include "tributary.mounts" . | nindent 2 }}
+{{- end }}
+
+{{/* The listener for metrics answers once the state is open, which after an upgrade can take long. */}}
+{{- define "tributary.alive" -}}
+startupProbe:
+  httpGet: {path: /healthz, port: metrics}
+  periodSeconds: 5
+  timeoutSeconds: 5
+  failureThreshold: 360
+livenessProbe:
+  httpGet: {path: /healthz, port: metrics}
+  periodSeconds: 20
+  timeoutSeconds: 10
+  failureThreshold: 6
+{{- end }}

@@ -1,0 +1,110 @@
+# Alerts for the aggregator, scraped as the job `tributary-aggregator`. The guide is deploy/docs/central/watch.md.
+
+groups:
+  - name: tributary-aggregator
+    rules:
+      - alert: TributaryAggregatorDown
+        expr: up{job="tributary-aggregator"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The aggregator does not answer"
+          description: >-
+            No job goes on and no agency can connect. Run `aggregator status` and `aggregator check-config`, read the
+            log, and start the service. Jobs resume by themselves.
+
+      - alert: TributaryAggregatorNotScraped
+        expr: absent(up{job="tributary-aggregator"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus has no target for the aggregator"
+          description: >-
+            No other alert can fire. Set `metrics` in aggregator.toml, and scrape it as the job tributary-aggregator.
+
+      - alert: TributaryAggregatorCannotWrite
+        expr: tributary_aggregator_state_writable == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The aggregator cannot write its state"
+          description: >-
+            Its disk is full or read-only, and all jobs pause. `aggregator status` says which. Make room or mend the
+            disk: jobs resume by themselves.
+
+      - alert: TributaryAggregatorStuck
+        expr: tributary_aggregator_ready == 0 and tributary_aggregator_state_writable == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The aggregator runs and serves no jobs"
+          description: >-
+            /readyz says why. Keep the log, look at the machine's load and memory, and restart the service: that loses
+            the running attempt only.
+
+      - alert: TributaryAggregatorAgencyAway
+        expr: tributary_aggregator_agency_connected == 0 and on (job, instance) tributary_aggregator_job_rounds > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.agency }} has been away for an hour while a job runs"
+          description: >-
+            See by `aggregator job status JOB` whether the job needs it. If so, ask its IT for `agency-node status`. A
+            revoked agency counts until the service restarts.
+
+      # Twice the default of `train_seconds` in all: raise it with that. Before its first round a job may wait days for approvals.
+      - alert: TributaryAggregatorJobStalled
+        expr: >-
+          tributary_aggregator_job_round > 0 and tributary_aggregator_job_round == tributary_aggregator_job_round offset
+          15m
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The job that trains has had no round for half an hour"
+          description: >-
+            `aggregator job status JOB` says whom it waits for, which may be an agency whose policy allows rounds only
+            at certain hours.
+
+      - alert: TributaryAggregatorAttemptsFail
+        expr: >-
+          increase(tributary_aggregator_attempts_failed_total[1h]) > 3 and
+          increase(tributary_aggregator_attempts_failed_total[1h]) >
+          increase(tributary_aggregator_rounds_certified_total[1h])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "More attempts fail than rounds are certified"
+          description: >-
+            Failed attempts use up a job's spare ones and can cost privacy budget. The log names the agencies that drop
+            out: ask them for theirs, or raise `train_seconds`.
+
+      - alert: TributaryAggregatorJobStopped
+        expr: increase(tributary_aggregator_jobs_ended_total{outcome="stopped"}[1h]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "A job has ended before its last round"
+          description: >-
+            Find it by `aggregator job list`, read the reason in `aggregator job status JOB`, and tell whoever submitted
+            it.
+
+      # It is renewed with a third of `certificate_lifetime` left, ten days by default: lower this with a shorter one.
+      - alert: TributaryAggregatorCertificateEnds
+        expr: tributary_aggregator_certificate_not_after_timestamp_seconds{certificate="server"} - time() < 7 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The aggregator's certificate ends within a week"
+          description: >-
+            It should have renewed it by itself. Read the log, and check the clock and `aggregator ca status`. After the
+            end no agency can connect.
+
+      - alert: TributaryAggregatorAuthorityEnds
+        expr: >-
+          tributary_aggregator_certificate_not_after_timestamp_seconds{certificate="authority"} - time() < 90 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate authority ends within 90 days"
+          description: >-
+            Run `aggregator ca rotate`, and `aggregator ca retire` once `aggregator ca status` has every agency ready.
+            After the end everybody needs a new token.

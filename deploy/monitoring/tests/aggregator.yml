@@ -1,0 +1,265 @@
+# `promtool test rules aggregator.yml`. A sample a minute, from the time 0.
+
+rule_files: [../aggregator.rules.yml]
+
+tests:
+  - name: "TributaryAggregatorDown fires: away"
+    interval: 1m
+    input_series:
+      - series: up{job="tributary-aggregator",instance="a"}
+        values: "1 0x10"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryAggregatorDown",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",instance="a",severity="critical"}', value: 1}
+
+  - name: "TributaryAggregatorDown is silent: a restart"
+    interval: 1m
+    input_series:
+      - series: up{job="tributary-aggregator",instance="a"}
+        values: "1 0 0 1x10"
+    alert_rule_test:
+      - {eval_time: 2m, alertname: TributaryAggregatorDown, exp_alerts: []}
+      - {eval_time: 7m, alertname: TributaryAggregatorDown, exp_alerts: []}
+
+  - name: "TributaryAggregatorNotScraped fires: no target"
+    interval: 1m
+    promql_expr_test:
+      - expr: count by (job, severity) (ALERTS{alertname="TributaryAggregatorNotScraped",alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",severity="warning"}', value: 1}
+
+  - name: "TributaryAggregatorNotScraped is silent: a target"
+    interval: 1m
+    input_series:
+      - series: up{job="tributary-aggregator",instance="a"}
+        values: "1x20"
+    alert_rule_test:
+      - {eval_time: 16m, alertname: TributaryAggregatorNotScraped, exp_alerts: []}
+
+  - name: "TributaryAggregatorCannotWrite fires: a full disk"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_state_writable{job="tributary-aggregator",instance="a"}
+        values: "1 0x5"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryAggregatorCannotWrite",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",instance="a",severity="critical"}', value: 1}
+
+  - name: "TributaryAggregatorCannotWrite is silent: room again at once"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_state_writable{job="tributary-aggregator",instance="a"}
+        values: "1 0 1x5"
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TributaryAggregatorCannotWrite, exp_alerts: []}
+      - {eval_time: 3m, alertname: TributaryAggregatorCannotWrite, exp_alerts: []}
+
+  - name: "TributaryAggregatorStuck fires: silent"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_ready{job="tributary-aggregator",instance="a"}
+        values: "1 0x10"
+      - series: tributary_aggregator_state_writable{job="tributary-aggregator",instance="a"}
+        values: "1x11"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryAggregatorStuck",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",instance="a",severity="critical"}', value: 1}
+
+  - name: "TributaryAggregatorStuck is silent: the disk has its own alert"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_ready{job="tributary-aggregator",instance="a"}
+        values: "1 0x10"
+      - series: tributary_aggregator_state_writable{job="tributary-aggregator",instance="a"}
+        values: "1 0x10"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: TributaryAggregatorStuck, exp_alerts: []}
+
+  - name: "TributaryAggregatorStuck is silent: ready"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_ready{job="tributary-aggregator",instance="a"}
+        values: "0 1x10"
+      - series: tributary_aggregator_state_writable{job="tributary-aggregator",instance="a"}
+        values: "1x11"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: TributaryAggregatorStuck, exp_alerts: []}
+
+  - name: "TributaryAggregatorAgencyAway fires: one of two"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_agency_connected{agency="nih",job="tributary-aggregator",instance="a"}
+        values: "1 0x70"
+      - series: tributary_aggregator_agency_connected{agency="va",job="tributary-aggregator",instance="a"}
+        values: "1x71"
+      - series: tributary_aggregator_job_rounds{job="tributary-aggregator",instance="a"}
+        values: "20x71"
+    alert_rule_test:
+      - eval_time: 62m
+        alertname: TributaryAggregatorAgencyAway
+        exp_alerts:
+          - exp_labels: {job: tributary-aggregator, instance: a, agency: nih, severity: warning}
+            exp_annotations:
+              summary: "nih has been away for an hour while a job runs"
+              description: >-
+                See by `aggregator job status JOB` whether the job needs it. If so, ask its IT for `agency-node status`.
+                A revoked agency counts until the service restarts.
+
+  - name: "TributaryAggregatorAgencyAway is silent: no job"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_agency_connected{agency="nih",job="tributary-aggregator",instance="a"}
+        values: "1 0x70"
+      - series: tributary_aggregator_job_rounds{job="tributary-aggregator",instance="a"}
+        values: "0x71"
+    alert_rule_test:
+      - {eval_time: 62m, alertname: TributaryAggregatorAgencyAway, exp_alerts: []}
+
+  - name: "TributaryAggregatorAgencyAway is silent: back in time"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_agency_connected{agency="nih",job="tributary-aggregator",instance="a"}
+        values: "0x50 1x20"
+      - series: tributary_aggregator_job_rounds{job="tributary-aggregator",instance="a"}
+        values: "20x71"
+    alert_rule_test:
+      - {eval_time: 50m, alertname: TributaryAggregatorAgencyAway, exp_alerts: []}
+      - {eval_time: 62m, alertname: TributaryAggregatorAgencyAway, exp_alerts: []}
+
+  - name: "TributaryAggregatorJobStalled fires: stands at round 3"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_job_round{job="tributary-aggregator",instance="a"}
+        values: "1 2 3x40"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryAggregatorJobStalled",alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryAggregatorJobStalled is silent: a round every 20 minutes"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_job_round{job="tributary-aggregator",instance="a"}
+        values: "1x19 2x19 3x19"
+    alert_rule_test:
+      - {eval_time: 19m, alertname: TributaryAggregatorJobStalled, exp_alerts: []}
+      - {eval_time: 39m, alertname: TributaryAggregatorJobStalled, exp_alerts: []}
+      - {eval_time: 59m, alertname: TributaryAggregatorJobStalled, exp_alerts: []}
+
+  - name: "TributaryAggregatorJobStalled is silent: waits for approvals"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_job_round{job="tributary-aggregator",instance="a"}
+        values: "0x60"
+    alert_rule_test:
+      - {eval_time: 50m, alertname: TributaryAggregatorJobStalled, exp_alerts: []}
+
+  - name: "TributaryAggregatorAttemptsFail fires: most fail"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_attempts_failed_total{job="tributary-aggregator",instance="a"}
+        values: "0+1x30"
+      - series: tributary_aggregator_rounds_certified_total{job="tributary-aggregator",instance="a"}
+        values: "0x15 1x15"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryAggregatorAttemptsFail",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryAggregatorAttemptsFail is silent: few among many"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_attempts_failed_total{job="tributary-aggregator",instance="a"}
+        values: "0+1x30"
+      - series: tributary_aggregator_rounds_certified_total{job="tributary-aggregator",instance="a"}
+        values: "0+10x30"
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TributaryAggregatorAttemptsFail, exp_alerts: []}
+
+  - name: "TributaryAggregatorAttemptsFail is silent: a single one"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_attempts_failed_total{job="tributary-aggregator",instance="a"}
+        values: "0x9 1x21"
+      - series: tributary_aggregator_rounds_certified_total{job="tributary-aggregator",instance="a"}
+        values: "0x30"
+    alert_rule_test:
+      - {eval_time: 30m, alertname: TributaryAggregatorAttemptsFail, exp_alerts: []}
+
+  - name: "TributaryAggregatorJobStopped fires: stopped"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_jobs_ended_total{outcome="stopped",job="tributary-aggregator",instance="a"}
+        values: "0 0 1x5"
+    promql_expr_test:
+      - expr: count by (job, instance, outcome, severity) (ALERTS{alertname="TributaryAggregatorJobStopped",alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",instance="a",outcome="stopped",severity="info"}', value: 1}
+
+  - name: "TributaryAggregatorJobStopped is silent: completed"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_jobs_ended_total{outcome="stopped",job="tributary-aggregator",instance="a"}
+        values: "0x7"
+      - series: tributary_aggregator_jobs_ended_total{outcome="completed",job="tributary-aggregator",instance="a"}
+        values: "0 0 1x5"
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TributaryAggregatorJobStopped, exp_alerts: []}
+
+  - name: "TributaryAggregatorJobStopped is silent: long ago"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_jobs_ended_total{outcome="stopped",job="tributary-aggregator",instance="a"}
+        values: "0 1x70"
+    alert_rule_test:
+      - {eval_time: 70m, alertname: TributaryAggregatorJobStopped, exp_alerts: []}
+
+  - name: "TributaryAggregatorCertificateEnds fires: six days"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_certificate_not_after_timestamp_seconds{certificate="server",job="tributary-aggregator",instance="a"}
+        values: "518400x20"
+    promql_expr_test:
+      - expr: count by (job, instance, certificate, severity) (ALERTS{alertname="TributaryAggregatorCertificateEnds",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",instance="a",certificate="server",severity="warning"}', value: 1}
+
+  - name: "TributaryAggregatorCertificateEnds is silent: just before a renewal"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_certificate_not_after_timestamp_seconds{certificate="server",job="tributary-aggregator",instance="a"}
+        values: "864000x20"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: TributaryAggregatorCertificateEnds, exp_alerts: []}
+
+  - name: "TributaryAggregatorAuthorityEnds fires: 89 days"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_certificate_not_after_timestamp_seconds{certificate="authority",job="tributary-aggregator",instance="a"}
+        values: "7689600x20"
+    promql_expr_test:
+      - expr: count by (job, instance, certificate, severity) (ALERTS{alertname="TributaryAggregatorAuthorityEnds",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{job="tributary-aggregator",instance="a",certificate="authority",severity="warning"}', value: 1}
+
+  - name: "TributaryAggregatorAuthorityEnds is silent: 91 days, and a usual certificate"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_certificate_not_after_timestamp_seconds{certificate="authority",job="tributary-aggregator",instance="a"}
+        values: "7862400x20"
+      - series: tributary_aggregator_certificate_not_after_timestamp_seconds{certificate="server",job="tributary-aggregator",instance="a"}
+        values: "1728000x20"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: TributaryAggregatorAuthorityEnds, exp_alerts: []}

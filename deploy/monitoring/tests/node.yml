@@ -1,0 +1,244 @@
+# `promtool test rules node.yml`. A sample a minute, from the time 0.
+
+rule_files: [../node.rules.yml]
+
+tests:
+  - name: "TributaryNodeDown fires: away"
+    interval: 1m
+    input_series:
+      - series: up{job="tributary-node",instance="a"}
+        values: "1 0x15"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeDown",alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeDown is silent: a restart"
+    interval: 1m
+    input_series:
+      - series: up{job="tributary-node",instance="a"}
+        values: "1 0 0 1x15"
+    alert_rule_test:
+      - {eval_time: 2m, alertname: TributaryNodeDown, exp_alerts: []}
+      - {eval_time: 12m, alertname: TributaryNodeDown, exp_alerts: []}
+
+  - name: "TributaryNodeNotScraped fires: no target"
+    interval: 1m
+    promql_expr_test:
+      - expr: count by (job, severity) (ALERTS{alertname="TributaryNodeNotScraped",alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{job="tributary-node",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeNotScraped is silent: a target"
+    interval: 1m
+    input_series:
+      - series: up{job="tributary-node",instance="a"}
+        values: "1x20"
+    alert_rule_test:
+      - {eval_time: 16m, alertname: TributaryNodeNotScraped, exp_alerts: []}
+
+  - name: "TributaryNodeRecordConflict fires: one"
+    interval: 1m
+    input_series:
+      - series: tributary_node_record_conflicts_total{job="tributary-node",instance="a"}
+        values: "0 1x5"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeRecordConflict",alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="critical"}', value: 1}
+
+  - name: "TributaryNodeRecordConflict is silent: none"
+    interval: 1m
+    input_series:
+      - series: tributary_node_record_conflicts_total{job="tributary-node",instance="a"}
+        values: "0x5"
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TributaryNodeRecordConflict, exp_alerts: []}
+
+  - name: "TributaryNodeDisconnected fires: an hour"
+    interval: 1m
+    input_series:
+      - series: tributary_node_connected{job="tributary-node",instance="a"}
+        values: "1 0x70"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeDisconnected",alertstate="firing"})
+        eval_time: 62m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeDisconnected is silent: back in time"
+    interval: 1m
+    input_series:
+      - series: tributary_node_connected{job="tributary-node",instance="a"}
+        values: "0x50 1x20"
+    alert_rule_test:
+      - {eval_time: 50m, alertname: TributaryNodeDisconnected, exp_alerts: []}
+      - {eval_time: 62m, alertname: TributaryNodeDisconnected, exp_alerts: []}
+
+  - name: "TributaryNodeNoPolicy fires: a broken file"
+    interval: 1m
+    input_series:
+      - series: tributary_node_ready{job="tributary-node",instance="a"}
+        values: "1 0x10"
+      - series: tributary_node_connected{job="tributary-node",instance="a"}
+        values: "1x11"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeNoPolicy",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeNoPolicy is silent: no session has its own alert"
+    interval: 1m
+    input_series:
+      - series: tributary_node_ready{job="tributary-node",instance="a"}
+        values: "1 0x10"
+      - series: tributary_node_connected{job="tributary-node",instance="a"}
+        values: "1 0x10"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: TributaryNodeNoPolicy, exp_alerts: []}
+
+  - name: "TributaryNodeNoPolicy is silent: mended at once"
+    interval: 1m
+    input_series:
+      - series: tributary_node_ready{job="tributary-node",instance="a"}
+        values: "1 0 1x10"
+      - series: tributary_node_connected{job="tributary-node",instance="a"}
+        values: "1x12"
+    alert_rule_test:
+      - {eval_time: 1m, alertname: TributaryNodeNoPolicy, exp_alerts: []}
+      - {eval_time: 7m, alertname: TributaryNodeNoPolicy, exp_alerts: []}
+
+  - name: "TributaryNodeReconnects fires: every minute"
+    interval: 1m
+    input_series:
+      - series: tributary_node_sessions_total{job="tributary-node",instance="a"}
+        values: "1+1x60"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeReconnects",alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeReconnects is silent: a few times"
+    interval: 1m
+    input_series:
+      - series: tributary_node_sessions_total{job="tributary-node",instance="a"}
+        values: "1x19 2x19 3x20"
+    alert_rule_test:
+      - {eval_time: 60m, alertname: TributaryNodeReconnects, exp_alerts: []}
+
+  - name: "TributaryNodeRequestWaits fires: a day"
+    interval: 1m
+    input_series:
+      - series: tributary_node_requests_waiting{job="tributary-node",instance="a"}
+        values: "1x1450"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeRequestWaits",alertstate="firing"})
+        eval_time: 1445m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="info"}', value: 1}
+
+  - name: "TributaryNodeRequestWaits is silent: decided in time"
+    interval: 1m
+    input_series:
+      - series: tributary_node_requests_waiting{job="tributary-node",instance="a"}
+        values: "1x1400 0x50"
+    alert_rule_test:
+      - {eval_time: 1400m, alertname: TributaryNodeRequestWaits, exp_alerts: []}
+      - {eval_time: 1445m, alertname: TributaryNodeRequestWaits, exp_alerts: []}
+
+  - name: "TributaryNodeCertificateEnds fires: six days"
+    interval: 1m
+    input_series:
+      - series: tributary_node_certificate_not_after_timestamp_seconds{job="tributary-node",instance="a"}
+        values: "518400x20"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeCertificateEnds",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeCertificateEnds fires: unreadable"
+    interval: 1m
+    input_series:
+      - series: tributary_node_certificate_not_after_timestamp_seconds{job="tributary-node",instance="a"}
+        values: "0x20"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeCertificateEnds",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeCertificateEnds is silent: just before a renewal"
+    interval: 1m
+    input_series:
+      - series: tributary_node_certificate_not_after_timestamp_seconds{job="tributary-node",instance="a"}
+        values: "864000x20"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: TributaryNodeCertificateEnds, exp_alerts: []}
+
+  - name: "TributaryNodeClockOff fires: ahead"
+    interval: 1m
+    input_series:
+      - series: tributary_node_clock_skew_seconds{job="tributary-node",instance="a"}
+        values: "61x20"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeClockOff",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeClockOff fires: behind"
+    interval: 1m
+    input_series:
+      - series: tributary_node_clock_skew_seconds{job="tributary-node",instance="a"}
+        values: "-61x20"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeClockOff",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeClockOff is silent: near enough"
+    interval: 1m
+    input_series:
+      - series: tributary_node_clock_skew_seconds{job="tributary-node",instance="a"}
+        values: "-60x20"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: TributaryNodeClockOff, exp_alerts: []}
+
+  - name: "TributaryNodeBudgetLow fires: one of two"
+    interval: 1m
+    input_series:
+      - series: tributary_node_budget_epsilon_left{dataset="stays",job="tributary-node",instance="a"}
+        values: "0.3x70"
+      - series: tributary_node_budget_epsilon_spent{dataset="stays",job="tributary-node",instance="a"}
+        values: "3.7x70"
+      - series: tributary_node_budget_epsilon_left{dataset="visits",job="tributary-node",instance="a"}
+        values: "4x70"
+      - series: tributary_node_budget_epsilon_spent{dataset="visits",job="tributary-node",instance="a"}
+        values: "0x70"
+    alert_rule_test:
+      - eval_time: 65m
+        alertname: TributaryNodeBudgetLow
+        exp_alerts:
+          - exp_labels: {job: tributary-node, instance: a, dataset: stays, severity: info}
+            exp_annotations:
+              summary: "Less than a tenth of the privacy budget of stays is left"
+              description: >-
+                Jobs that do not fit will be refused, and the limit cannot be raised. Show the data stewards
+                `agency-node budget show`. What a running job has reserved does not count as left.
+
+  - name: "TributaryNodeBudgetLow is silent: an eighth"
+    interval: 1m
+    input_series:
+      - series: tributary_node_budget_epsilon_left{dataset="stays",job="tributary-node",instance="a"}
+        values: "0.5x70"
+      - series: tributary_node_budget_epsilon_spent{dataset="stays",job="tributary-node",instance="a"}
+        values: "3.5x70"
+    alert_rule_test:
+      - {eval_time: 65m, alertname: TributaryNodeBudgetLow, exp_alerts: []}

@@ -1,0 +1,18 @@
+//! Programs by others that only some machines have. Without one a test says so and passes.
+
+use std::env;
+use std::path::PathBuf;
+
+/// A program on the `PATH`; in the long run of the tests also one that `cargo xtask test --all` has brought.
+pub fn find(name: &str) -> Option<PathBuf> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let brought = env::var_os("TRIBUTARY_ALL").map(|_| crate::root().join("target/tools/bin"));
+    let mut places = env::split_paths(&path).chain(brought).map(|folder| folder.join(name));
+    let found = places.find(|program| program.is_file());
+    if found.is_none() {
+        println!(
+            "skipped: {name} is not on the PATH; `cargo xtask test --all` brings it if it can"
+        );
+    }
+    found
+}

@@ -1,0 +1,65 @@
+//! The Helm charts of `deploy/helm`, and secrets as Kubernetes hands them over. No cluster takes part:
+//! `tests/python/charts.py` checks what the charts render, and runs their containers' commands on this machine.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use tributary_files::{FileError, read_secret};
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call_within;
+use tributary_tests::{python, root, tool};
+
+#[test]
+fn the_charts_are_valid_and_their_pods_enrol_restart_and_restore() {
+    let Some(helm) = tool::find("helm") else { return };
+    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let python = python::with("kubernetes_validate", "requirements-kubernetes.txt", temporary);
+    let Some(python) = python else { return };
+    let mut check = Command::new(python);
+    check.arg(python::folder().join("charts.py")).arg(helm);
+    check.args([Program::Aggregator, Program::AgencyNode].map(binaries::path));
+    call_within(&mut check, Duration::from_secs(300)).ok();
+}
+
+#[test]
+fn the_charts_are_of_this_version_and_share_their_helpers() {
+    let read = |chart: &str, file: &str| {
+        fs::read_to_string(root().join("deploy/helm").join(chart).join(file)).unwrap()
+    };
+    let charts = ["tributary-aggregator", "tributary-agency-node"];
+    for chart in charts {
+        let version = format!("\nappVersion: \"{}\"\n", env!("CARGO_PKG_VERSION"));
+        assert!(read(chart, "Chart.yaml").contains(&version), "{chart} lacks {version}");
+    }
+    // Each chart is handed on by itself, so each has a copy.
+    for file in ["templates/_shared.tpl", "templates/state.yaml", "templates/maintenance.yaml"] {
+        assert_eq!(read(charts[0], file), read(charts[1], file), "{file}");
+    }
+}
+
+/// The kubelet's layout: `key` leads to `..data/key`, and `..data` to the folder of the newest version.
+#[test]
+fn a_secret_behind_links_is_judged_by_the_file_that_is_read() {
+    let volume = tempfile::tempdir().unwrap();
+    let at = |name: &str| volume.path().join(name);
+    symlink("..data/key", at("key")).unwrap();
+    for mode in [0o440, 0o400, 0o644, 0o444, 0o460] {
+        let version = format!("..{mode:o}");
+        fs::create_dir(at(&version)).unwrap();
+        let file = at(&version).join("key");
+        fs::write(&file, &version).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
+        symlink(&version, at("..next")).unwrap();
+        fs::rename(at("..next"), at("..data")).unwrap();
+        let wanted = match mode {
+            0o440 | 0o400 => Ok(version),
+            _ => Err(FileError::Exposed { path: at("key"), mode }),
+        };
+        assert_eq!(read_secret(&at("key")).map(|text| text.as_str().to_owned()), wanted);
+    }
+}

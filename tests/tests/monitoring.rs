@@ -1,0 +1,33 @@
+//! The alert rules and dashboards of `deploy/monitoring`. The checks are in `tests/python/monitoring.py`.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::process::Command;
+
+use tributary_tests::call::call;
+use tributary_tests::{python, tool};
+
+fn check(arguments: &[&OsStr]) {
+    // The standard library is enough.
+    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let Some(python) = python::with("json", "requirements-metrics.txt", temporary) else { return };
+    call(Command::new(python).arg(python::folder().join("monitoring.py")).args(arguments)).ok();
+}
+
+/// Holds every metric and label of rules and dashboards against what two daemons answer at `/metrics` after a job.
+pub fn uses_only_what_is_exported(aggregator: &str, node: &str) {
+    check(&["exported", aggregator, node].map(OsStr::new));
+}
+
+#[test]
+fn every_alert_says_what_to_do_and_has_its_cases_and_its_line_in_the_guide() {
+    check(&[OsStr::new("complete")]);
+}
+
+#[test]
+fn promtool_sees_each_alert_fire_and_stay_silent_and_reads_the_dashboards() {
+    let Some(promtool) = tool::find("promtool") else { return };
+    check(&[OsStr::new("promtool"), promtool.as_os_str()]);
+}
