@@ -5,6 +5,7 @@
 //! [`save_group`]. Knows nothing of what the files contain.
 
 mod partial;
+mod scratch;
 mod secret;
 
 use std::fs::{self, File, OpenOptions};
@@ -13,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use partial::PartialFile;
+pub use scratch::{ScratchFile, ScratchFolder};
 pub use secret::read_secret;
 
 /// One file of a group.

@@ -1,0 +1,107 @@
+//! Files without a name, for what is too long for memory and need not outlive the process. Nothing is synced, and
+//! nothing is left after a crash. Knows nothing of what they hold.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Lends out files on the disk of one folder. One that comes back is lent again: writing over pages that the system
+/// has cached costs less than new ones. Their room is free once this and all of them are dropped.
+#[derive(Debug)]
+pub struct ScratchFolder {
+    folder: PathBuf,
+    idle: Arc<Mutex<Vec<Arc<File>>>>,
+}
+
+/// A lent file, with whatever its last user left in it and wherever that one stopped.
+#[derive(Debug)]
+pub struct ScratchFile {
+    file: Arc<File>,
+    idle: Arc<Mutex<Vec<Arc<File>>>>,
+}
+
+impl ScratchFolder {
+    /// Makes no file yet.
+    #[must_use]
+    pub fn new(folder: &Path) -> Self {
+        Self { folder: folder.to_owned(), idle: Arc::default() }
+    }
+
+    /// A file that nobody else has.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn file(&self) -> io::Result<ScratchFile> {
+        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let file = idle.map_or_else(|| self.create().map(Arc::new), Ok)?;
+        Ok(ScratchFile { file, idle: self.idle.clone() })
+    }
+
+    fn create(&self) -> io::Result<File> {
+        static MADE: AtomicU64 = AtomicU64::new(0);
+        let number = MADE.fetch_add(1, Ordering::Relaxed);
+        let path = self.folder.join(format!(".scratch.{}-{number}.tmp", std::process::id()));
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create_new(true);
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = options.open(&path)?;
+        fs::remove_file(&path)?;
+        Ok(file)
+    }
+}
+
+impl Drop for ScratchFile {
+    fn drop(&mut self) {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(self.file.clone());
+    }
+}
+
+impl Read for ScratchFile {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.file.read(into)
+    }
+}
+
+impl Write for ScratchFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl Seek for ScratchFile {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.file.seek(to)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn content(file: &mut ScratchFile) -> String {
+        file.rewind().unwrap();
+        io::read_to_string(file).unwrap()
+    }
+
+    #[test]
+    fn files_have_no_name_one_user_at_a_time_and_are_lent_again() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = ScratchFolder::new(root.path());
+        let (mut first, mut second) = (folder.file().unwrap(), folder.file().unwrap());
+        first.write_all(b"one").unwrap();
+        second.write_all(b"two").unwrap();
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+        assert_eq!(content(&mut first), "one");
+        drop(first);
+        let mut lent = [folder.file().unwrap(), folder.file().unwrap(), second];
+        assert_eq!(lent.each_mut().map(content), ["one", "", "two"]);
+        assert!(ScratchFolder::new(&root.path().join("missing")).file().is_err());
+    }
+}
