@@ -24,8 +24,9 @@ use crate::running::Running;
 use crate::service::FederationService;
 use crate::trust::Trust;
 
-/// Frames of all nodes that may wait for the hub.
-const HUB_QUEUE: usize = 1024;
+/// Frames of all nodes that may wait for the hub. Few, for each may be a chunk of a vector: beyond them flow control
+/// holds back whoever sends faster than the hub takes.
+const HUB_QUEUE: usize = 16;
 
 /// Runs until SIGTERM or Ctrl-C.
 ///

@@ -6,11 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::{Stream, StreamExt, wrappers::ReceiverStream};
-use tonic::{Code, Request, Response, Status, Streaming};
-use tributary_transport::v1::federation_server::Federation;
-use tributary_transport::{remote_of, require_agency};
+use tonic::{Code, Request, Status};
+use tributary_transport::{Federation, NodeFrames, remote_of, require_agency};
 use tributary_wire::session::{FromNode, Refused, SessionRefusalCode, ToNode, Welcome};
-use tributary_wire::v1::{NodeFrame, ServerFrame};
+use tributary_wire::v1::ServerFrame;
 use tributary_wire::{PROTOCOL_VERSION, Text};
 
 use crate::hub::{FromSession, frame_queue};
@@ -29,12 +28,9 @@ pub struct FederationService {
 
 #[tonic::async_trait]
 impl Federation for FederationService {
-    type SessionStream = Frames;
+    type Frames = Frames;
 
-    async fn session(
-        &self,
-        request: Request<Streaming<NodeFrame>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
+    async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
         let agency = require_agency(&request)?.to_string();
         let address = remote_of(&request).map_or_else(|| "?".to_owned(), |from| from.to_string());
         let mut incoming = request.into_inner();
@@ -68,7 +64,7 @@ impl Federation for FederationService {
         self.hub.send(opened).await.map_err(stopping)?;
         tokio::spawn(forward(id, agency, incoming, frames, self.hub.clone(), closed));
         let stream = ReceiverStream::new(outgoing).map(|frame| Ok(ServerFrame::from(frame)));
-        Ok(Response::new(Box::pin(stream)))
+        Ok(Box::pin(stream))
     }
 }
 
@@ -76,7 +72,7 @@ impl Federation for FederationService {
 async fn forward(
     id: u64,
     agency: String,
-    mut incoming: Streaming<NodeFrame>,
+    mut incoming: NodeFrames,
     frames: mpsc::Sender<ToNode>,
     hub: mpsc::Sender<FromSession>,
     mut closed: oneshot::Receiver<()>,
@@ -140,7 +136,7 @@ fn welcome() -> ToNode {
 }
 
 /// A session that consists of a refusal.
-fn refused(code: SessionRefusalCode, text: &str) -> Response<Frames> {
+fn refused(code: SessionRefusalCode, text: &str) -> Frames {
     let frame = ToNode::Refused(Refused { code, text: Text::clipped(text) });
-    Response::new(Box::pin(tokio_stream::once(Ok(ServerFrame::from(frame)))))
+    Box::pin(tokio_stream::once(Ok(ServerFrame::from(frame))))
 }

@@ -30,6 +30,7 @@ pub mod revocation;
 mod serve;
 pub mod server;
 mod services;
+mod sessions;
 pub mod slots;
 mod socket;
 pub mod tls;
@@ -57,6 +58,7 @@ pub use services::{
     control_client, control_server, enrolment_client, federation_client, membership_client, routes,
     v1, with_control,
 };
+pub use sessions::{Federation, NodeFrames};
 pub use tls::install_provider;
 pub use token::{EnrolmentToken, TokenError};
 pub use tributary_wire::{AgencyName, Member, PersonName, Role};

@@ -14,8 +14,9 @@ use crate::server::{ServerOptions, ServerTls};
 
 /// HTTP/2 flow-control windows: one stream may have this much in flight.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Largest HTTP/2 frame; messages are cut into frames of at most this size.
-const FRAME_BYTES: u32 = 256 * 1024;
+/// Largest HTTP/2 frame; messages are cut into frames of at most this size. Every connection keeps a buffer for
+/// one. With its header of 9 bytes it fills three TLS records.
+const FRAME_BYTES: u32 = 48 * 1024 - 9;
 /// Largest set of HTTP headers.
 const HEADER_BYTES: u32 = 16 * 1024;
 /// Calls that one connection may have open.

@@ -6,6 +6,8 @@ pub mod v1 {
     include!("gen/tributary.v1.rs");
 }
 
+use std::sync::Arc;
+
 use tonic::service::interceptor::InterceptedService;
 use tonic::service::{Interceptor, Routes};
 use tonic::transport::Channel;
@@ -15,9 +17,10 @@ use v1::control_server::{Control, ControlServer};
 use v1::enrolment_client::EnrolmentClient;
 use v1::enrolment_server::{Enrolment, EnrolmentServer};
 use v1::federation_client::FederationClient;
-use v1::federation_server::{Federation, FederationServer};
 use v1::membership_client::MembershipClient;
 use v1::membership_server::{Membership, MembershipServer};
+
+use crate::sessions::{Federation, FederationServer};
 
 /// Puts the message limits on a generated service or client.
 macro_rules! limited {
@@ -32,7 +35,7 @@ macro_rules! limited {
 /// [`crate::access`] in front. All are limited to [`MAX_MESSAGE_BYTES`] per message.
 pub fn routes(enrolment: impl Enrolment, federation: impl Federation) -> Routes {
     Routes::new(limited!(EnrolmentServer::new(enrolment)))
-        .add_service(limited!(FederationServer::new(federation)))
+        .add_service(FederationServer(Arc::new(federation)))
 }
 
 /// Adds the services with which members keep their certificates and people do their work.

@@ -6,6 +6,7 @@
 //! ([`session::FromNode`], [`session::ToNode`], [`enrolment`], [`renewal`], [`control`]); past this crate an invalid value
 //! cannot exist.
 
+mod bytes_of_frames;
 pub mod control;
 mod convert;
 pub mod enrolment;

@@ -13,7 +13,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tributary_transport::v1::control_server::Control;
 use tributary_transport::v1::enrolment_server::Enrolment as EnrolmentService;
-use tributary_transport::v1::federation_server::Federation;
 use tributary_transport::v1::membership_server::Membership;
 use tributary_transport::*;
 use tributary_wire::enrolment::{Enrol, Enrolled};
@@ -185,12 +184,9 @@ struct Echo;
 
 #[tonic::async_trait]
 impl Federation for Echo {
-    type SessionStream = ReceiverStream<Result<ServerFrame, Status>>;
+    type Frames = ReceiverStream<Result<ServerFrame, Status>>;
 
-    async fn session(
-        &self,
-        request: Request<Streaming<NodeFrame>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
+    async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
         // The gate before the service has put this here; the handler checks nothing.
         let Some(PeerIdentity::Member(agency)) = request.extensions().get().cloned() else {
             return Err(Status::internal("the gate let a stranger in"));
@@ -223,7 +219,7 @@ impl Federation for Echo {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        Ok(ReceiverStream::new(receiver))
     }
 }
 

@@ -9,12 +9,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::codegen::Bytes;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 use tributary_secagg::messages::Kind;
 use tributary_secagg::{Limits, NodeIndex, NodeMessage};
-use tributary_transport::require_agency;
 use tributary_transport::v1::enrolment_server::Enrolment;
-use tributary_transport::v1::federation_server::Federation;
+use tributary_transport::{Federation, NodeFrames, require_agency};
 use tributary_wire::session::{FromNode, Secagg, ToNode, Welcome};
 use tributary_wire::v1::{EnrolReply, EnrolRequest, NodeFrame, ServerFrame};
 use tributary_wire::{PROTOCOL_VERSION, Text};
@@ -57,12 +56,9 @@ impl Enrolment for NoEnrolment {
 
 #[tonic::async_trait]
 impl Federation for Sessions {
-    type SessionStream = Pin<Box<dyn Stream<Item = Result<ServerFrame, Status>> + Send>>;
+    type Frames = Pin<Box<dyn Stream<Item = Result<ServerFrame, Status>> + Send>>;
 
-    async fn session(
-        &self,
-        request: Request<Streaming<NodeFrame>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
+    async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
         let agency = require_agency(&request)?;
         let unknown = || Status::permission_denied("this agency is not on the roster");
         let node = plan::node_of(&agency).filter(|node| *node < self.limits.members);
@@ -80,14 +76,14 @@ impl Federation for Sessions {
         let frames = ReceiverStream::new(outgoing)
             .map(move |bytes| ServerFrame::from(ToNode::Secagg(Secagg { job, frame: bytes })));
         let welcome = tokio_stream::once(ServerFrame::from(welcome()));
-        Ok(Response::new(Box::pin(welcome.chain(frames).map(Ok))))
+        Ok(Box::pin(welcome.chain(frames).map(Ok)))
     }
 }
 
 /// Hands on what a node sends until its session ends.
 async fn forward(
     node: NodeIndex,
-    mut incoming: Streaming<NodeFrame>,
+    mut incoming: NodeFrames,
     events: mpsc::Sender<Event>,
     limits: Limits,
 ) {

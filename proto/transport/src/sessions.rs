@@ -1,0 +1,82 @@
+//! The call `Federation.Session` at the aggregator, in gRPC's framing (PROTOCOL-HTTP2.md, "Length-Prefixed-Message").
+//!
+//! The generated service would copy a sum once for every node that fetches it, and keep buffers as long as the longest
+//! message for as long as a session lasts: about a megabyte a node. Knows nothing of what is in a frame.
+
+mod incoming;
+mod outgoing;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use tokio_stream::Stream;
+use tonic::body::Body;
+use tonic::codegen::BoxFuture;
+use tonic::metadata::GRPC_CONTENT_TYPE;
+use tonic::server::NamedService;
+use tonic::{Request, Status};
+use tower::Service;
+use tributary_wire::v1::ServerFrame;
+
+pub use incoming::NodeFrames;
+use outgoing::Outgoing;
+
+const SERVICE: &str = "tributary.v1.Federation";
+const PATH: &str = "/tributary.v1.Federation/Session";
+
+/// Who serves the sessions of nodes.
+#[tonic::async_trait]
+pub trait Federation: Send + Sync + 'static {
+    /// Frames to the node. An error is the last of them.
+    type Frames: Stream<Item = Result<ServerFrame, Status>> + Send + Unpin + 'static;
+
+    /// A node opens a session.
+    async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status>;
+}
+
+/// The service around it.
+pub(crate) struct FederationServer<F>(pub(crate) Arc<F>);
+
+impl<F: Federation> Service<http::Request<Body>> for FederationServer<F> {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let federation = self.0.clone();
+        Box::pin(async move {
+            Ok(answer(&*federation, request).await.unwrap_or_else(Status::into_http))
+        })
+    }
+}
+
+async fn answer(
+    federation: &impl Federation,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Status> {
+    if request.uri().path() != PATH {
+        return Err(Status::unimplemented("no such call"));
+    }
+    let frames = federation.session(Request::from_http(request.map(NodeFrames::new))).await?;
+    let mut response = http::Response::new(Body::new(Outgoing::new(frames)));
+    response.headers_mut().insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
+    Ok(response)
+}
+
+impl<F> Clone for FederationServer<F> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<F> NamedService for FederationServer<F> {
+    const NAME: &'static str = SERVICE;
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,99 @@
+//! What a node sends, message by message. Each has memory of its own, which goes with it.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+
+use http_body::Body as _;
+use tonic::body::Body;
+use tonic::codegen::Bytes;
+use tonic::{Code, Status};
+use tributary_wire::limits::MAX_MESSAGE_BYTES;
+use tributary_wire::v1::NodeFrame;
+
+/// Bytes before a message: whether it is compressed, and its length.
+const PREFIX: usize = 5;
+
+/// The frames of one session.
+#[derive(Debug)]
+pub struct NodeFrames {
+    body: Body,
+    /// What has arrived and is not in `part` yet.
+    arrived: Bytes,
+    /// The prefix so far, or the message so far.
+    part: Vec<u8>,
+    /// Of the message, once its prefix is read.
+    length: Option<usize>,
+}
+
+impl NodeFrames {
+    pub(super) fn new(body: Body) -> Self {
+        Self { body, arrived: Bytes::new(), part: Vec::new(), length: None }
+    }
+
+    /// The next frame; `None` once the node has ended or cancelled the call. Nothing is lost if the wait is given up.
+    ///
+    /// # Errors
+    /// [`Code::OutOfRange`] for a message above [`MAX_MESSAGE_BYTES`], before any of it is kept; others if the
+    /// connection breaks or the bytes are no frame. Nothing follows an error.
+    pub async fn message(&mut self) -> Result<Option<NodeFrame>, Status> {
+        let next = self.next().await;
+        if !matches!(next, Ok(Some(_))) {
+            *self = Self::new(Body::empty());
+        }
+        next
+    }
+
+    async fn next(&mut self) -> Result<Option<NodeFrame>, Status> {
+        loop {
+            let due = self.length.unwrap_or(PREFIX);
+            let taken = (due - self.part.len()).min(self.arrived.len());
+            self.part.extend_from_slice(&self.arrived.split_to(taken));
+            if self.part.len() < due {
+                if !self.receive().await? {
+                    return Ok(None);
+                }
+                continue;
+            }
+            let part = std::mem::take(&mut self.part);
+            if self.length.take().is_some() {
+                return NodeFrame::from_bytes(part.into()).map(Some).map_err(Status::internal);
+            }
+            let length = length_of(&part)?;
+            (self.length, self.part) = (Some(length), Vec::with_capacity(length));
+        }
+    }
+
+    /// Waits for more bytes; false if none will come.
+    async fn receive(&mut self) -> Result<bool, Status> {
+        // Even empty it would keep the connection's buffer from being used again.
+        self.arrived = Bytes::new();
+        match poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await {
+            Some(Ok(frame)) => {
+                self.arrived = frame.into_data().unwrap_or_default();
+                Ok(true)
+            }
+            Some(Err(status)) if status.code() == Code::Cancelled => Ok(false),
+            Some(Err(status)) => Err(status),
+            None if self.length.is_none() && self.part.is_empty() => Ok(false),
+            None => Err(Status::internal("the call ended within a message")),
+        }
+    }
+}
+
+fn length_of(prefix: &[u8]) -> Result<usize, Status> {
+    let &[0, a, b, c, d] = prefix else {
+        return Err(Status::internal("a compressed message, where no compression is agreed"));
+    };
+    let length = u32::from_be_bytes([a, b, c, d]) as usize;
+    if length > MAX_MESSAGE_BYTES {
+        return Err(too_long(length));
+    }
+    Ok(length)
+}
+
+/// Why a message does not travel, in either direction.
+pub(super) fn too_long(length: usize) -> Status {
+    Status::out_of_range(format!(
+        "a message of {length} bytes; the limit is {MAX_MESSAGE_BYTES} bytes"
+    ))
+}

@@ -1,0 +1,87 @@
+//! What goes to a node: short frames that are ready together in one piece, long ones from where they lie.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use http::HeaderMap;
+use http_body::{Body, Frame};
+use tokio_stream::Stream;
+use tonic::Status;
+use tonic::codegen::Bytes;
+use tributary_wire::limits::MAX_MESSAGE_BYTES;
+use tributary_wire::v1::ServerFrame;
+
+use super::incoming::too_long;
+
+/// Bytes from which on a piece is worth a write of its own.
+const LONG: usize = 16 * 1024;
+
+/// The body of a session's answer.
+pub(super) struct Outgoing<S> {
+    /// `None` once they have ended.
+    frames: Option<S>,
+    /// The rest of the message whose beginning went last.
+    rest: Option<Bytes>,
+    /// How the call ends, until that is said.
+    status: Option<Status>,
+}
+
+impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
+    pub(super) fn new(frames: S) -> Self {
+        Self { frames: Some(frames), rest: None, status: None }
+    }
+
+    /// The bytes of the frames that are ready, up to a long one.
+    fn gather(&mut self, context: &mut Context<'_>) -> Vec<u8> {
+        let mut piece = Vec::new();
+        while let Some(frames) = &mut self.frames
+            && piece.len() < LONG
+            && self.rest.is_none()
+            && let Poll::Ready(next) = Pin::new(frames).poll_next(context)
+        {
+            let frame = next.unwrap_or_else(|| Err(Status::ok("")));
+            if let Err(status) = frame.and_then(|frame| self.append(frame, &mut piece)) {
+                (self.frames, self.status) = (None, Some(status));
+            }
+        }
+        piece
+    }
+
+    fn append(&mut self, frame: ServerFrame, piece: &mut Vec<u8>) -> Result<(), Status> {
+        let (head, rest) = frame.into_bytes();
+        let length = head.len() + rest.len();
+        let allowed = u32::try_from(length).ok().filter(|_| length <= MAX_MESSAGE_BYTES);
+        let length = allowed.ok_or_else(|| too_long(length))?;
+        piece.push(0);
+        piece.extend_from_slice(&length.to_be_bytes());
+        piece.extend_from_slice(&head);
+        if rest.len() < LONG {
+            piece.extend_from_slice(&rest);
+        } else {
+            self.rest = Some(rest);
+        }
+        Ok(())
+    }
+}
+
+impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Body for Outgoing<S> {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let piece = self.rest.take().unwrap_or_else(|| self.gather(context).into());
+        if !piece.is_empty() {
+            return Poll::Ready(Some(Ok(Frame::data(piece))));
+        }
+        if self.frames.is_some() {
+            return Poll::Pending;
+        }
+        Poll::Ready(self.status.take().map(|status| {
+            let mut trailers = HeaderMap::new();
+            status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))
+        }))
+    }
+}

@@ -1,0 +1,116 @@
+//! The framing against tonic's own, however the bytes are cut.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
+
+use http_body::{Body as _, Frame};
+use tonic::codec::{Codec as _, EncodeBody};
+use tonic::codegen::Bytes;
+use tonic::{Code, Streaming};
+use tonic_prost::ProstCodec;
+use tributary_wire::limits::MAX_MESSAGE_BYTES;
+use tributary_wire::v1::{NodeFrame, Secagg, node_frame, server_frame};
+
+use super::*;
+
+/// A body that arrives in these pieces.
+struct Pieces(VecDeque<Bytes>);
+
+impl http_body::Body for Pieces {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        Poll::Ready(self.0.pop_front().map(|piece| Ok(Frame::data(piece))))
+    }
+}
+
+fn arriving(bytes: &[u8], piece: usize) -> NodeFrames {
+    NodeFrames::new(Body::new(Pieces(bytes.chunks(piece).map(Bytes::copy_from_slice).collect())))
+}
+
+async fn pieces_of(mut body: Body) -> Vec<Bytes> {
+    let mut pieces = Vec::new();
+    while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
+        pieces.extend(frame.unwrap().into_data());
+    }
+    pieces
+}
+
+fn secagg(length: usize) -> Secagg {
+    Secagg { job_hash: vec![1; 32], frame: (0..length).map(|i| i as u8).collect() }
+}
+
+fn to_node(secagg: Secagg) -> ServerFrame {
+    ServerFrame { frame: Some(server_frame::Frame::Secagg(secagg)) }
+}
+
+#[tokio::test]
+async fn what_a_node_sends_is_read_wherever_it_is_cut() {
+    let frame = |length| NodeFrame { frame: Some(node_frame::Frame::Secagg(secagg(length))) };
+    let sent = [frame(3), NodeFrame { frame: None }, frame(1000), frame(1)];
+    let encoder = ProstCodec::<NodeFrame, ServerFrame>::default().encoder();
+    let body =
+        EncodeBody::new_client(encoder, tokio_stream::iter(sent.clone().map(Ok)), None, None);
+    let bytes = pieces_of(Body::new(body)).await.concat();
+    for piece in [1, 2, 5, 6, 47, bytes.len()] {
+        let mut frames = arriving(&bytes, piece);
+        for frame in &sent {
+            assert_eq!(frames.message().await.unwrap().as_ref(), Some(frame));
+        }
+        assert_eq!(frames.message().await.unwrap(), None);
+    }
+}
+
+#[tokio::test]
+async fn what_is_no_frame_ends_the_session() {
+    let too_long = [&[0][..], &(MAX_MESSAGE_BYTES as u32 + 1).to_be_bytes()].concat();
+    for (bytes, code) in [
+        (&too_long[..], Code::OutOfRange),
+        (&[0, 255, 255, 255, 255], Code::OutOfRange),
+        // An empty message follows these two, and is not looked at.
+        (&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0], Code::Internal),
+        (&[0, 0, 0, 0, 1, 255, 0, 0, 0, 0, 0], Code::Internal),
+        (&[0, 0, 0], Code::Internal),
+        (&[0, 0, 0, 0, 1], Code::Internal),
+    ] {
+        let mut frames = arriving(bytes, 4);
+        assert_eq!(frames.message().await.unwrap_err().code(), code, "{bytes:?}");
+        assert_eq!(frames.message().await.unwrap(), None);
+    }
+}
+
+#[tokio::test]
+async fn a_node_reads_every_frame_and_then_how_the_call_ended() {
+    let sent = [1, 70_000, 70_000, 9000, 9000, 2].map(|length| to_node(secagg(length)));
+    for (last, code) in [
+        (None, None),
+        (Some(Err(Status::aborted("enough"))), Some(Code::Aborted)),
+        (Some(Ok(to_node(secagg(MAX_MESSAGE_BYTES)))), Some(Code::OutOfRange)),
+    ] {
+        let body = Outgoing::new(tokio_stream::iter(sent.clone().map(Ok).into_iter().chain(last)));
+        let decoder = ProstCodec::<NodeFrame, ServerFrame>::default().decoder();
+        let mut read = Streaming::new_response(decoder, body, http::StatusCode::OK, None, None);
+        for frame in &sent {
+            assert!(read.message().await.unwrap().as_ref() == Some(frame));
+        }
+        assert_eq!(
+            read.message().await.map_err(|status| status.code()),
+            code.map_or(Ok(None), Err)
+        );
+    }
+}
+
+#[tokio::test]
+async fn short_frames_go_together_and_a_long_one_is_not_copied() {
+    let long = secagg(70_000);
+    let sent = [secagg(1), secagg(2), long.clone(), secagg(3), secagg(4)];
+    let body = Outgoing::new(tokio_stream::iter(sent.map(to_node).map(Ok)));
+    let pieces = pieces_of(Body::new(body)).await;
+    assert_eq!((pieces.len(), pieces[1].as_ptr()), (3, long.frame.as_ptr()));
+    assert_eq!(SERVICE, crate::v1::federation_server::SERVICE_NAME);
+}
