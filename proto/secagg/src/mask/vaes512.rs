@@ -24,9 +24,12 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         let base = _mm512_set_epi64(counter, 0, counter, 0, counter, 0, counter, 0);
         let base = _mm512_xor_si512(base, four_times(whitening));
         let mut state = [base; 8];
-        for (four, state) in (0i64..).step_by(4).zip(&mut state) {
-            let [a, b, c, d] = [four, four + 1, four + 2, four + 3].map(|block| block << 56);
-            *state = _mm512_xor_si512(*state, _mm512_set_epi64(d, 0, c, 0, b, 0, a, 0));
+        // No closure here: it would have this function's features, and so not be inlined into one without them.
+        let mut blocks = _mm512_set_epi64(3 << 56, 0, 2 << 56, 0, 1 << 56, 0, 0, 0);
+        let four = _mm512_set_epi64(4 << 56, 0, 4 << 56, 0, 4 << 56, 0, 4 << 56, 0);
+        for state in &mut state {
+            *state = _mm512_xor_si512(*state, blocks);
+            blocks = _mm512_add_epi64(blocks, four);
         }
         for round in rounds {
             let key = four_times(round);
@@ -35,8 +38,8 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
             }
         }
         let key = four_times(last);
-        for (lanes, state) in group.as_chunks_mut::<64>().0.iter_mut().zip(state) {
-            let stream = _mm512_aesenclast_epi128(state, key);
+        for (lanes, state) in group.as_chunks_mut::<64>().0.iter_mut().zip(&state) {
+            let stream = _mm512_aesenclast_epi128(*state, key);
             store(lanes, fold::<L, MINUS>(load(lanes), stream));
         }
     }
