@@ -25,8 +25,8 @@ pub(in crate::engine) struct Running {
     operation: OperationPlan,
     /// Hash of the round's parameters, for the book.
     params: Digest,
-    /// The state after this round, until a result quorum has signed it.
-    provisional: Option<ModelState>,
+    /// The state after this round, with its hash, until a result quorum has signed it.
+    provisional: Option<(ModelState, Digest)>,
     /// What the agency keeps for itself if this attempt's vector comes to count.
     client_state: Option<Vec<f32>>,
     /// Names the vector of a round without noise; empty in others.
@@ -132,7 +132,7 @@ impl ActiveJob {
             operation: operation.operation.code(),
             vector_len: operation.vector_len,
             lane_bits: operation.lanes(),
-            state_hash: self.state.hash(&self.job.hash()),
+            state_hash: self.state_hash(),
             params_hash: self
                 .plan()
                 .params_hash(&operation)
@@ -166,6 +166,12 @@ impl ActiveJob {
         });
         self.send(&commit, out);
         Ok(())
+    }
+
+    /// A state may have gigabytes, and a certificate is kept only with the state whose hash this node has found in it.
+    fn state_hash(&self) -> Digest {
+        let checked = self.certificate.as_ref().map(|certificate| certificate.state_hash);
+        checked.unwrap_or_else(|| self.state.hash(&self.job.hash()))
     }
 
     /// Without noise nothing but company hides a vector: exact sums over different sets of agencies
@@ -264,10 +270,8 @@ impl ActiveJob {
         let Some(running) = &self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
         let exact =
             running.operation.release.is_none() && running.operation.version.repeats_exact_rounds();
-        let exact = exact.then(|| {
-            let job = self.job.hash();
-            exact::seed(&setup.identity, &job, &self.state.hash(&job))
-        });
+        let exact =
+            exact.then(|| exact::seed(&setup.identity, &self.job.hash(), &self.state_hash()));
         let mut rng = match exact {
             Some(seed) => exact::randomness(seed),
             None => (setup.randomness)().map_err(failed)?,
@@ -434,18 +438,17 @@ impl ActiveJob {
         }
         let hash = next.hash(&self.job.hash());
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
-        running.provisional = Some(next);
+        running.provisional = Some((next, hash));
         running.survivors = Some(survivors);
         Ok(running.machine.acknowledge_result(hash)?)
     }
 
     /// A result quorum has signed: the provisional state becomes the state.
     fn certified(&mut self, qc: ResultQc, out: &mut Vec<Output>) -> Result<(), AttemptFailure> {
-        let job = self.job.hash();
         let number = self.running.as_ref().map(Running::number);
         let survivors = self.running.as_mut().and_then(|r| r.survivors.take());
         let provisional = self.running.as_mut().and_then(|r| r.provisional.take());
-        let Some(next) = provisional.filter(|s| s.hash(&job) == qc.state_hash) else {
+        let Some((next, _)) = provisional.filter(|(_, hash)| *hash == qc.state_hash) else {
             let text = "a certificate for another state than the one this node computed".to_owned();
             return Err(AttemptFailure(ReportCode::StateMismatch, text));
         };
