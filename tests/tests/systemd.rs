@@ -53,10 +53,13 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
 fn units_and_benchmarks_set_the_allocator_as_simulations_do() {
     let (name, value) = tributary_daemon::process::ALLOCATOR;
     let root = tributary_tests::root();
-    for (unit, ..) in UNITS {
+    let aggregator = tributary_harness::AGGREGATOR_ALLOCATOR.1;
+    for ((unit, ..), value) in UNITS.into_iter().zip([value, aggregator]) {
         let text = fs::read_to_string(root.join("deploy/systemd").join(unit)).unwrap();
         assert!(text.contains(&format!("\nEnvironment={name}={value}\n")), "{unit}");
     }
+    let script = fs::read_to_string(root.join("deploy/bench/large_model.py")).unwrap();
+    assert!(script.contains(aggregator), "large_model.py measures with other settings");
     let text = fs::read_to_string(root.join("deploy/xtask/src/bench/build.rs")).unwrap();
     let joined: String = text.split("\\\n").map(str::trim_start).collect();
     assert!(joined.contains(value), "cargo xtask bench measures with other settings");

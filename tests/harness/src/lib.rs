@@ -27,3 +27,9 @@ pub use person::Person;
 pub use process::{Process, Ran, call, run, running_below};
 pub use showcase::Showcase;
 pub use status::{JobStatus, State};
+
+/// What the aggregator's service unit tells glibc, for benchmarks: one heap for all threads.
+pub const AGGREGATOR_ALLOCATOR: (&str, &str) = (
+    "GLIBC_TUNABLES",
+    "glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=67108864",
+);

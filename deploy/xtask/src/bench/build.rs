@@ -11,7 +11,7 @@ use crate::support::repo::Repo;
 const PACKAGE: &str = "tributary-tests";
 const PROGRAM: &str = "secagg-bench";
 
-/// The variable and value that the service units set for the daemons: glibc keeps the memory of
+/// The variable and value that the service unit of a node sets: glibc keeps the memory of
 /// vectors and asks for huge pages. What is measured runs as what is installed.
 pub const ALLOCATOR: (&str, &str) = (
     "GLIBC_TUNABLES",

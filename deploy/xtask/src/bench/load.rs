@@ -47,7 +47,7 @@ pub fn run(repo: &Repo, args: &LoadArgs) -> Result<()> {
 
     ui::heading("Measure");
     let mut command = Command::new(idle);
-    command.env("TRIBUTARY_TEST_BINARIES", folder).env(name, value);
+    command.env("TRIBUTARY_TEST_BINARIES", folder).envs([tributary_harness::AGGREGATOR_ALLOCATOR]);
     command.args(["--nodes", &args.idle.to_string(), "--hold", &args.hold.to_string()]);
     let said = child::run(&mut command, &logs, "load-idle", LIMIT)?;
     let idle = line(&said, "idle")?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
 use anyhow::{Context as _, Result, bail};
+use tributary_harness::AGGREGATOR_ALLOCATOR;
 use tributary_harness::command::tail;
 
 /// Lines of a failed process's standard error that are shown.
@@ -54,6 +55,7 @@ impl Children {
             File::create(&path).with_context(|| format!("cannot create {}", path.display()))
         };
         let child = Command::new(&self.program)
+            .envs((name == "aggregator").then_some(AGGREGATOR_ALLOCATOR))
             .args(arguments)
             .arg("--dir")
             .arg(&self.dir)
