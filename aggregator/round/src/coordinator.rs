@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_job::{Job, Manifest, ModelState, StartError, StartModel};
+use tributary_job::{Job, Manifest, ModelState, SpooledState, StartError, StartModel};
 use tributary_ledger::{Chain, Head};
 use tributary_secagg::{
-    Digest, EpochFacts, Fault, Identity, Lanes, NodeIndex, NodeSet, ResultQc, ServerConfig,
-    ServerEpoch, ServerPhase, ServerRound,
+    Digest, EpochFacts, Fault, Identity, NodeIndex, NodeSet, PackedSum, ResultQc, Scratch,
+    ServerConfig, ServerEpoch, ServerPhase, ServerRound,
 };
 use tributary_value::calendar::utc;
 
-use crate::event::{Capacity, DurableUpdate, Effect, Event, Now, Timeouts};
+use crate::event::{Capacity, DurableUpdate, Effect, Event, Now, Setup, Timeouts};
 use crate::progress::{JobPhase, Progress};
 use crate::record::{KIND_END, KIND_MANIFEST};
 use crate::snapshot::Snapshot;
@@ -39,7 +39,8 @@ pub struct Coordinator {
     identity: Arc<Identity>,
     timeouts: Timeouts,
     capacity: Capacity,
-    state: ModelState,
+    scratch: Scratch,
+    state: SpooledState,
     certificate: Option<ResultQc>,
     chain: Chain,
     members: Vec<Member>,
@@ -105,7 +106,7 @@ struct Attempt {
     /// Whose session broke in the middle of its upload, and until when it may be back.
     paused: BTreeMap<NodeIndex, u64>,
     /// Sum and next state, once opened.
-    opened: Option<(Lanes, ModelState)>,
+    opened: Option<(PackedSum, SpooledState)>,
 }
 
 /// Why a coordinator cannot be made.
@@ -131,12 +132,11 @@ impl Coordinator {
     pub fn begin(
         job: Job,
         start: Option<StartModel>,
-        identity: Arc<Identity>,
-        timeouts: Timeouts,
+        setup: Setup,
         now: Now,
     ) -> Result<(Self, Vec<Effect>), CoordinatorError> {
         let state = job.first_state(start)?;
-        let mut new = Self::new(job, state, identity, timeouts, now)?;
+        let mut new = Self::new(job, state, setup, now)?;
         let body = serde_json::to_value(new.manifest()).unwrap_or_default();
         let mut update = DurableUpdate::default();
         new.record(&mut update, now, KIND_MANIFEST, body);
@@ -144,15 +144,12 @@ impl Coordinator {
         Ok((new, effects))
     }
 
-    fn new(
-        job: Job,
-        state: ModelState,
-        identity: Arc<Identity>,
-        timeouts: Timeouts,
-        now: Now,
-    ) -> Result<Self, CoordinatorError> {
+    fn new(job: Job, state: ModelState, setup: Setup, now: Now) -> Result<Self, CoordinatorError> {
+        let Setup { identity, timeouts, scratch } = setup;
+        let config = ServerConfig::new(job.roster().clone(), identity.clone())?;
+        let state = job.spool(state, &scratch);
         Ok(Self {
-            config: ServerConfig::new(job.roster().clone(), identity.clone())?,
+            config: config.with_scratch(scratch.clone()),
             facts: None,
             members: vec![Member::default(); job.manifest().roster.len()],
             stage: Stage::Offering { deadline: now.millis + timeouts.gather },
@@ -160,6 +157,7 @@ impl Coordinator {
             identity,
             timeouts,
             capacity: Capacity::default(),
+            scratch,
             state,
             certificate: None,
             chain: Chain::new(),
@@ -184,8 +182,7 @@ impl Coordinator {
     pub fn restore(
         job: Job,
         start: Option<StartModel>,
-        identity: Arc<Identity>,
-        timeouts: Timeouts,
+        setup: Setup,
         now: Now,
         snapshot: &Snapshot,
         certified: Option<(Vec<u8>, Vec<u8>)>,
@@ -199,7 +196,7 @@ impl Coordinator {
             }
             None => (job.first_state(start)?, None),
         };
-        let mut new = Self::new(job, state, identity, timeouts, now)?;
+        let mut new = Self::new(job, state, setup, now)?;
         new.certificate = certificate;
         if new.state.completed != snapshot.completed {
             return Err(CoordinatorError::Stored("snapshot and state differ in rounds".into()));
@@ -216,8 +213,10 @@ impl Coordinator {
                 coin: Digest::from_hex(coin).map_err(damaged)?,
                 members,
             });
-            new.stage =
-                Stage::Waiting { deadline: now.millis + timeouts.rejoin, not_before: now.millis };
+            new.stage = Stage::Waiting {
+                deadline: now.millis + new.timeouts.rejoin,
+                not_before: now.millis,
+            };
         }
         new.epoch = snapshot.epoch;
         new.next_attempt = snapshot.next_attempt;
@@ -255,7 +254,7 @@ impl Coordinator {
     }
 
     /// The newest certified state.
-    pub fn state(&self) -> &ModelState {
+    pub fn state(&self) -> &SpooledState {
         &self.state
     }
 

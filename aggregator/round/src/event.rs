@@ -1,10 +1,11 @@
 //! What the outside tells the coordinator, and what it wants done.
 
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tributary_ledger::{Entry, Head};
-use tributary_secagg::{DEFAULT_UPLOADS, NodeIndex};
+use tributary_secagg::{Blob, DEFAULT_UPLOADS, Identity, NodeIndex, Scratch};
 
 use crate::progress::Progress;
 
@@ -30,12 +31,23 @@ pub struct Timeouts {
     pub rejoin: u64,
 }
 
+/// What the driver gives a coordinator for as long as it lives.
+#[derive(Debug, Clone)]
+pub struct Setup {
+    /// The aggregator's signing key.
+    pub identity: Arc<Identity>,
+    /// How long each wait may take.
+    pub timeouts: Timeouts,
+    /// Room for the model and for unfinished uploads. Only the sum has to be in memory.
+    pub scratch: Scratch,
+}
+
 /// How much of the machine a job may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capacity {
     /// Threads that unmask and hash.
     pub threads: NonZeroUsize,
-    /// Nodes that upload at a time: every unfinished upload is kept in memory. Where uploads stall,
+    /// Nodes that upload at a time: every unfinished upload is kept in scratch space. Where uploads stall,
     /// up to three times as many have a turn in the end.
     pub uploads: NonZeroUsize,
 }
@@ -122,14 +134,14 @@ pub struct DurableUpdate {
 }
 
 /// The lasting outcome of a round.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Certified {
     /// The round.
     pub round: u32,
     /// The published sum, packed lanes of the plan's width.
-    pub sum: Vec<u8>,
+    pub sum: Blob,
     /// The state after it, canonical bytes.
-    pub state: Vec<u8>,
+    pub state: Blob,
     /// The result quorum's certificate.
     pub certificate: Vec<u8>,
 }

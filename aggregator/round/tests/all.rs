@@ -7,6 +7,7 @@ mod exclusion;
 mod going_on;
 mod hold;
 mod keying;
+mod memory;
 mod pauses;
 mod stalling;
 mod stopping;

@@ -31,9 +31,9 @@ fn ended(f: &Federation) {
 #[test]
 fn the_next_job_begins_with_the_model_of_the_last_and_everybody_is_sent_it_once() {
     let old = cancelled();
-    let last = old.coordinator.state();
+    let last = old.coordinator.state().whole().unwrap();
     let mut f = Federation::going_on(&old);
-    let first = f.coordinator.state().clone();
+    let first = f.coordinator.state().whole().unwrap();
     assert_eq!((first.completed, &first.parameters), (0, &last.parameters));
     assert_eq!(first.normalisation, last.normalisation);
     assert_ne!(first.parameters, f.job.initial_state().parameters);
@@ -43,7 +43,7 @@ fn the_next_job_begins_with_the_model_of_the_last_and_everybody_is_sent_it_once(
     ended(&f);
     let started: Vec<u16> = f.started.iter().map(|node| node.0).collect();
     assert_eq!(started, [0, 1, 2, 3, 4]);
-    assert!(f.nodes.iter().all(|node| node.state() == f.coordinator.state()));
+    assert!(f.nodes.iter().all(|node| *node.state() == f.coordinator.state().whole().unwrap()));
 }
 
 /// Whoever comes back before the first round is certified may have lost it on the way.

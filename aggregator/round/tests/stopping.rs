@@ -26,7 +26,7 @@ fn ended_early(f: &Federation) {
     assert_eq!(operations(f), ["statistics", "training", "evaluation", "training", "evaluation"]);
     assert_eq!(f.entries(KIND_END).len(), 1);
     assert_eq!(f.entries(KIND_END)[0]["rounds"], 5);
-    assert_eq!(f.coordinator.state().evaluations.as_ref().unwrap().sums.len(), 2);
+    assert_eq!(f.coordinator.state().outline().evaluations.as_ref().unwrap().sums.len(), 2);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_node_that_missed_evaluations_gets_them_with_the_state() {
     }
     assert!(f.finished.as_ref().unwrap().0, "{:?}", f.finished);
     assert!(!f.states.is_empty());
-    let own = f.coordinator.state();
+    let own = &f.coordinator.state().whole().unwrap();
     assert!(f.nodes[4].state().evaluations.is_some());
     assert_eq!(f.nodes[4].state(), own);
 }

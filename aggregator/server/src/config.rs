@@ -75,7 +75,7 @@ pub struct CapacityConfig {
     /// Threads that unmask and hash; as many as there are cores if it is left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
-    /// Nodes that upload at a time; 4 if it is left out. Each unfinished upload is kept in memory;
+    /// Nodes that upload at a time; 4 if it is left out. Each unfinished upload is kept in a scratch file;
     /// where uploads stall, up to three times as many.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads: Option<NonZeroUsize>,

@@ -28,6 +28,7 @@ mod postponed;
 mod presence;
 mod queue;
 mod refusals;
+mod scratch;
 mod sources;
 mod storing;
 mod studies;

@@ -13,27 +13,26 @@ const MUCH: u64 = 1 << 30;
 pub struct ResourceEstimate {
     /// Memory.
     pub memory: u64,
-    /// Disk for the newest state and the sums of all rounds, with the log of the database.
+    /// Disk for the newest state and the sums of all rounds, with the log of the database and the scratch files.
     pub disk: u64,
 }
 
 impl ResourceEstimate {
     /// Of a job while so many agencies upload at a time.
     ///
-    /// A round holds most when its sum has been opened: the sum, the state before it, the one after, and either the sum's
-    /// integers of 64 bits or the bytes that are hashed. What uploads have taken is with the process still, a part of it
-    /// as the frames that bring the sum to the agencies.
+    /// A round holds the packed sum, and the bytes of the state while an agency fetches those. A restart holds most as a
+    /// rule: the stored bytes and the state that is read from them.
     pub fn of(plan: &Plan, training: &TrainingSpec, uploads: NonZeroUsize) -> Self {
         let (main, state) = (plan.main(), plan.state_bytes(training).1 as u64);
-        let (lanes, bits) = (u64::from(main.vector_len), main.lanes());
-        let packed = bits.packed_bytes(main.vector_len as usize) as u64;
-        let sum = lanes * if bits.is_narrow() { 2 } else { 4 };
-        // Compact encoding turns them back, as a second vector of 64 bits.
-        let integers = lanes * if main.rotation_key.is_some() { 16 } else { 8 };
-        let uploaded = packed.saturating_mul(uploads.get() as u64);
-        let memory = uploaded.saturating_add(2 * state + sum + integers.max(state));
+        let packed = main.lanes().packed_bytes(main.vector_len as usize) as u64;
+        // Compact encoding turns the whole sum back, in 64 bits.
+        let turned = main.rotation_key.map_or(0, |_| 8 * u64::from(main.vector_len));
+        let memory = state + state.max(packed + turned);
+        // The state before and after a round, and the unfinished uploads.
+        let scratch = packed.saturating_mul(uploads.get() as u64).saturating_add(2 * state);
         // A round is written to the log first, and then into its place.
-        let disk = 2 * (state + packed) + packed.saturating_mul(plan.rounds.into());
+        let stored = 2 * (state + packed) + packed.saturating_mul(plan.rounds.into());
+        let disk = stored.saturating_add(scratch);
         Self { memory, disk }
     }
 
@@ -60,7 +59,7 @@ mod tests {
 
     const JOB: &str = include_str!("../../../simulations/scenarios/toy-job.toml");
 
-    /// Bytes of memory for each parameter of the largest model there is, and of disk but for its sums.
+    /// Bytes of memory for each parameter of the largest model there is, and of disk but for its sums and uploads.
     fn of_the_largest(training: &str, uploads: usize) -> (u64, u64) {
         let job = JOB.replace("[training]\n", &format!("[training]\n{training}\n"));
         let mut spec = JobSpec::from_toml(&job).unwrap();
@@ -73,8 +72,9 @@ mod tests {
         let uploads = NonZeroUsize::new(uploads).unwrap();
         let ResourceEstimate { memory, disk } =
             ResourceEstimate::of(plan, &job.spec().training, uploads);
-        let sums = f64::from(plan.rounds + 2) * f64::from(plan.main().lane_bits) / 8.0;
-        let memory = (memory as f64 / parameters).ceil() as u64;
+        let vectors = f64::from(plan.rounds + 2) + uploads.get() as f64;
+        let sums = vectors * f64::from(plan.main().lane_bits) / 8.0;
+        let memory = (memory as f64 / parameters).round() as u64;
         (memory, (disk as f64 / parameters - sums).round() as u64)
     }
 
@@ -82,12 +82,12 @@ mod tests {
     fn the_guide_says_what_a_large_model_takes() {
         let guide = include_str!("../../../deploy/docs/central/jobs.md");
         let (plain, adam) = (of_the_largest("", 4), of_the_largest("optimiser = \"adam\"", 4));
-        // Four for each of the uploads, as the table goes on.
-        let words = format!("| memory | {} bytes ({} with Adam", plain.0 - 16, adam.0 - 16);
+        let words = format!("| memory at a restart | {} bytes ({} with Adam", plain.0, adam.0);
         assert!(guide.contains(&words), "{words}");
-        assert_eq!((plain.1, adam.1), (2 * 8, 2 * 12));
-        let many = of_the_largest("", 12).0;
-        assert!((plain.0 + 30..=plain.0 + 32).contains(&many), "{many}");
+        // Twice the sum on its way into the database, and four for each of the uploads, as the table goes on.
+        let words = format!("| disk | {} bytes ({} with Adam", plain.1 + 8, adam.1 + 8);
+        assert!(guide.contains(&words), "{words}");
+        assert_eq!(of_the_largest("", 12), plain, "uploads take disk alone");
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub mod links;
 pub mod model;
 pub mod origins;
 pub mod parts;
+mod piecewise;
 pub mod presence;
 pub mod queue;
 mod schema;
@@ -31,6 +32,7 @@ pub use model::{
 };
 pub use origins::{Released, StoredWithdrawal};
 pub use parts::LargeValue;
+pub use piecewise::PiecewiseValue;
 pub use presence::Connected;
 pub use queue::Queued;
 pub use sqlite::Store;

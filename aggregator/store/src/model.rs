@@ -138,11 +138,11 @@ pub struct Job {
 
 /// A certified state as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CertifiedState {
+pub struct CertifiedState<V = Vec<u8>> {
     /// The round it is the result of.
     pub round: u32,
     /// Its bytes.
-    pub bytes: Vec<u8>,
+    pub bytes: V,
     /// The certificate that carries its hash.
     pub certificate: Vec<u8>,
 }
@@ -156,9 +156,9 @@ pub struct JobHead {
     pub state: JobState,
 }
 
-/// One step of a job. `None` and empty leave what is there.
-#[derive(Debug, Clone, PartialEq, Default)]
-pub struct Commit {
+/// One step of a job. `None` and empty leave what is there. `V` holds the values that are as large as the model.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Commit<V = Vec<u8>> {
     /// New state and reason.
     pub state: Option<(JobState, String)>,
     /// New progress JSON.
@@ -170,11 +170,19 @@ pub struct Commit {
     /// Record lines to append: sequence and line. A sequence that exists is an error.
     pub record: Vec<(u64, String)>,
     /// A published sum.
-    pub sum: Option<(u32, Vec<u8>)>,
+    pub sum: Option<(u32, V)>,
     /// The newest certified state.
-    pub certified: Option<CertifiedState>,
+    pub certified: Option<CertifiedState<V>>,
     /// What agencies have said since the last step that they take part with.
     pub sources: Vec<StoredSource>,
+}
+
+impl<V> Default for Commit<V> {
+    fn default() -> Self {
+        let (state, progress, manifest, snapshot) = Default::default();
+        let (record, sum, certified, sources) = Default::default();
+        Self { state, progress, manifest, snapshot, record, sum, certified, sources }
+    }
 }
 
 /// Why a token enrols nobody.

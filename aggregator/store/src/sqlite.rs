@@ -13,13 +13,14 @@ use sqlx::sqlite::{
 use sqlx::{Connection as _, Row, Sqlite, Transaction};
 
 use tributary_daemon::database;
-use tributary_daemon::database::pieces::{self, PIECE};
+use tributary_daemon::database::pieces;
 
 use crate::former::Left;
 use crate::model::{
     Agency, CertificateRefusal, CertifiedState, Commit, Job, JobHead, JobState, NewCertificate,
     StoreError, TokenRefusal,
 };
+use crate::piecewise::{self, PIECE, PiecewiseValue};
 use crate::{identity, origins, schema};
 
 /// How long a write waits for another program's: a step of the largest model has some gigabytes.
@@ -85,7 +86,11 @@ impl Store {
         Ok(self.pool.begin_with("BEGIN IMMEDIATE").await?)
     }
 
-    async fn write(&self, job: &str, commit: &Commit) -> Result<(), StoreError> {
+    async fn write(
+        &self,
+        job: &str,
+        commit: &Commit<impl PiecewiseValue>,
+    ) -> Result<(), StoreError> {
         let mut tx = self.begin().await?;
         let (state, reason) = match &commit.state {
             Some((state, reason)) => (Some(state.to_string()), Some(reason.as_str())),
@@ -123,7 +128,8 @@ impl Store {
                 .await?;
         }
         if let Some((round, lanes)) = &commit.sum {
-            let first = pieces::write(&mut tx, (job, &sum_of(*round)), lanes, self.piece).await?;
+            let first =
+                piecewise::write(&mut tx, (job, &sum_of(*round)), lanes, self.piece).await?;
             sqlx::query("INSERT INTO published_sum (job, round, lanes) VALUES (?, ?, ?)")
                 .bind(job)
                 .bind(round)
@@ -132,7 +138,7 @@ impl Store {
                 .await?;
         }
         if let Some(CertifiedState { round, bytes, certificate }) = &commit.certified {
-            let first = pieces::write(&mut tx, (job, STATE), bytes, self.piece).await?;
+            let first = piecewise::write(&mut tx, (job, STATE), bytes, self.piece).await?;
             sqlx::query(
                 "INSERT INTO state (job, round, bytes, certificate) VALUES (?, ?, ?, ?)
                  ON CONFLICT (job) DO UPDATE SET round = excluded.round,
@@ -347,6 +353,15 @@ impl Store {
 
     /// Everything one step of a job changes, at once.
     pub async fn commit(&self, job: &str, commit: &Commit) -> Result<(), StoreError> {
+        self.commit_piecewise(job, commit).await
+    }
+
+    /// The same, of a sum and a state that are read piece by piece.
+    pub async fn commit_piecewise(
+        &self,
+        job: &str,
+        commit: &Commit<impl PiecewiseValue>,
+    ) -> Result<(), StoreError> {
         self.write(job, commit).await.map_err(|error| error.in_folder(&self.folder))
     }
 

@@ -28,7 +28,8 @@ pub(crate) const TAG: &[u8; 8] = b"TRBEVAL1";
 const NONE: u32 = u32::MAX;
 
 impl Evaluations {
-    /// Canonical bytes, little endian: tag, number of sums, length of each, the sums, the best one.
+    /// Canonical bytes, little endian: tag, number of sums, length of each, the sums, the best one. Its
+    /// parameters follow, and are left to the caller: they are as long as the model.
     pub(crate) fn encode_into(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(TAG);
         let length = self.sums.first().map_or(0, Vec::len);
@@ -39,9 +40,6 @@ impl Evaluations {
         }
         let best = self.best.as_ref();
         out.extend_from_slice(&best.map_or(NONE, |best| best.evaluation).to_le_bytes());
-        for value in best.iter().flat_map(|best| &best.parameters) {
-            out.extend_from_slice(&value.to_le_bytes());
-        }
     }
 
     /// Reads canonical bytes of a model with so many parameters and of sums of `planned` values; `None` for anything
@@ -90,6 +88,8 @@ mod tests {
     fn encoded(evaluations: &Evaluations) -> Vec<u8> {
         let mut out = Vec::new();
         evaluations.encode_into(&mut out);
+        let best = evaluations.best.iter().flat_map(|best| &best.parameters);
+        out.extend(best.flat_map(|value| value.to_le_bytes()));
         out
     }
 

@@ -5,6 +5,7 @@
 mod answer;
 mod groups;
 mod measured;
+mod spooled;
 mod states;
 
 use std::sync::Arc;
@@ -12,10 +13,12 @@ use std::sync::Arc;
 use tributary_secagg::{Digest, MAX_ROSTER, Roster, Thresholds, VerifyingKey};
 
 use crate::manifest::{JobHash, Manifest};
-use crate::plan::{Plan, PlanError};
+use crate::plan::{OperationPlan, Plan, PlanError};
 use crate::release::Round;
 use crate::spec::JobSpec;
 use crate::state::ModelState;
+
+pub use spooled::{SpooledState, StepError};
 
 /// A valid job.
 #[derive(Debug, Clone)]
@@ -111,17 +114,22 @@ impl Job {
         survivors: usize,
     ) -> Result<ModelState, PlanError> {
         let (plan, spec) = (&self.plan, self.spec());
-        let Some(operation) = plan.next(state) else {
+        let operation = self.next_for(state, sum.len())?;
+        Ok(operation.operation.apply(&Round { plan, spec, operation, state, sum, survivors }))
+    }
+
+    /// The round after a state, if its sum has this length.
+    fn next_for(&self, state: &ModelState, length: usize) -> Result<&OperationPlan, PlanError> {
+        let Some(operation) = self.plan.next(state) else {
             return Err(PlanError::Size("the job has no further round".into()));
         };
-        if sum.len() != operation.vector_len as usize {
+        if length != operation.vector_len as usize {
             return Err(PlanError::Size(format!(
-                "a sum of {} coordinates, expected {}",
-                sum.len(),
+                "a sum of {length} coordinates, expected {}",
                 operation.vector_len
             )));
         }
-        Ok(operation.operation.apply(&Round { plan, spec, operation, state, sum, survivors }))
+        Ok(operation)
     }
 
     /// What to think about the job's delta, if it is so large that it allows for a whole record to be given away: that

@@ -35,7 +35,7 @@ pub mod state;
 pub mod version;
 
 pub use history::Evaluations;
-pub use job::Job;
+pub use job::{Job, SpooledState, StepError};
 pub use label_scale::{LabelRange, LabelScale};
 pub use layout::ParameterLayout;
 pub use manifest::{JobHash, Manifest, RosterEntry, Start};

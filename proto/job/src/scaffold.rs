@@ -107,7 +107,7 @@ pub(crate) fn problem(
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use crate::plan::tests::{self, JOB, plan};
     use crate::{JobHash, JobSpec, ModelState, Operation, Plan};
 
@@ -115,7 +115,7 @@ mod tests {
                          scaffold = true\n\n[privacy]";
 
     /// The job of the plan's tests with five agencies of a thousand records, with SCAFFOLD.
-    fn job() -> String {
+    pub(crate) fn job() -> String {
         JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"")
             .replace("[privacy]", LOCAL)
             .replace("sampling_rate = 0.1", "sampling_rate = 1.0")

@@ -4,13 +4,11 @@
 //! Only `+ - * / sqrt` on IEEE floats in a fixed order, no fused multiply-add, no libm: the state is
 //! bit-equal on every processor, and its hash is what the result quorum signs.
 
+pub(crate) mod encoding;
 pub(crate) mod group_sums;
-
-use tributary_secagg::Digest;
 
 use crate::history::{Evaluations, TAG};
 use crate::layout::ParameterLayout;
-use crate::manifest::JobHash;
 use crate::scaffold::power;
 use crate::spec::{AdaptiveClip, OptimiserKind, TrainingSpec};
 
@@ -250,50 +248,11 @@ impl ModelState {
         self.completed += 1;
     }
 
-    /// Hash over everything a next round depends on. It covers the job: a certificate of one job is
-    /// no certificate of another, even between the same agencies with the same model.
-    pub fn hash(&self, job: &JobHash) -> Digest {
-        tributary_secagg::hash("tributary/state/v1", &[&job.0, &self.encode()])
-    }
-
     /// Length of [`Self::encode`] as far as it follows from the job alone: without a clip norm that has
     /// moved, and without sums.
     pub fn fixed_len(&self) -> usize {
         let third = self.second_moment.is_some() || self.control.is_some();
         fixed_len(self.parameters.len(), third, self.normalisation.mean.len())
-    }
-
-    /// Canonical bytes, little endian.
-    pub fn encode(&self) -> Vec<u8> {
-        let n = &self.normalisation;
-        let (second, control) = (self.second_moment.as_deref(), self.control.as_deref());
-        let mut out = Vec::with_capacity(self.fixed_len());
-        out.extend_from_slice(match (second, control) {
-            (Some(_), _) => MAGIC_ADAM,
-            (None, Some(_)) => MAGIC_SCAFFOLD,
-            (None, None) => MAGIC,
-        });
-        out.extend_from_slice(&self.completed.to_le_bytes());
-        out.extend_from_slice(&(self.parameters.len() as u32).to_le_bytes());
-        out.extend_from_slice(&(n.mean.len() as u32).to_le_bytes());
-        let second = second.or(control).unwrap_or_default();
-        for slice in [&self.parameters[..], &self.momentum, second, &n.mean, &n.inverse_sd] {
-            let start = out.len();
-            out.resize(start + slice.len() * 4, 0);
-            for (to, v) in out[start..].chunks_exact_mut(4).zip(slice) {
-                to.copy_from_slice(&v.to_le_bytes());
-            }
-        }
-        if let Some(factor) = self.clip_factor {
-            out.extend_from_slice(&factor.to_le_bytes());
-        }
-        if let Some(sums) = &self.fairness {
-            group_sums::encode_into(sums, &mut out);
-        }
-        if let Some(evaluations) = &self.evaluations {
-            evaluations.encode_into(&mut out);
-        }
-        out
     }
 
     /// Reads canonical bytes of a state with `parameters` parameters, `features` numeric features, evaluations of `sum`
@@ -366,6 +325,7 @@ pub(crate) fn fixed_len(parameters: usize, third: bool, features: usize) -> usiz
 mod tests {
     use super::*;
     use crate::family;
+    use crate::manifest::JobHash;
     use crate::spec::ModelSpec;
 
     fn state() -> ModelState {

@@ -71,21 +71,36 @@ pub fn hash(label: &str, parts: &[&[u8]]) -> Digest {
 }
 
 /// [`hash`] for inputs that are too large to be in memory a second time.
-pub(crate) struct Hasher(Context);
+pub struct Hasher(Context);
 
 impl Hasher {
-    pub(crate) fn new(label: &str) -> Self {
+    /// Begins with the label.
+    #[must_use]
+    pub fn new(label: &str) -> Self {
         let mut hasher = Self(Context::new(&SHA256));
         hasher.part(label.as_bytes());
         hasher
     }
 
-    pub(crate) fn part(&mut self, part: &[u8]) {
-        self.length(part.len());
-        self.0.update(part);
+    /// The next part.
+    pub fn part(&mut self, part: &[u8]) {
+        self.long_part(part.len(), |take| take(part));
     }
 
-    pub(crate) fn finish(self) -> Digest {
+    /// The next part, which `pieces` gives piece by piece: exactly `length` bytes, or the hash is that of
+    /// no list of parts.
+    pub fn long_part<R>(
+        &mut self,
+        length: usize,
+        pieces: impl FnOnce(&mut dyn FnMut(&[u8])) -> R,
+    ) -> R {
+        self.length(length);
+        pieces(&mut |piece| self.0.update(piece))
+    }
+
+    /// The hash.
+    #[must_use]
+    pub fn finish(self) -> Digest {
         let mut out = [0u8; 32];
         out.copy_from_slice(self.0.finish().as_ref());
         Digest(out)

@@ -8,7 +8,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use zeroize::Zeroize;
+use zeroize::{DefaultIsZeroes, Zeroize};
 
 use crate::CHUNK_LANES;
 use crate::packing;
@@ -158,9 +158,15 @@ impl From<Vec<u32>> for Lanes {
 
 impl Zeroize for Lanes {
     fn zeroize(&mut self) {
+        // As a slice: a `Vec` is wiped word by word.
+        fn wipe<W: DefaultIsZeroes>(words: &mut Vec<W>) {
+            words.as_mut_slice().zeroize();
+            words.spare_capacity_mut().zeroize();
+            words.clear();
+        }
         match self {
-            Self::Narrow(words) => words.zeroize(),
-            Self::Wide(words) => words.zeroize(),
+            Self::Narrow(words) => wipe(words),
+            Self::Wide(words) => wipe(words),
         }
     }
 }
@@ -222,8 +228,23 @@ mod tests {
             };
             let (mut a, b) = (of(|pair| pair.0), of(|pair| pair.1));
             let sum = of(|pair| pair.0.wrapping_add(pair.1));
+            let mut packed = a.pack(bits);
+            packing::add_packed(bits, &b.pack(bits), &mut packed);
+            prop_assert_eq!(packed, sum.pack(bits));
             a.add_packed(bits, 0, &b.pack(bits));
             prop_assert_eq!(a.reduced(bits), sum.reduced(bits));
+        }
+    }
+
+    #[test]
+    fn the_longest_carries_stay_in_their_lanes() {
+        for bits in (1..=32).filter_map(LaneBits::new) {
+            let packed = |word: u32| packing::pack(bits, &[word; 131]);
+            for (a, b) in [(u32::MAX, 1), (u32::MAX, u32::MAX), (u32::MAX, 0)] {
+                let mut sum = packed(a);
+                packing::add_packed(bits, &packed(b), &mut sum);
+                assert_eq!(sum, packed(a.wrapping_add(b)), "{bits:?}");
+            }
         }
     }
 

@@ -14,7 +14,7 @@
 //! accounting. Messages go in, messages and requests to the caller come out.
 //! Randomness that the protocol draws itself (seeds, coefficients, coins)
 //! is passed in; key pairs and encapsulations come from the generator
-//! of the cryptographic library.
+//! of the cryptographic library. Room for long values is passed in, too ([`Scratch`]).
 
 mod agreement;
 mod codec;
@@ -37,12 +37,14 @@ mod roster;
 mod secret;
 mod server;
 pub mod shamir;
+mod spool;
+mod sum;
 mod vector;
 mod workers;
 
 pub use codec::{DecodeError, Limits};
 pub use context::{RoundView, context};
-pub use digest::{Digest, HexError, hash};
+pub use digest::{Digest, Hasher, HexError, hash};
 pub use evidence::{Evidence, EvidenceError};
 pub use fault::Fault;
 pub use graph::Graph;
@@ -62,6 +64,8 @@ pub use roster::Roster;
 pub use server::{
     DEFAULT_UPLOADS, EpochFacts, ServerConfig, ServerEpoch, ServerOutput, ServerPhase, ServerRound,
 };
+pub use spool::{Blob, Scratch, Spool};
+pub use sum::PackedSum;
 pub use vector::{Shape, VectorKind, vector_root};
 
 /// Version of the protocol and of its byte format. It is in every frame and

@@ -2,6 +2,8 @@
 //! inner loop, so that shifts and masks are known when it is compiled; 32 lanes
 //! fill exactly `b` 32-bit words. It knows bits and bytes only.
 
+use std::iter::repeat;
+
 use pulp::Arch;
 use zeroize::Zeroizing;
 
@@ -76,6 +78,41 @@ pub(crate) fn add<W: Word>(bits: LaneBits, bytes: &[u8], words: &mut [W]) {
                 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
         },
     );
+}
+
+/// Adds packed lanes to as many packed lanes, without unpacking either: 64 bits at a time, with the highest bit
+/// of every lane left out so that no carry crosses into the next (Hacker's Delight, 2nd edition, section 2-18).
+pub(crate) fn add_packed(bits: LaneBits, bytes: &[u8], sum: &mut [u8]) {
+    // 64 lanes are `bits` words: after these the places of the highest bits repeat.
+    let bits = usize::from(bits.bits());
+    let mut highest = vec![0u64; bits];
+    for bit in (1..=64).map(|lanes| lanes * bits - 1) {
+        if let Some(word) = highest.get_mut(bit / 64) {
+            *word |= 1 << (bit % 64);
+        }
+    }
+    let (blocks, rest) = bytes.split_at(bytes.len() - bytes.len() % (8 * bits));
+    let Some((sums, rest_of_sum)) = sum.split_at_mut_checked(blocks.len()) else { return };
+    for (block, sum) in blocks.chunks_exact(8 * bits).zip(sums.chunks_exact_mut(8 * bits)) {
+        add_block(&highest, block, sum);
+    }
+    // What is left is no whole block; it is added with zeros behind.
+    let padded = |bytes: &[u8]| bytes.iter().copied().chain(repeat(0)).take(8 * bits).collect();
+    let (last, mut last_sum): (Vec<u8>, Vec<u8>) = (padded(rest), padded(rest_of_sum));
+    add_block(&highest, &last, &mut last_sum);
+    rest_of_sum.iter_mut().zip(last_sum).for_each(|(byte, value)| *byte = value);
+}
+
+/// 64 lanes. A carry from one word to the next ends in the lane that lies in both.
+#[inline(always)]
+fn add_block(highest: &[u64], block: &[u8], sum: &mut [u8]) {
+    let mut carry = false;
+    for ((word, sum), high) in block.as_chunks().0.iter().zip(sum.as_chunks_mut().0).zip(highest) {
+        let (a, b) = (u64::from_le_bytes(*word), u64::from_le_bytes(*sum));
+        let (low, over) = (a & !high).overflowing_add(b & !high);
+        *sum = (low.wrapping_add(u64::from(carry)) ^ ((a ^ b) & high)).to_le_bytes();
+        carry = over;
+    }
 }
 
 fn pack_width<const BITS: usize, W: Word>(words: &[W], out: &mut [u8]) {

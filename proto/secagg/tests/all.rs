@@ -19,6 +19,7 @@ mod malicious_survivors;
 mod malicious_upload;
 mod openable;
 mod replay;
+mod scratch;
 mod simulation;
 mod vectors;
 mod walkthrough;

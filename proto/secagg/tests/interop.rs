@@ -213,6 +213,7 @@ fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<Dea
                 evicted.insert(node);
             }
             ServerOutput::Opened { sum, survivors, .. } => {
+                let sum = sum.unpack();
                 queue.extend(server.provide_state(state_of(&words(&sum))));
                 summed = Some(survivors);
             }

@@ -169,7 +169,7 @@ fn five_nodes_and_one_dropout() {
         .find_map(|output| match output {
             ServerOutput::Opened { sum, survivors: found, .. } => {
                 assert_eq!(*found, survivors);
-                Some(words(sum))
+                Some(words(&sum.unpack()))
             }
             _ => None,
         })

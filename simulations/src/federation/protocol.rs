@@ -12,7 +12,7 @@ use tributary_job::Job;
 use tributary_job::source::SignedSource;
 use tributary_round::Bridge;
 use tributary_round::{Capacity, Coordinator, Effect, Event, JobPhase, RoundEntry, Timeouts};
-use tributary_secagg::{Identity, NodeIndex};
+use tributary_secagg::{Identity, NodeIndex, Scratch};
 use tributary_wire::session::{FromNode, JobReply};
 
 use super::clock::VirtualClock;
@@ -94,7 +94,9 @@ impl Federation {
         let evidence = Evidence { manifest: job.text().to_owned(), ..Evidence::default() };
         let keeps_models = job.plan().personal.is_some();
         let bridge = Bridge::new(&job, &aggregator);
-        let begun = Coordinator::begin(job, None, aggregator, TIMEOUTS, clock.coordinator());
+        let (timeouts, scratch) = (TIMEOUTS, Scratch::default());
+        let given = tributary_round::Setup { identity: aggregator, timeouts, scratch };
+        let begun = Coordinator::begin(job, None, given, clock.coordinator());
         let (mut coordinator, effects) = begun.map_err(|e| stopped(&e))?;
         // No node works while the coordinator does.
         coordinator.set_capacity(Capacity { threads: threads(), ..Capacity::default() });
@@ -274,7 +276,9 @@ impl Federation {
         observe: &mut dyn FnMut(&RoundEntry),
     ) -> Result<(), SimulationError> {
         if let Some(certified) = update.certified {
-            self.evidence.sums.insert(certified.round, certified.sum);
+            let sum =
+                certified.sum.to_vec().map_err(|e| SimulationError::Federation(e.to_string()))?;
+            self.evidence.sums.insert(certified.round, sum);
             self.round_millis.push(self.last_round.elapsed().as_secs_f64() * 1000.0);
             self.last_round = Instant::now();
         }

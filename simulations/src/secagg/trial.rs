@@ -217,7 +217,7 @@ impl World {
                     queue.extend(self.deliver(machine, &nodes, &message)?);
                 }
                 ServerOutput::Opened { sum, survivors, sum_root } => {
-                    self.opened = Some((sum, survivors));
+                    self.opened = Some((sum.unpack(), survivors));
                     if let Machine::Round(round) = machine {
                         queue.extend(round.provide_state(state_of(&sum_root)));
                     }

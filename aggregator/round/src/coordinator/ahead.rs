@@ -35,6 +35,15 @@ impl Coordinator {
         effects.push(self.persist(DurableUpdate::default()));
     }
 
+    /// The model does not come back from scratch space. What is certified is stored, so the job need not end.
+    pub(super) fn lose_state(&mut self, error: &std::io::Error, effects: &mut Vec<Effect>) {
+        let reason = format!(
+            "the model cannot be read from its scratch file in the data directory: {error}. The job waits: check the \
+             disk and start the service again; it goes on from its last certified round"
+        );
+        self.halt(reason, effects);
+    }
+
     /// Why the job cannot go on, if at least one honest agency is ahead. Up to C may say so and lie:
     /// those just sit out.
     pub(super) fn behind(&self) -> Option<String> {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use tributary_job::{Operation, StepError};
 use tributary_secagg::{
-    Abort, Digest, Fault, Lanes, Limits, NodeIndex, NodeMessage, NodeSet, Party, ResultQc,
+    Abort, Digest, Fault, Limits, NodeIndex, NodeMessage, NodeSet, PackedSum, Party, ResultQc,
     RoundView, ServerOutput, ServerPhase, ServerRound,
 };
 
@@ -16,7 +17,7 @@ impl Coordinator {
     /// Starts the next attempt with everybody who can take part, or waits for more.
     pub(super) fn begin_attempt(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let round = self.state.completed;
-        let Some(operation) = self.job.plan().next(&self.state).cloned() else {
+        let Some(operation) = self.job.plan().next(self.state.outline()).cloned() else {
             return self.end(now, true, self.why_over(), effects);
         };
         if self.draining || self.halted.is_some() {
@@ -56,15 +57,13 @@ impl Coordinator {
         };
         let Some(facts) = self.facts.clone() else { return };
         let attempt = self.next_attempt;
-        // A state may have gigabytes: what a quorum has signed of it is its hash.
-        let signed = self.certificate.as_ref().map(|qc| qc.state_hash);
         let view = RoundView {
             round,
             attempt,
             operation: operation.operation.code(),
             vector_len: operation.vector_len,
             lane_bits: operation.lanes(),
-            state_hash: signed.unwrap_or_else(|| self.state.hash(&self.job.hash())),
+            state_hash: self.state.hash(),
             params_hash,
             previous: self.certificate.as_ref().map_or(Digest::ZERO, ResultQc::digest),
         };
@@ -103,17 +102,18 @@ impl Coordinator {
 
     /// Why no round follows.
     fn why_over(&self) -> String {
-        if self.job.plan().is_settled(&self.state) {
+        if self.job.plan().is_settled(self.state.outline()) {
             return "all rounds are certified but those that explain a gap between groups: the verdict on fairness left none"
                 .into();
         }
-        if !self.job.plan().stops(&self.state) {
+        if !self.job.plan().stops(self.state.outline()) {
             return "all rounds are certified".into();
         }
-        let (rules, evaluations) = (self.job.plan().rules, self.state.evaluations.as_ref());
+        let (rules, evaluations) =
+            (self.job.plan().rules, self.state.outline().evaluations.as_ref());
         let stale = rules.zip(evaluations).map_or(0, |(rules, e)| rules.judge(&e.sums).stale);
         let metric = rules.map_or("the metric", |rules| rules.measure());
-        let choice = self.job.plan().choice(&self.state);
+        let choice = self.job.plan().choice(self.state.outline());
         format!(
             "stopped early after {} of {} rounds: {metric} has not improved in {stale} evaluations; the \
              released model is that of {} training rounds",
@@ -214,7 +214,7 @@ impl Coordinator {
             ServerOutput::SendAll(nodes, message) => (nodes, message),
             _ => return,
         };
-        let frame = Bytes::from(message.encode());
+        let frame = message.frame();
         let left = match &self.stage {
             Stage::Keying { left, .. } => left.clone(),
             _ => NodeSet::new(self.job.roster().size()),
@@ -225,22 +225,18 @@ impl Coordinator {
     }
 
     /// The sum is open: compute the state that every survivor must arrive at.
-    fn opened(&mut self, now: Now, sum: Lanes, effects: &mut Vec<Effect>) {
-        let Some(operation) = self.job.plan().operation(self.state.completed) else { return };
+    fn opened(&mut self, now: Now, sum: PackedSum, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &self.stage else { return };
         let Some(survivors) = attempt.round.survivors().map(NodeSet::len) else { return };
-        let signed = operation.from_lanes(&sum);
-        let next = self.job.apply(&self.state, &signed, survivors);
-        // Twice the model's size, and the hash takes a copy of the state.
-        drop(signed);
-        match next {
+        match self.job.apply_spooled(&self.state, &sum, survivors, &self.scratch) {
             Ok(next) => {
                 let Stage::Running(attempt) = &mut self.stage else { return };
-                let hash = next.hash(&self.job.hash());
+                let hash = next.hash();
                 attempt.opened = Some((sum, next));
                 let outputs = attempt.round.provide_state(hash);
                 self.round_outputs(now, outputs, effects);
             }
+            Err(StepError::Scratch(error)) => self.lose_state(&error, effects),
             Err(error) => self.end(now, false, error.to_string(), effects),
         }
     }
@@ -251,10 +247,11 @@ impl Coordinator {
         let (Some((sum, next)), Some(survivors)) = (attempt.opened, survivors) else { return };
         let round = self.state.completed;
         let Some(operation) = self.job.plan().operation(round) else { return };
-        let remarks = operation.remarks(self.job.spec(), &sum, survivors.len());
-        effects.extend(remarks.into_iter().map(Effect::Note));
-        let packed = operation.pack(&sum);
-        drop(sum);
+        // Of training nothing is said, and its sum is as long as the model.
+        if operation.operation != Operation::Training {
+            let remarks = operation.remarks(self.job.spec(), &sum.unpack(), survivors.len());
+            effects.extend(remarks.into_iter().map(Effect::Note));
+        }
         let operation = operation.operation;
         let certificate = qc.encode();
         let dropped = attempt.cohort.iter().filter(|n| !survivors.contains(*n));
@@ -287,8 +284,8 @@ impl Coordinator {
         let mut update = DurableUpdate {
             certified: Some(Certified {
                 round,
-                sum: packed,
-                state: self.state.encode(),
+                sum: sum.packed(),
+                state: self.state.bytes(),
                 certificate,
             }),
             ..DurableUpdate::default()
@@ -350,7 +347,7 @@ impl Coordinator {
             return;
         }
         // One copy of the state for all of them.
-        let mut encoded: Option<Bytes> = None;
+        let mut encoded = None;
         for node in cohort.iter() {
             let Some(member) = self.members.get_mut(usize::from(node.0)) else { continue };
             if member.resume.completed == Some(completed) {
@@ -361,7 +358,11 @@ impl Coordinator {
                 effects.push(Effect::Start(node));
                 continue;
             };
-            let state = encoded.get_or_insert_with(|| self.state.encode().into()).clone();
+            let state =
+                match encoded.get_or_insert_with(|| self.state.bytes().to_vec().map(Bytes::from)) {
+                    Ok(state) => state.clone(),
+                    Err(error) => return self.lose_state(error, effects),
+                };
             effects.push(Effect::State { node, completed, state, certificate });
         }
     }

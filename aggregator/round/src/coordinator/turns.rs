@@ -13,7 +13,7 @@ use crate::event::{Effect, Now, Timeouts};
 /// The uploads of one batch of turns may take this many times the time for training.
 const PATIENCE: u64 = 20;
 
-/// Turns beside the planned ones, per planned one. Every unfinished upload is kept in memory: with
+/// Turns beside the planned ones, per planned one. Every unfinished upload is kept in scratch space: with
 /// this an attempt never keeps more than `1 + EXTRA` times [`crate::Capacity::uploads`] of them,
 /// however many nodes stall.
 const EXTRA: usize = 2;

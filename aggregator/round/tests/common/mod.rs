@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, dead_code)]
 
+pub mod memory;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -12,7 +14,8 @@ use rand_chacha::rand_core::SeedableRng;
 use tributary_job::manifest::{MANIFEST_VERSION, RosterEntry};
 use tributary_job::{Job, JobSpec, Manifest, ModelState, Origin, Start, StartModel};
 use tributary_round::{
-    Capacity, Coordinator, DurableUpdate, Effect, Event, Now, Refusal, Resume, Snapshot, Timeouts,
+    Capacity, Coordinator, DurableUpdate, Effect, Event, Now, Refusal, Resume, Setup, Snapshot,
+    Timeouts,
 };
 use tributary_secagg::{
     Digest, Identity, Limits, NodeConfig, NodeEpoch, NodeEpochHello, NodeEpochKem, NodeEpochPeers,
@@ -170,7 +173,11 @@ impl Federation {
         });
         let certified = from.map(|old| {
             let coordinator = &old.coordinator;
-            (&old.job, coordinator.certificate().unwrap().encode(), coordinator.state())
+            (
+                &old.job,
+                coordinator.certificate().unwrap().encode(),
+                coordinator.state().whole().unwrap(),
+            )
         });
         let start = certified.as_ref().map(|(old, qc, _)| Start::of(old, qc).unwrap());
         let job = Job::new(Manifest {
@@ -202,7 +209,9 @@ impl Federation {
         };
         let nodes = keys.into_iter().enumerate().map(node).collect();
         let now = Now { millis: 0, unix: 1_700_000_000 };
-        let begun = Coordinator::begin(job.clone(), start.clone(), identity.clone(), TIMEOUTS, now);
+        let begun = memory::counting(true, || {
+            Coordinator::begin(job.clone(), start.clone(), setup(&identity), now)
+        });
         let (coordinator, effects) = begun.unwrap();
         let mut new = Self {
             coordinator,
@@ -310,7 +319,7 @@ impl Federation {
     pub fn run(&mut self, limit: usize) -> usize {
         for done in 0..limit {
             let Some(event) = self.queue.pop_front() else { return done };
-            let effects = self.coordinator.handle(self.now, event);
+            let effects = memory::counting(true, || self.coordinator.handle(self.now, event));
             self.carry_out(effects);
         }
         limit
@@ -334,13 +343,12 @@ impl Federation {
         let snapshot = self.steps.iter().rev().find_map(|s| s.snapshot.as_ref()).unwrap();
         let snapshot: Snapshot = serde_json::from_slice(snapshot).unwrap();
         let certified = self.steps.iter().rev().find_map(|s| s.certified.as_ref());
-        let certified = certified.map(|c| (c.state.clone(), c.certificate.clone()));
+        let certified = certified.map(|c| (c.state.to_vec().unwrap(), c.certificate.clone()));
         self.queue.clear();
         self.coordinator = Coordinator::restore(
             self.job.clone(),
             self.start.clone(),
-            self.identity.clone(),
-            TIMEOUTS,
+            setup(&self.identity),
             self.now,
             &snapshot,
             certified,
@@ -358,7 +366,14 @@ impl Federation {
     fn carry_out(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::Persist(step) => self.steps.push(*step),
+                Effect::Persist(mut step) => {
+                    // A store keeps a copy of its own.
+                    for blob in step.certified.iter_mut().flat_map(|c| [&mut c.sum, &mut c.state]) {
+                        let bytes = std::mem::take(blob).to_vec().unwrap();
+                        blob.push_bytes(bytes);
+                    }
+                    self.steps.push(*step);
+                }
                 Effect::Offer(n) => {
                     let node = &mut self.nodes[usize::from(n.0)];
                     node.online = true;
@@ -410,6 +425,10 @@ impl Federation {
             }
         }
     }
+}
+
+fn setup(identity: &Arc<Identity>) -> Setup {
+    Setup { identity: identity.clone(), timeouts: TIMEOUTS, scratch: memory::disk() }
 }
 
 impl Node {

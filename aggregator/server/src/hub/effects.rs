@@ -11,6 +11,7 @@ use tributary_store::{CertifiedState, Commit, JobState};
 use tributary_wire::session::{SessionRefusalCode, ToNode};
 
 use super::Hub;
+use super::scratch::StoredBlob;
 use crate::audit::Act;
 
 /// How old the progress that `status` shows may be while a round runs.
@@ -171,7 +172,7 @@ fn job_state(complete: bool) -> JobState {
 }
 
 /// A coordinator's step as the store takes it.
-pub fn commit_of(update: DurableUpdate) -> anyhow::Result<Commit> {
+pub fn commit_of(update: DurableUpdate) -> anyhow::Result<Commit<StoredBlob>> {
     let record = update
         .entries
         .iter()
@@ -180,11 +181,9 @@ pub fn commit_of(update: DurableUpdate) -> anyhow::Result<Commit> {
     let progress = update.progress.as_ref().map(serde_json::to_string).transpose()?;
     let (sum, certified) = match update.certified {
         Some(c) => {
-            let sum = (c.round, c.sum);
-            (
-                Some(sum),
-                Some(CertifiedState { round: c.round, bytes: c.state, certificate: c.certificate }),
-            )
+            let sum = (c.round, StoredBlob(c.sum));
+            let bytes = StoredBlob(c.state);
+            (Some(sum), Some(CertifiedState { round: c.round, bytes, certificate: c.certificate }))
         }
         None => (None, None),
     };

@@ -7,7 +7,7 @@
 use anyhow::bail;
 use tributary_job::{JobSpec, Manifest, Slot, StartModel};
 use tributary_round::bridge::Bridge;
-use tributary_round::{Coordinator, Effect, Event, Snapshot};
+use tributary_round::{Coordinator, Effect, Event, Setup, Snapshot};
 use tributary_store::{Agency, Commit, FailureCause, Job, JobState, Queued, StoreError};
 
 use super::effects::commit_of;
@@ -138,8 +138,9 @@ impl Hub {
             manifest.start = other.as_ref().map(Predecessor::start).transpose()?;
             let job = tributary_job::Job::new(manifest)?;
             let (bridge, start) = self.opening(&job, other.as_ref())?;
-            let identity = self.identity.clone();
-            anyhow::Ok((bridge, Coordinator::begin(job, start, identity, timeouts, now)?))
+            let setup =
+                Setup { identity: self.identity.clone(), timeouts, scratch: self.scratch() };
+            anyhow::Ok((bridge, Coordinator::begin(job, start, setup, now)?))
         };
         // The first values of a large model are drawn here.
         let (bridge, (mut coordinator, effects)) = match blocking(begun) {
@@ -200,15 +201,10 @@ impl Hub {
             if certified.is_some() {
                 bridge.begun();
             }
-            let mut coordinator = Coordinator::restore(
-                planned,
-                start,
-                self.identity.clone(),
-                timeouts,
-                self.now(),
-                &snapshot,
-                certified,
-            )?;
+            let setup =
+                Setup { identity: self.identity.clone(), timeouts, scratch: self.scratch() };
+            let mut coordinator =
+                Coordinator::restore(planned, start, setup, self.now(), &snapshot, certified)?;
             coordinator.set_capacity(self.capacity);
             anyhow::Ok(Running::new(job.id.clone(), coordinator, bridge))
         };
@@ -217,7 +213,8 @@ impl Hub {
                 let (coordinator, id) = (&running.coordinator, &running.id);
                 let (slot, round) =
                     (coordinator.job().spec().slot(), coordinator.state().completed);
-                let is_over = coordinator.job().plan().next(coordinator.state()).is_none();
+                let is_over =
+                    coordinator.job().plan().next(coordinator.state().outline()).is_none();
                 // Nobody was asked for keys yet.
                 let waits = coordinator.epoch() == 0;
                 if slot == Slot::Training {

@@ -10,6 +10,7 @@ use tributary_round::Effect;
 use tributary_secagg::NodeIndex;
 use tributary_store::{Commit, FailureCause, StoreError};
 
+use super::scratch::StoredBlob;
 use super::{Hub, blocking};
 use crate::audit::{Act, Actor, SERVICE};
 
@@ -44,10 +45,14 @@ impl Hub {
     ///
     /// # Errors
     /// For [`Hub::cannot_store`].
-    pub(super) async fn commit(&mut self, job: &str, commit: &Commit) -> Result<(), StoreError> {
+    pub(super) async fn commit(
+        &mut self,
+        job: &str,
+        commit: &Commit<StoredBlob>,
+    ) -> Result<(), StoreError> {
         let (mut said, since) = (None, Instant::now());
         let done = loop {
-            let Err(error) = self.store.commit(job, commit).await else { break Ok(()) };
+            let Err(error) = self.store.commit_piecewise(job, commit).await else { break Ok(()) };
             if let Err(error) = self.wait_for_disk(error, &mut said).await {
                 break Err(error);
             }

@@ -26,15 +26,24 @@ pub async fn write<'v>(
     let piece = piece.max(1);
     let (first, rest) = value.split_at(piece.min(value.len()));
     for (number, bytes) in (1_i64..).zip(rest.chunks(piece)) {
-        sqlx::query("INSERT INTO piece (job, what, number, bytes) VALUES (?, ?, ?, ?)")
-            .bind(job)
-            .bind(what)
-            .bind(number)
-            .bind(bytes)
-            .execute(&mut *to)
-            .await?;
+        insert(to, (job, what), number, bytes.to_vec()).await?;
     }
     Ok(first)
+}
+
+/// Adds a piece to the rest of a value; they are numbered from 1.
+///
+/// # Errors
+/// From the database.
+pub async fn insert(
+    to: &mut SqliteConnection,
+    (job, what): (&str, &str),
+    number: i64,
+    bytes: Vec<u8>,
+) -> Result<(), sqlx::Error> {
+    let insert = sqlx::query("INSERT INTO piece (job, what, number, bytes) VALUES (?, ?, ?, ?)");
+    insert.bind(job).bind(what).bind(number).bind(bytes).execute(to).await?;
+    Ok(())
 }
 
 /// Deletes the rest of a value.

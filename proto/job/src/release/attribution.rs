@@ -4,8 +4,9 @@ use tributary_dp::ReleaseParameters;
 
 use super::fairness::{holdout, keep};
 use super::outline::{Draft, Outline};
-use super::{Kind, Round};
+use super::{Kind, Reach, Round};
 use crate::fairness::{FURTHER_NOISE, MAIN, Scores};
+use crate::plan::Plan;
 use crate::state::ModelState;
 
 pub(super) struct Attribution;
@@ -19,6 +20,10 @@ impl Kind for Attribution {
         let measuring = job.measuring(dimension, 1.0, noise, attempts, MAIN);
         let parameters = ReleaseParameters { apart: true, ..measuring.parameters };
         Some(Draft { parameters, holdout: holdout(job), ..measuring })
+    }
+
+    fn reach(&self, _: &Plan) -> Reach {
+        Reach::Outline
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {

@@ -2,8 +2,9 @@
 
 use super::fairness::keep;
 use super::outline::{Draft, Outline};
-use super::{Kind, Round};
+use super::{Kind, Reach, Round};
 use crate::fairness::{Direction as Sum, FURTHER_NOISE, MAIN};
+use crate::plan::Plan;
 use crate::state::ModelState;
 
 pub(super) struct Direction;
@@ -14,6 +15,10 @@ impl Kind for Direction {
         let noise = job.spec.fairness.as_ref()?.noise_multiplier * FURTHER_NOISE;
         let (dimension, attempts) = (Sum::coordinates(job.spec)?, u32::from(job.max_attempts));
         Some(job.measuring(dimension, 1.0, noise, attempts, MAIN))
+    }
+
+    fn reach(&self, _: &Plan) -> Reach {
+        Reach::Outline
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
 
 use super::outline::{Draft, Outline};
-use super::{Kind, Operation, Round};
+use super::{Kind, Operation, Reach, Round};
 use crate::evaluation::{Bins, Keep, Measured, Metric, RECORD_NORM, Rules};
 use crate::history::Best;
 use crate::plan::{OperationPlan, Plan};
@@ -57,6 +57,10 @@ impl Kind for Evaluation {
         let (holdout, personal) = (asked.holdout, job.personal.cloned());
         let measuring = job.measuring(dimension, RECORD_NORM, z, attempts, holdout);
         Some(Draft { holdout, personal, ..measuring })
+    }
+
+    fn reach(&self, _: &Plan) -> Reach {
+        Reach::Outline
     }
 
     /// It measures the model and leaves it as it is.

@@ -4,7 +4,7 @@
 //! Follows from the plan and a state alone. Knows no rounds of the protocol and no records.
 
 use super::outline::{Draft, Outline};
-use super::{Kind, Operation, Round};
+use super::{Kind, Operation, Reach, Round};
 use crate::fairness::{Cells, Gate};
 use crate::plan::{OperationPlan, Plan};
 use crate::release::schedule::CHECKS;
@@ -20,6 +20,10 @@ impl Kind for Fairness {
         let (dimension, norm) = (cells.coordinates(), cells.norm());
         let (noise, holdout) = (asked.noise_multiplier, holdout(job));
         Some(Draft { holdout, ..job.measuring(dimension, norm, noise, attempts, holdout) })
+    }
+
+    fn reach(&self, _: &Plan) -> Reach {
+        Reach::Outline
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {

@@ -11,7 +11,7 @@ mod query;
 mod room;
 pub(crate) mod schedule;
 mod statistics;
-mod training;
+pub(crate) mod training;
 
 pub(crate) use evaluation::rules;
 pub use evaluation::{Choice, EvaluationPoint};
@@ -31,9 +31,23 @@ trait Kind {
 
     /// What a round's sum makes of the state; `next` is that before it.
     fn apply(&self, round: &Round<'_>, next: &mut ModelState);
+
+    /// How much of the state [`Kind::apply`] needs.
+    fn reach(&self, plan: &Plan) -> Reach;
+}
+
+/// What a round does to those vectors of a state that are as long as the model.
+pub(crate) enum Reach {
+    /// Nothing, but that an evaluation may keep the parameters as the best.
+    Outline,
+    /// Moves each coordinate by its own sum: [`training::step`].
+    Coordinates,
+    /// Anything.
+    Whole,
 }
 
 /// A round whose sum is open.
+#[derive(Clone, Copy)]
 pub(crate) struct Round<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) spec: &'a JobSpec,
@@ -58,6 +72,11 @@ impl Operation {
             Self::Direction => &direction::Direction,
             Self::Attribution => &attribution::Attribution,
         }
+    }
+
+    /// How much of the state a round of this kind needs.
+    pub(crate) fn reach(self, plan: &Plan) -> Reach {
+        self.kind().reach(plan)
     }
 
     /// The state after a round of this kind.

@@ -1,7 +1,8 @@
 //! A question about the agencies' tables: sums of whole numbers, of which the answer is made.
 
 use super::outline::{Draft, Outline};
-use super::{Kind, Round};
+use super::{Kind, Reach, Round};
+use crate::plan::Plan;
 use crate::state::ModelState;
 
 pub(super) struct Query;
@@ -12,6 +13,10 @@ impl Kind for Query {
         let query = job.spec.query.as_ref()?;
         let parameters = query.release(&job.thresholds, job.max_records, job.version);
         Some(Draft { main: true, ..Draft::of(parameters, u32::from(job.max_attempts)) })
+    }
+
+    fn reach(&self, _: &Plan) -> Reach {
+        Reach::Outline
     }
 
     /// The round's certificate covers the sum, and nothing else follows from it.

@@ -5,8 +5,8 @@ use tributary_dp::Unit;
 use tributary_secagg::Lanes;
 
 use super::outline::{Draft, Outline};
-use super::{Kind, Operation, Round};
-use crate::plan::OperationPlan;
+use super::{Kind, Operation, Reach, Round};
+use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
 use crate::state::{ModelState, Normalisation};
 
@@ -34,6 +34,10 @@ impl Kind for Statistics {
             holdout: learned.map_or(0.0, |evaluation| evaluation.holdout),
             ..job.measuring(dimension, clip_norm, noise_multiplier, attempts, 1.0)
         })
+    }
+
+    fn reach(&self, plan: &Plan) -> Reach {
+        if plan.growth.is_some() { Reach::Whole } else { Reach::Outline }
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {

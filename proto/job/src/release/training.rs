@@ -3,8 +3,9 @@
 use tributary_dp::{ReleaseParameters, Unit};
 
 use super::outline::{Draft, Outline};
-use super::{Kind, Round};
+use super::{Kind, Reach, Round};
 use crate::family::trees::Step;
+use crate::plan::Plan;
 use crate::scaffold;
 use crate::state::ModelState;
 
@@ -45,11 +46,15 @@ impl Kind for Training {
         })
     }
 
+    fn reach(&self, plan: &Plan) -> Reach {
+        if plan.growth.is_some() { Reach::Whole } else { Reach::Coordinates }
+    }
+
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         let Round { plan, spec, operation, state, sum, survivors } = *round;
-        let number = plan.schedule.trained_in(state.completed);
-        let scale = operation.scale_at(state);
         if let Some(growth) = &plan.growth {
+            let number = plan.schedule.trained_in(state.completed);
+            let scale = operation.scale_at(state);
             let sums: Vec<f64> = sum.iter().map(|v| *v as f64 / scale).collect();
             let step = Step {
                 learning_rate: spec.training.learning_rate_at(number),
@@ -60,22 +65,43 @@ impl Kind for Training {
             next.completed += 1;
             return;
         }
-        let exact = || sum.iter().map(|v| *v as f64);
-        if let Some(rotation) = operation.rotation(state.completed) {
-            let mut turned: Vec<f64> = exact().collect();
-            rotation.inverse(&mut turned);
-            next.apply_training(&spec.training, number, turned.into_iter(), scale, plan.batch);
-        } else {
-            next.apply_training(&spec.training, number, exact(), scale, plan.batch);
-        }
-        let distance = operation.local_distance(number);
-        if let (Some(distance), Some(control)) = (distance, &mut next.control) {
-            let divisor = scale * distance * plan.batch;
-            scaffold::step(control, exact(), divisor, survivors as f64 / plan.batch);
-        }
-        let counted = operation.count_scale.zip(sum.last());
-        if let (Some((unit, count)), Some(rule)) = (counted, &spec.privacy.adaptive_clip) {
-            next.adapt_clip(rule, *count as f64 / unit, plan.batch);
-        }
+        step(round, turned(round, sum.iter().copied()).as_deref(), next);
+        adapt_clip(round, next);
+    }
+}
+
+/// The whole sum turned back, where agencies have turned their vectors: no coordinate of that follows from a piece.
+pub(crate) fn turned(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Option<Vec<f64>> {
+    let rotation = round.operation.rotation(round.state.completed)?;
+    let mut turned = Vec::with_capacity(round.operation.vector_len as usize);
+    turned.extend(sum.map(|v| v as f64));
+    rotation.inverse(&mut turned);
+    Some(turned)
+}
+
+/// Moves the vectors of `next` and counts the round. They may be a piece of the model's, if the round's sum and
+/// `turned` begin where it does.
+pub(crate) fn step(round: &Round<'_>, turned: Option<&[f64]>, next: &mut ModelState) {
+    let Round { plan, spec, operation, state, sum, survivors } = *round;
+    let number = plan.schedule.trained_in(state.completed);
+    let scale = operation.scale_at(state);
+    let exact = || sum.iter().map(|v| *v as f64);
+    if let Some(turned) = turned {
+        next.apply_training(&spec.training, number, turned.iter().copied(), scale, plan.batch);
+    } else {
+        next.apply_training(&spec.training, number, exact(), scale, plan.batch);
+    }
+    let distance = operation.local_distance(number);
+    if let (Some(distance), Some(control)) = (distance, &mut next.control) {
+        let divisor = scale * distance * plan.batch;
+        scaffold::step(control, exact(), divisor, survivors as f64 / plan.batch);
+    }
+}
+
+/// Moves the clip norm by the count at the end of the sum, if there is one.
+pub(crate) fn adapt_clip(round: &Round<'_>, next: &mut ModelState) {
+    let counted = round.operation.count_scale.zip(round.sum.last());
+    if let (Some((unit, count)), Some(rule)) = (counted, &round.spec.privacy.adaptive_clip) {
+        next.adapt_clip(rule, *count as f64 / unit, round.plan.batch);
     }
 }

@@ -14,6 +14,7 @@ mod epoch_start;
 mod kem;
 mod result;
 mod statement;
+mod sum_chunk;
 mod survivors;
 mod unmask;
 mod upload;
@@ -27,9 +28,10 @@ pub use epoch::{
 };
 pub use epoch_start::{EpochStart, MAX_EPOCHS, MAX_RESTARTS};
 pub use kem::{EpochDone, EpochKem, EpochKems, KEM_CIPHERTEXT, KemParcel};
-pub use result::{ResultAck, ResultQc, RoundResult, SumChunk};
+pub use result::{ResultAck, ResultQc, RoundResult};
 pub use statement::{Kind, SignedMessage, quorum_statement};
 pub(crate) use statement::{check_quorum, named_signers, verify_quorum};
+pub use sum_chunk::{ChunkData, SumChunk};
 pub use survivors::{AckTag, SurvivorAck, SurvivorManifest, SurvivorQc};
 pub use unmask::{RevealedEscrowShare, RevealedSelfShare, UnmaskShares};
 pub use upload::{MaskedChunk, MaskedDone, UploadGrant, UploadTurn};
@@ -200,6 +202,18 @@ direction! {
         Abort,
     }
 }
+
+impl ServerMessage {
+    /// The frame that [`Self::encode`] makes; of an aggregator's sum without a copy.
+    #[must_use]
+    pub fn frame(&self) -> bytes::Bytes {
+        let ready = if let Self::SumChunk(chunk) = self { chunk.ready_frame() } else { None };
+        ready.unwrap_or_else(|| self.encode().into())
+    }
+}
+
+/// Bytes of a chunk's frame before its packed lanes: version, type, context, number, length.
+pub(crate) const CHUNK_HEAD: usize = 2 + 1 + 32 + 4 + 4;
 
 fn frame<M: Wire>(message: &M) -> Vec<u8> {
     let mut writer = begin(M::KIND);

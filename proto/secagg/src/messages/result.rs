@@ -1,6 +1,4 @@
-//! The sum, the state that follows from it, and the quorum on that state.
-
-use std::sync::Arc;
+//! The root of the sum, the state that follows from it, and the quorum on that state.
 
 use super::Wire;
 use super::commit::{read_signatures, write_signatures};
@@ -11,33 +9,6 @@ use crate::fault::Fault;
 use crate::identity::Signature;
 use crate::ids::{NodeIndex, NodeSet};
 use crate::roster::Roster;
-
-/// A piece of the sum. The bytes are shared, so that sending one sum to many
-/// nodes does not copy it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SumChunk {
-    /// The context.
-    pub context: Digest,
-    /// Number of the chunk, counted from zero.
-    pub index: u32,
-    /// [`crate::CHUNK_LANES`] packed lanes, fewer only in the last chunk.
-    pub data: Arc<[u8]>,
-}
-
-impl Wire for SumChunk {
-    const KIND: Kind = Kind::SumChunk;
-
-    fn write(&self, writer: &mut Writer) {
-        writer.digest(&self.context);
-        writer.u32(self.index);
-        writer.chunk(&self.data);
-    }
-
-    fn read(reader: &mut Reader<'_>, _: &Limits) -> Result<Self, DecodeError> {
-        let (context, index) = (reader.digest()?, reader.u32()?);
-        Ok(Self { context, index, data: reader.chunk()?.into() })
-    }
-}
 
 /// The sum is complete. It stays provisional until a [`ResultQc`] names it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -95,9 +95,6 @@ impl Wire for MaskedChunk {
 }
 
 impl MaskedChunk {
-    /// Bytes of a frame before its packed lanes: version, type, context, number, length.
-    pub(crate) const HEAD: usize = 2 + 1 + 32 + 4 + 4;
-
     /// The frame up to its packed lanes, of which there are `bytes` bytes.
     pub(crate) fn head(context: &Digest, index: u32, bytes: usize) -> Vec<u8> {
         let mut writer = super::begin(Self::KIND);

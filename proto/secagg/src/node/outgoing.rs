@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::digest::Digest;
-use crate::messages::{MaskedChunk, MaskedDone, NodeMessage};
+use crate::messages::{CHUNK_HEAD, MaskedChunk, MaskedDone, NodeMessage};
 
 /// The messages of an upload in the order in which they are sent: the chunks, then
 /// the end. Send them one by one; nothing has to be stored for a resend, for the
@@ -67,7 +67,7 @@ impl Iterator for Upload {
         let Some(frame) = self.next_chunk() else {
             return self.done.take().map(NodeMessage::from);
         };
-        let data = frame.get(MaskedChunk::HEAD..).unwrap_or_default().to_vec();
+        let data = frame.get(CHUNK_HEAD..).unwrap_or_default().to_vec();
         Some(MaskedChunk { context: self.context, index, data }.into())
     }
 }
@@ -87,7 +87,7 @@ mod tests {
         let context = crate::digest::hash("ctx", &[]);
         let frame = |index: u32, lanes: &[u8]| {
             let mut frame = MaskedChunk::head(&context, index, lanes.len());
-            assert_eq!(frame.len(), MaskedChunk::HEAD);
+            assert_eq!(frame.len(), CHUNK_HEAD);
             frame.extend_from_slice(lanes);
             Bytes::from(frame)
         };

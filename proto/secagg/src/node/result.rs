@@ -3,28 +3,34 @@
 //! at the same state.
 
 use super::{Attempt, NodeOutput, State, Transition};
+use crate::CHUNK_LANES;
 use crate::digest::Digest;
 use crate::fault::Fault;
 use crate::ids::NodeSet;
-use crate::lanes::Lanes;
+use crate::lanes::{LaneBits, Lanes};
 use crate::messages::{ResultAck, ResultQc, RoundResult, SignedMessage as _, SumChunk};
-use crate::vector::{Assembler, VectorKind};
+use crate::vector::{ChunkStream, VectorKind};
 
 /// A node that has given its shares out.
 pub(super) struct Revealed {
     survivors: NodeSet,
     manifest: Digest,
-    sum: Assembler<Lanes>,
+    chunks: ChunkStream,
+    bits: LaneBits,
+    sum: Lanes,
 }
 
 impl Revealed {
     pub(super) fn new(attempt: &Attempt, survivors: NodeSet, manifest: Digest) -> Self {
-        let sum = Assembler::unpacking(VectorKind::Sum, attempt.ctx, attempt.shape);
-        Self { survivors, manifest, sum }
+        let chunks = ChunkStream::new(VectorKind::Sum, attempt.ctx, attempt.shape);
+        let bits = attempt.shape.bits;
+        Self { survivors, manifest, chunks, bits, sum: Lanes::zeros(bits, attempt.shape.length) }
     }
 
     pub(super) fn on_chunk(mut self, chunk: &SumChunk) -> Transition {
-        self.sum.accept(chunk.index, &*chunk.data).map_err(Fault::aggregator)?;
+        if self.chunks.accept(chunk.index, &chunk.data).map_err(Fault::aggregator)? {
+            self.sum.add_packed(self.bits, chunk.index as usize * CHUNK_LANES, &chunk.data);
+        }
         Ok((State::Revealed(self), Vec::new()))
     }
 
@@ -33,14 +39,14 @@ impl Revealed {
         if result.manifest != self.manifest {
             return Err(Fault::aggregator("sent the result of another manifest"));
         }
-        let (sum, sum_root) = self.sum.finish().map_err(Fault::aggregator)?;
+        let sum_root = self.chunks.root().map_err(Fault::aggregator)?;
         if sum_root != result.sum_root {
             return Err(Fault::aggregator(format!(
                 "signed the sum root {} but sent the sum {sum_root}",
                 result.sum_root
             )));
         }
-        let Self { survivors, manifest, .. } = self;
+        let Self { survivors, manifest, sum, .. } = self;
         let next = Opened { survivors: survivors.clone(), manifest, sum_root, early: None };
         Ok((State::Opened(next), vec![NodeOutput::Opened { sum, survivors, sum_root }]))
     }

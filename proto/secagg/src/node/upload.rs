@@ -19,7 +19,8 @@ use crate::ids::{NodeIndex, NodeSet};
 use crate::lanes::{LaneBits, Lanes};
 use crate::mask::{self, Lane, MaskKey, Sign};
 use crate::messages::{
-    MaskedChunk, MaskedDone, Ready as ReadyMessage, SignedMessage as _, UploadGrant, UploadTurn,
+    CHUNK_HEAD, MaskedChunk, MaskedDone, Ready as ReadyMessage, SignedMessage as _, UploadGrant,
+    UploadTurn,
 };
 use crate::packing::{self, Word};
 use crate::secret::{AckKey, EdgeKey, SelfSeed};
@@ -102,7 +103,7 @@ fn mask_and_pack<W: Lane + Word>(
         let number = u32::try_from(index).unwrap_or(u32::MAX);
         let head = MaskedChunk::head(ctx, number, bits.packed_bytes(chunk.len()));
         let frame = packing::pack_behind(&head, bits, chunk);
-        let packed = frame.get(MaskedChunk::HEAD..).unwrap_or_default();
+        let packed = frame.get(CHUNK_HEAD..).unwrap_or_default();
         let hash = chunk_hash(VectorKind::Masked, ctx, index, packed);
         (frame.into(), hash)
     })

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::shared::Core;
 use crate::identity::Signature;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::lanes::Lanes;
 use crate::messages::{RoundCommit, ShareRelay, SignedMessage as _};
+use crate::sum::Accumulator;
 
 pub(super) type Commits = BTreeMap<NodeIndex, RoundCommit>;
 
@@ -47,5 +47,5 @@ pub(super) struct MaskedSum {
     pub(super) relays: Arc<Relays>,
     pub(super) granted: NodeSet,
     pub(super) survivors: NodeSet,
-    pub(super) sum: Lanes,
+    pub(super) sum: Accumulator,
 }

@@ -10,6 +10,8 @@ use crate::graph::Graph;
 use crate::identity::Identity;
 use crate::ids::NodeSet;
 use crate::roster::Roster;
+use crate::spool::Scratch;
+use crate::sum::Spare;
 
 /// Uploads at a time unless the caller says otherwise.
 pub const DEFAULT_UPLOADS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
@@ -21,10 +23,12 @@ pub struct ServerConfig {
     pub(crate) identity: Arc<Identity>,
     pub(crate) threads: NonZeroUsize,
     pub(crate) uploads: NonZeroUsize,
+    pub(crate) scratch: Scratch,
+    pub(crate) spare: Spare,
 }
 
 impl ServerConfig {
-    /// The aggregator's configuration: one thread, [`DEFAULT_UPLOADS`] uploads at a time.
+    /// The aggregator's configuration: one thread, [`DEFAULT_UPLOADS`] uploads at a time, all in memory.
     ///
     /// # Errors
     /// [`Fault::Misuse`] if the identity is not the roster's aggregator.
@@ -32,7 +36,9 @@ impl ServerConfig {
         if roster.aggregator != identity.verifying_key() {
             return Err(Fault::misuse("the identity in use is not the roster's aggregator"));
         }
-        Ok(Self { roster, identity, threads: NonZeroUsize::MIN, uploads: DEFAULT_UPLOADS })
+        let (threads, uploads) = (NonZeroUsize::MIN, DEFAULT_UPLOADS);
+        let (scratch, spare) = Default::default();
+        Ok(Self { roster, identity, threads, uploads, scratch, spare })
     }
 
     /// The same configuration, working on `threads` threads.
@@ -43,11 +49,17 @@ impl ServerConfig {
 
     /// The same configuration, with `uploads` nodes uploading at a time. Every unfinished
     /// upload is kept until it is whole, because a node that drops out must not leave
-    /// half a vector in the sum: so this bounds the memory of a round, whatever the
+    /// half a vector in the sum: so this bounds the scratch space of a round, whatever the
     /// size of the cohort.
     #[must_use]
     pub fn with_uploads(self, uploads: NonZeroUsize) -> Self {
         Self { uploads, ..self }
+    }
+
+    /// The same configuration, keeping unfinished uploads there. It is given masked chunks and nothing else.
+    #[must_use]
+    pub fn with_scratch(self, scratch: Scratch) -> Self {
+        Self { scratch, ..self }
     }
 }
 

@@ -165,7 +165,7 @@ impl ServerRound {
     }
 
     /// An upload holds up the rest: one more node may upload beside it. What has
-    /// arrived is kept, so that a slow link costs memory and never the work.
+    /// arrived is kept, so that a slow link costs room and never the work.
     pub fn widen_uploads(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         if let Stage::Running(stage) = &mut self.stage {

@@ -5,23 +5,23 @@ use std::fmt;
 use crate::digest::Digest;
 use crate::evidence::Evidence;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::lanes::Lanes;
 use crate::messages::{Abort, ResultQc, ServerMessage};
 #[cfg(doc)]
 use crate::server::ServerRound;
+use crate::sum::PackedSum;
 
 /// What the machine wants done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerOutput {
     /// Store this, then send it to the node.
     Send(NodeIndex, ServerMessage),
-    /// The same to several nodes: its bytes need be made once only.
+    /// The same to several nodes: its bytes need be made once only ([`ServerMessage::frame`]).
     SendAll(NodeSet, ServerMessage),
     /// The sum over the survivors. Compute the state that follows from it and
     /// call [`ServerRound::provide_state`].
     Opened {
         /// Sum of the survivors' vectors, modulo 2 to the lane width.
-        sum: Lanes,
+        sum: PackedSum,
         /// U, the nodes in the sum.
         survivors: NodeSet,
         /// Root of the sum.

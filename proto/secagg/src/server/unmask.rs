@@ -13,16 +13,14 @@ use crate::digest::Digest;
 use crate::evidence::Evidence;
 use crate::fault::Fault;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::lanes::Lanes;
-use crate::mask::{self, MaskKey, Sign};
+use crate::mask::{MaskKey, Sign};
 use crate::messages::{
     AbortReason, NodeMessage, RoundCommit, RoundResult, ServerMessage, SignedMessage as _,
-    SumChunk, UnmaskShares,
+    UnmaskShares,
 };
 use crate::node::sign_towards;
 use crate::secret::{EscrowSeed, SelfSeed};
 use crate::shamir::Interpolation;
-use crate::vector::{VectorKind, packed_chunks, root_of};
 use crate::workers;
 
 /// Waits for the survivors' shares.
@@ -122,11 +120,11 @@ impl Unmasking {
         survivors.chain(dropped.map(|node| (node, Kind::Edges))).collect()
     }
 
-    /// Takes every mask off the sum.
+    /// Every mask that is left on the sum, with the sign that takes it off.
     ///
     /// # Errors
     /// The node whose seed does not open to what it committed to, and how.
-    fn unmask(&mut self, core: &Core) -> Result<(), Unopened> {
+    fn masks(&self, core: &Core) -> Masks {
         let holders = NodeSet::of(core.config.roster.size(), self.shares.keys().copied());
         // In the complete graph all seeds are opened by the same holders.
         let shared = if core.graph.is_complete() {
@@ -153,12 +151,7 @@ impl Unmasking {
         for opened in opened {
             masks.extend(opened?);
         }
-        let threads = core.config.threads;
-        match &mut self.masked.sum {
-            Lanes::Narrow(words) => mask::apply_all(&masks, 0, words, threads),
-            Lanes::Wide(words) => mask::apply_all(&masks, 0, words, threads),
-        }
-        Ok(())
+        Ok(masks)
     }
 
     /// The first `shamir_t` holders of an owner's shares who sent theirs.
@@ -311,30 +304,26 @@ impl Phase for Unmasking {
         Ok(())
     }
 
-    fn close(mut self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
         let need = core.config.roster.thresholds.shamir_t;
         let sent = NodeSet::of(core.config.roster.size(), self.shares.keys().copied());
         let have = self.worst(core, &sent).unwrap_or(0);
         if let Some(short) = Shortfall::check(AbortReason::TooFewShares, have, need) {
             return Next::Abort(short);
         }
-        match self.unmask(core) {
-            Ok(()) => {}
+        let masks = match self.masks(core) {
+            Ok(masks) => masks,
             Err(Unopened::Node(node, refusal)) => {
                 core.evict(node, *refusal, out);
                 let blamed = vec![node];
                 return Next::Abort(Shortfall { blamed, ..Shortfall::of(AbortReason::BadSharing) });
             }
             Err(Unopened::Failed) => return Next::Abort(Shortfall::of(AbortReason::Internal)),
-        }
+        };
         let MaskedSum { survivors, sum, .. } = self.masked;
-        let (bits, threads) = (core.shape.bits, core.config.threads);
-        let sum = sum.reduced(bits);
-        let chunks = packed_chunks(VectorKind::Sum, &core.ctx, bits, &sum, threads);
-        let (chunks, hashes): (Vec<Vec<u8>>, Vec<Digest>) = chunks.into_iter().unzip();
-        let sum_root = root_of(VectorKind::Sum, &core.ctx, core.shape, &hashes);
-        for (index, data) in (0u32..).zip(chunks) {
-            let chunk = SumChunk { context: core.ctx, index, data: data.into() };
+        let (sum, sum_root) = sum.open(&core.ctx, &masks, core.config.threads, &core.config.spare);
+        drop(masks);
+        for chunk in sum.messages(core.ctx) {
             core.send_all(&survivors, &chunk.into(), out);
         }
         let manifest = self.manifest;

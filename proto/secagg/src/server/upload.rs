@@ -1,8 +1,8 @@
 //! R3 at the aggregator: take masked vectors chunk by chunk, a few nodes at a time.
-//! A node that drops out must not leave half a vector in the sum, so every unfinished
-//! upload is kept apart; a finished one is added into the one accumulator and freed,
-//! and the next node gets its turn. So memory grows with the vector and the number of
-//! turns, and not with the cohort.
+//! Every chunk is added to the one sum as it comes in. A node that drops out must not
+//! leave half a vector there, so the chunks of an unfinished upload are also kept in
+//! scratch space, and taken out again unless it ends with their signed root. So memory
+//! grows with the vector alone, and scratch space with the turns and not with the cohort.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,9 +14,11 @@ use super::{ServerOutput, ServerPhase};
 use crate::context::granted_hash;
 use crate::digest::Digest;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::lanes::Lanes;
+use crate::lanes::chunk_range;
 use crate::messages::{AbortReason, MaskedChunk, MaskedDone, NodeMessage, UploadTurn};
-use crate::vector::{Assembler, VectorKind};
+use crate::spool::Spool;
+use crate::sum::Accumulator;
+use crate::vector::{ChunkStream, Shape, VectorKind};
 
 /// Receives the masked vectors of the granted nodes.
 pub(super) struct Uploading {
@@ -26,11 +28,21 @@ pub(super) struct Uploading {
     /// Who has not had a turn yet.
     waiting: VecDeque<NodeIndex>,
     /// Whose turn it is, and what has arrived.
-    partial: BTreeMap<NodeIndex, Assembler<Vec<Vec<u8>>>>,
+    partial: BTreeMap<NodeIndex, Unfinished>,
     /// Turns beside those of the configuration, for uploads that hold up the rest.
     extra_turns: usize,
     roots: BTreeMap<NodeIndex, Digest>,
-    sum: Lanes,
+    shape: Shape,
+    /// The vectors of `roots`, and what has arrived of `partial`.
+    sum: Accumulator,
+    /// Whether the sum holds chunks that could not be taken out: it must never be opened.
+    spoilt: bool,
+}
+
+/// An upload whose chunks are in the sum, and may have to leave it.
+struct Unfinished {
+    chunks: ChunkStream,
+    kept: Spool,
 }
 
 impl Uploading {
@@ -43,19 +55,25 @@ impl Uploading {
             partial: BTreeMap::new(),
             extra_turns: 0,
             roots: BTreeMap::new(),
-            sum: Lanes::zeros(core.shape.bits, 0),
+            shape: core.shape,
+            sum: Accumulator::new(core.shape, &core.config.spare),
+            spoilt: false,
         }
     }
 
-    fn on_chunk(&mut self, from: NodeIndex, chunk: MaskedChunk) -> Result<(), Refusal> {
+    fn on_chunk(&mut self, from: NodeIndex, chunk: &MaskedChunk) -> Result<(), Refusal> {
         // Its vector is in the sum; a repetition adds nothing.
         if self.roots.contains_key(&from) {
             return Ok(());
         }
-        let Some(assembler) = self.partial.get_mut(&from) else {
+        let Some(upload) = self.partial.get_mut(&from) else {
             return Err("sent a chunk before it was its turn".into());
         };
-        Ok(assembler.accept(chunk.index, chunk.data)?)
+        if upload.chunks.accept(chunk.index, &chunk.data)? {
+            upload.kept.push(&chunk.data);
+            self.sum.add(chunk.index as usize, &chunk.data);
+        }
+        Ok(())
     }
 
     fn on_done(&mut self, core: &Core, from: NodeIndex, done: &MaskedDone) -> Result<(), Refusal> {
@@ -63,19 +81,32 @@ impl Uploading {
         if done.granted_hash != self.granted_hash {
             return Err("masked against another set than the granted one".into());
         }
-        let Some(assembler) = self.partial.remove(&from) else {
+        let Some(upload) = self.partial.get(&from) else {
             return Err("ended a vector before it was its turn".into());
         };
-        let (vector, root) = assembler.finish()?;
+        let root = upload.chunks.root()?;
         if root != done.root {
             return Err("signed another root than that of the vector it sent".into());
         }
-        if self.sum.is_empty() {
-            self.sum = Lanes::zeros(core.shape.bits, core.shape.length);
-        }
-        vector.add_to(&mut self.sum, core.config.threads);
+        self.partial.remove(&from);
         self.roots.insert(from, root);
         Ok(())
+    }
+
+    /// Takes an upload out of the sum. What comes back from scratch space counts only if it is what went in.
+    fn take_out(&mut self, upload: &Unfinished) {
+        let Shape { length, bits } = self.shape;
+        let mut chunk = Vec::new();
+        for index in 0..upload.chunks.next_chunk() as usize {
+            let lanes = chunk_range(length, index);
+            chunk.resize(bits.packed_bytes(lanes.len()), 0);
+            let read = upload.kept.read(bits.packed_bytes(lanes.start), &mut chunk);
+            if read.is_err() || !upload.chunks.took(index, &chunk) {
+                self.spoilt = true;
+                return;
+            }
+            self.sum.subtract(index, &chunk);
+        }
     }
 }
 
@@ -90,6 +121,9 @@ impl Phase for Uploading {
     }
 
     fn shortfall(&self, core: &Core) -> Option<Shortfall> {
+        if self.spoilt {
+            return Some(Shortfall::of(AbortReason::Internal));
+        }
         let have = self.roots.len() + self.awaited(core).len();
         Shortfall::check(AbortReason::TooFewUploads, have, core.config.roster.thresholds.u_min)
     }
@@ -101,22 +135,25 @@ impl Phase for Uploading {
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         match message {
-            NodeMessage::MaskedChunk(chunk) => self.on_chunk(from, chunk),
+            NodeMessage::MaskedChunk(chunk) => self.on_chunk(from, &chunk),
             NodeMessage::MaskedDone(done) => self.on_done(core, from, &done),
             _ => Err("sent something else than its masked vector".into()),
         }
     }
 
     fn forget(&mut self, node: NodeIndex) {
-        self.partial.remove(&node);
+        if let Some(upload) = self.partial.remove(&node) {
+            self.take_out(&upload);
+        }
         self.waiting.retain(|waiting| *waiting != node);
     }
 
     fn pump(&mut self, core: &Core, out: &mut Vec<ServerOutput>) {
         while self.partial.len() < core.config.uploads.get() + self.extra_turns {
             let Some(node) = self.waiting.pop_front() else { return };
-            let assembler = Assembler::keeping(VectorKind::Masked, core.ctx, core.shape);
-            self.partial.insert(node, assembler);
+            let chunks = ChunkStream::new(VectorKind::Masked, core.ctx, self.shape);
+            let kept = core.config.scratch.spool(self.shape.bits.packed_bytes(self.shape.length));
+            self.partial.insert(node, Unfinished { chunks, kept });
             let turn = UploadTurn { context: core.ctx, first_chunk: 0 };
             out.push(ServerOutput::Send(node, turn.into()));
         }
@@ -132,15 +169,21 @@ impl Phase for Uploading {
     }
 
     fn next_chunk(&self, node: NodeIndex) -> Option<u32> {
-        self.partial.get(&node).map(Assembler::next_chunk)
+        self.partial.get(&node).map(|upload| upload.chunks.next_chunk())
     }
 
     /// A vector that arrived whole stays in the sum even if its owner is gone by
     /// now: the others can open its self mask.
-    fn close(self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(mut self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
         let need = core.config.roster.thresholds.u_min;
         if let Some(short) = Shortfall::check(AbortReason::TooFewUploads, self.roots.len(), need) {
             return Next::Abort(short);
+        }
+        for upload in std::mem::take(&mut self.partial).into_values() {
+            self.take_out(&upload);
+        }
+        if self.spoilt {
+            return Next::Abort(Shortfall::of(AbortReason::Internal));
         }
         let Self { relays, granted, granted_hash, roots, sum, .. } = *self;
         let survivors = NodeSet::of(core.config.roster.size(), roots.keys().copied());

@@ -518,7 +518,7 @@ impl World<'_, '_> {
                     }
                 }
                 ServerOutput::Opened { sum, survivors, .. } => {
-                    let sum = words(&sum);
+                    let sum = words(&sum.unpack());
                     let state = state_of(&sum);
                     self.outcome.opened = Some((sum, survivors));
                     let out = self.server.provide_state(state);

@@ -375,7 +375,7 @@ fn judge(fixture: &Fixture, machine: &mut ServerRound, outputs: Vec<ServerOutput
                 decode_server_message(&message.encode());
             }
             ServerOutput::Opened { sum, survivors, .. } => {
-                let Lanes::Wide(sum) = sum else { panic!("another width") };
+                let Lanes::Wide(sum) = sum.unpack() else { panic!("another width") };
                 let expected = |lane: usize| {
                     let lanes =
                         survivors.iter().map(|node| fixture.vectors[usize::from(node.0)][lane]);

@@ -145,6 +145,7 @@ impl Mixed {
         while let Some(output) = queue.pop_front() {
             match output {
                 ServerOutput::Opened { sum, survivors, .. } => {
+                    let sum = sum.unpack();
                     let plain = lanes(bits, &plain_sum(&vectors, &survivors)).reduced(bits);
                     assert_eq!(words(&sum), words(&plain), "the sum is exact");
                     queue.extend(server.provide_state(state_of(&words(&sum))));

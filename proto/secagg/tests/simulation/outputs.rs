@@ -24,6 +24,7 @@ impl World {
                     self.store_and_send_all(&nodes, &message, &mut stepped);
                 }
                 ServerOutput::Opened { sum, survivors, .. } => {
+                    let sum = sum.unpack();
                     let Activity::Attempt(machine, _) = &self.aggregator.activity else { return };
                     let (ctx, bits) = (machine.ctx(), self.plan.bits);
                     self.checks.opened(None, ctx, bits, &sum, &survivors);

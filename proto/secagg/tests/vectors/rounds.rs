@@ -172,6 +172,7 @@ fn play(case: &Case) -> Played {
             ServerOutput::Send(node, message) => (NodeSet::of(n, [node]), message),
             ServerOutput::SendAll(nodes, message) => (nodes, message),
             ServerOutput::Opened { sum, survivors, .. } => {
+                let sum = sum.unpack();
                 queue.extend(machine.provide_state(state_of(&sum)));
                 result = Some((sum, survivors));
                 continue;

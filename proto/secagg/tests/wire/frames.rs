@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
-use std::sync::Arc;
-
 use tributary_secagg::messages::{
     Abort, AbortReason, CommitEntry, Complaint, EpochDone, EpochHello, EpochHellos, EpochKem,
     EpochKems, EpochPeers, EpochReveal, EpochStart, HelloEntry, KEM_CIPHERTEXT, KEM_KEY, KemParcel,
@@ -236,7 +234,7 @@ pub fn server_messages() -> Vec<ServerMessage> {
             tags: vec![(NodeIndex(0), fill("tag 0"))],
         }
         .into(),
-        SumChunk { context, index: 0, data: Arc::from(packed()) }.into(),
+        SumChunk { context, index: 0, data: packed().into() }.into(),
         signed(RoundResult {
             context,
             manifest: digest("manifest"),

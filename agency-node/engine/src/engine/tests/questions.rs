@@ -32,6 +32,7 @@ fn ask(f: &mut Federation, facts: &EpochFacts, attempt: u16, withheld: bool) -> 
     let (mut queue, mut published) = (VecDeque::from(out), None);
     while let Some(output) = queue.pop_front() {
         if let ServerOutput::Opened { sum, survivors, .. } = &output {
+            let sum = &sum.unpack();
             published = Some(operation.pack(sum));
             let sums = operation.from_lanes(sum);
             let next = f.job.apply(&f.job.initial_state(), &sums, survivors.len()).unwrap();

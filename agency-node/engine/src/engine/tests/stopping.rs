@@ -66,7 +66,7 @@ impl Certified {
             match output {
                 ServerOutput::Opened { sum, survivors, .. } if !withheld => {
                     let operation = f.job.plan().operation(self.state.completed).unwrap();
-                    let signed = operation.from_lanes(&sum);
+                    let signed = operation.from_lanes(&sum.unpack());
                     let state = f.job.apply(&self.state, &signed, survivors.len());
                     let state = state.unwrap();
                     queue.extend(server.provide_state(state.hash(&f.job.hash())));

@@ -238,4 +238,4 @@ impl Family for Trees {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

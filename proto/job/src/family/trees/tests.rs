@@ -5,7 +5,7 @@ use crate::plan::Plan;
 use crate::plan::tests::JOB;
 use crate::{JobSpec, Operation};
 
-fn text() -> String {
+pub(crate) fn text() -> String {
     let (before, rest) = JOB.split_once("[model]").unwrap();
     let (_, thresholds) = rest.split_once("[secure_aggregation]").unwrap();
     let privacy = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\n";

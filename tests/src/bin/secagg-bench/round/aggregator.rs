@@ -28,8 +28,8 @@ use crate::federation::Federation;
 use crate::output::{self, Spread};
 use crate::usage::{Cpu, peak_rss_bytes};
 
-/// Messages that may wait for the machine, from all nodes together.
-const WAITING: usize = 8;
+/// Messages that may wait for the machine, from all nodes together: as at `aggregator serve`.
+const WAITING: usize = 16;
 /// Processes that compute on few cores answer late; that is no fault of theirs.
 const PATIENCE: Duration = Duration::from_secs(600);
 

@@ -115,7 +115,7 @@ impl Hub {
     }
 
     fn encode(&mut self, message: &ServerMessage, times: usize) -> Bytes {
-        let bytes = Bytes::from(message.encode());
+        let bytes = message.frame();
         self.down.count(bytes.len(), times, is_vector(message.kind()));
         bytes
     }

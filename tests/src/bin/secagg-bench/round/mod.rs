@@ -5,6 +5,7 @@
 mod aggregator;
 mod children;
 mod hub;
+mod model;
 mod node;
 mod plan;
 mod runner;

@@ -76,7 +76,7 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
         dir: dir.clone(),
         node: args.node,
         arithmetic,
-        parameters: arithmetic.stepped(Arithmetic::first_model(plan.size.dim), args.node),
+        parameters: arithmetic.stepped(Arithmetic::first_model(0..plan.size.dim), args.node),
         rng: SecretRng::from_os()?,
         spare: None,
     };

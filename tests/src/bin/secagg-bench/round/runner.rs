@@ -7,11 +7,12 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tributary_secagg::{
-    EpochFacts, Lanes, NodeSet, ResultQc, RoundView, ServerConfig, ServerEpoch, ServerOutput,
+    EpochFacts, NodeSet, PackedSum, ResultQc, RoundView, ServerConfig, ServerEpoch, ServerOutput,
     ServerPhase, ServerRound,
 };
 
 use super::hub::Hub;
+use super::model::{self, Model};
 use super::plan::{self, Plan};
 use super::vectors::{Arithmetic, Checks, HandedIn};
 use crate::federation::Federation;
@@ -47,7 +48,7 @@ pub struct Runner {
     at: Facts,
     epoch: Option<EpochFacts>,
     arithmetic: Arithmetic,
-    model: Vec<f32>,
+    model: Model,
     dir: PathBuf,
 }
 
@@ -59,7 +60,7 @@ struct Running {
     phase_began: Instant,
     phases: BTreeMap<&'static str, f64>,
     machine_s: f64,
-    opened: Option<(Lanes, f64)>,
+    opened: Option<(PackedSum, f64)>,
     certified: Option<ResultQc>,
 }
 
@@ -69,10 +70,12 @@ impl Runner {
     /// # Errors
     /// If the plan is none.
     pub fn new(plan: &Plan, federation: Federation, hub: Hub, dir: &Path) -> Result<Self> {
-        let config = federation.aggregator(plan.uploads, plan.threads)?;
+        let scratch = model::scratch(dir);
+        let config =
+            federation.aggregator(plan.uploads, plan.threads)?.with_scratch(scratch.clone());
         let base = federation.view()?;
         let arithmetic = Arithmetic::new(&federation.size, base.lane_bits, plan.rounds);
-        let model = Arithmetic::first_model(federation.size.dim);
+        let model = Model::first(federation.size.dim, scratch);
         let (at, dir) = (Facts::START, dir.to_owned());
         Ok(Self { hub, federation, config, base, at, epoch: None, arithmetic, model, dir })
     }
@@ -143,7 +146,7 @@ impl Runner {
         for output in self.hub.send(outputs)? {
             match output {
                 ServerOutput::Opened { sum, sum_root, .. } => {
-                    let error = self.arithmetic.apply(&sum, &mut self.model)?;
+                    let error = self.model.apply(&self.arithmetic, &sum)?;
                     running.opened = Some((sum, error));
                     let state = state_of(&sum_root);
                     let (more, seconds) = timed(|| running.machine.provide_state(state));
@@ -172,7 +175,7 @@ impl Runner {
             nodes_cpu += said.cpu;
             node_peak_rss_bytes = node_peak_rss_bytes.max(said.peak_rss_bytes);
         }
-        let exact = self.arithmetic.checks(&sum) == expected;
+        let exact = self.arithmetic.checks_of_sum(&sum) == expected;
         eprintln!("round {round}: {round_s:.3} s, exact: {exact}, error {error:.2e}");
         let Running { phases, machine_s, .. } = running;
         Ok(Measured { round_s, phases, machine_s, error, exact, nodes_cpu, node_peak_rss_bytes })

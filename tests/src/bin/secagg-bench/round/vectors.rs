@@ -5,10 +5,12 @@
 //! the mean; the next model is the mean of what was handed in. So the aggregator knows the exact
 //! mean before rounding, and from what the nodes write down the exact sum after it.
 
+use std::ops::Range;
+
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 use tributary_dp::{SecretRng, quantise_into_lanes, quantise_into_narrow_lanes};
-use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes};
+use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes, PackedSum};
 
 use crate::federation::Size;
 use crate::usage::Cpu;
@@ -68,10 +70,10 @@ impl Arithmetic {
         1.0 / self.scale
     }
 
-    /// The model that a job begins with.
-    pub fn first_model(dim: u32) -> Vec<f32> {
+    /// These parameters of the model that a job begins with.
+    pub fn first_model(parameters: Range<u32>) -> Vec<f32> {
         let value = |i: u32| (i.wrapping_mul(2_654_435_761) >> 16) as f32 / 65_536.0;
-        (0..dim).map(|i| 0.2 * value(i) - 0.1).collect()
+        parameters.map(|i| 0.2 * value(i) - 0.1).collect()
     }
 
     /// A node's parameters for the next round: the model plus its own step.
@@ -130,12 +132,18 @@ impl Arithmetic {
         })
     }
 
-    /// The checks of a sum of vectors.
-    pub fn checks(&self, sum: &Lanes) -> Checks {
+    /// The checks of a vector.
+    pub fn checks(&self, lanes: &Lanes) -> Checks {
         let mut checks = Checks::default();
-        match sum {
-            Lanes::Narrow(words) => self.note(words, &mut checks),
-            Lanes::Wide(words) => self.note(words, &mut checks),
+        self.note(lanes, (0, lanes.len()), &mut checks);
+        checks
+    }
+
+    /// The checks of a sum of vectors.
+    pub fn checks_of_sum(&self, sum: &PackedSum) -> Checks {
+        let mut checks = Checks::default();
+        for (index, piece) in sum.pieces().enumerate() {
+            self.note(&piece, (index * CHUNK_LANES, sum.shape().length), &mut checks);
         }
         checks
     }
@@ -170,11 +178,24 @@ impl Arithmetic {
         }
     }
 
-    fn note<W: Copy + Into<u32>>(&self, words: &[W], checks: &mut Checks) {
+    /// Of whole chunks, at their place: the number of their first lane, and the length of their vector.
+    fn note(&self, lanes: &Lanes, place: (usize, usize), checks: &mut Checks) {
+        match lanes {
+            Lanes::Narrow(words) => self.note_words(words, place, checks),
+            Lanes::Wide(words) => self.note_words(words, place, checks),
+        }
+    }
+
+    fn note_words<W: Copy + Into<u32>>(
+        &self,
+        words: &[W],
+        (first, length): (usize, usize),
+        checks: &mut Checks,
+    ) {
         let total = |chunk: &[W]| chunk.iter().fold(0u32, |sum, w| sum.wrapping_add((*w).into()));
         checks.chunks.extend(words.chunks(CHUNK_LANES).map(|chunk| total(chunk) & self.mask()));
-        let count = SAMPLES.min(words.len());
-        let inside = (0..count).filter_map(|k| words.get(k * words.len() / count));
+        let count = SAMPLES.min(length);
+        let inside = (0..count).filter_map(|k| words.get((k * length / count).checked_sub(first)?));
         checks.samples.extend(inside.map(|word| (*word).into() & self.mask()));
     }
 
@@ -238,7 +259,7 @@ mod tests {
             let size = Size { nodes: 3, dim: 70_001, bits };
             let bits = LaneBits::new(bits).unwrap();
             let arithmetic = Arithmetic::new(&size, bits, 5);
-            let model = Arithmetic::first_model(size.dim);
+            let model = Arithmetic::first_model(0..size.dim);
             let mut rng = SecretRng::danger_deterministic([1; 32]);
             let (mut sum, mut expected) = (vec![0u32; model.len()], Checks::default());
             for node in 0..3 {
@@ -258,7 +279,7 @@ mod tests {
             } else {
                 Lanes::from(sum)
             };
-            assert_eq!(arithmetic.checks(&sum), expected);
+            assert_eq!(arithmetic.checks_of_sum(&PackedSum::of(bits, &sum)), expected);
             let mut next = model.clone();
             assert!(arithmetic.apply(&sum, &mut next).unwrap() < arithmetic.step());
             for node in 0..2 {

@@ -78,7 +78,7 @@ impl Machine for RoundMachine {
     fn concern(&mut self, output: ServerOutput) -> Result<Vec<ServerOutput>> {
         match output {
             ServerOutput::Opened { sum, survivors, sum_root } => {
-                self.opened = Some((sum, survivors));
+                self.opened = Some((sum.unpack(), survivors));
                 Ok(self.machine.provide_state(state_of(&sum_root)))
             }
             ServerOutput::Certified(quorum) => {

@@ -1,0 +1,108 @@
+//! The canonical bytes of a state, little endian, section by section: so that they can be hashed and stored without
+//! being in memory.
+//!
+//! ```text
+//! header | parameters | momentum | second moment or control variate | short values | parameters of the best evaluation
+//! ```
+
+use tributary_secagg::{Digest, Hasher};
+
+use super::{MAGIC, MAGIC_ADAM, MAGIC_SCAFFOLD, ModelState, group_sums};
+use crate::manifest::JobHash;
+
+/// Floats that become bytes at a time: they stay in the cache.
+const PIECE: usize = 64 * 1024;
+
+impl ModelState {
+    /// Hash over everything a next round depends on. It covers the job: a certificate of one job is
+    /// no certificate of another, even between the same agencies with the same model.
+    pub fn hash(&self, job: &JobHash) -> Digest {
+        let (header, short) = (self.header(self.parameters.len()), self.short_values());
+        let mut hasher = hasher(job);
+        hasher.long_part(self.size(&header, &short), |take| self.write(&header, &short, take));
+        hasher.finish()
+    }
+
+    /// Canonical bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let (header, short) = (self.header(self.parameters.len()), self.short_values());
+        let mut out = Vec::with_capacity(self.size(&header, &short));
+        self.write(&header, &short, &mut |bytes| out.extend_from_slice(bytes));
+        out
+    }
+
+    /// What stands before the vectors, if each has so many `parameters`.
+    pub(crate) fn header(&self, parameters: usize) -> Vec<u8> {
+        let magic = match (&self.second_moment, &self.control) {
+            (Some(_), _) => MAGIC_ADAM,
+            (None, Some(_)) => MAGIC_SCAFFOLD,
+            (None, None) => MAGIC,
+        };
+        let numbers = [self.completed, parameters as u32, self.normalisation.mean.len() as u32];
+        magic.iter().copied().chain(numbers.into_iter().flat_map(u32::to_le_bytes)).collect()
+    }
+
+    /// The two or three vectors that training moves, in the order of their bytes.
+    pub(crate) fn vectors_mut(&mut self) -> impl Iterator<Item = &mut Vec<f32>> {
+        let third = self.second_moment.as_mut().or(self.control.as_mut());
+        [&mut self.parameters, &mut self.momentum].into_iter().chain(third)
+    }
+
+    /// What stands behind those vectors.
+    pub(crate) fn short_values(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for values in [&self.normalisation.mean, &self.normalisation.inverse_sd] {
+            write_floats(values, &mut |bytes| out.extend_from_slice(bytes));
+        }
+        if let Some(factor) = self.clip_factor {
+            out.extend_from_slice(&factor.to_le_bytes());
+        }
+        if let Some(sums) = &self.fairness {
+            group_sums::encode_into(sums, &mut out);
+        }
+        if let Some(evaluations) = &self.evaluations {
+            evaluations.encode_into(&mut out);
+        }
+        out
+    }
+
+    /// The three vectors and the best parameters; empty where there is none.
+    fn long_values(&self) -> [&[f32]; 4] {
+        let third = self.second_moment.as_deref().or(self.control.as_deref());
+        let best = self.evaluations.as_ref().and_then(|evaluations| evaluations.best.as_ref());
+        let best = best.map(|best| best.parameters.as_slice());
+        [&self.parameters, &self.momentum, third.unwrap_or_default(), best.unwrap_or_default()]
+    }
+
+    fn size(&self, header: &[u8], short: &[u8]) -> usize {
+        let floats: usize = self.long_values().iter().map(|values| values.len()).sum();
+        header.len() + short.len() + 4 * floats
+    }
+
+    fn write(&self, header: &[u8], short: &[u8], take: &mut dyn FnMut(&[u8])) {
+        let [vectors @ .., best] = self.long_values();
+        take(header);
+        vectors.into_iter().for_each(|values| write_floats(values, take));
+        take(short);
+        write_floats(best, take);
+    }
+}
+
+/// The hash of a state of this job, but for its last part: the canonical bytes.
+pub(crate) fn hasher(job: &JobHash) -> Hasher {
+    let mut hasher = Hasher::new("tributary/state/v1");
+    hasher.part(&job.0);
+    hasher
+}
+
+/// Gives out the bytes of floats, piece by piece.
+pub(crate) fn write_floats(values: &[f32], take: &mut dyn FnMut(&[u8])) {
+    let mut bytes = vec![[0; 4]; values.len().min(PIECE)];
+    for values in values.chunks(PIECE) {
+        bytes.truncate(values.len());
+        for (to, value) in bytes.iter_mut().zip(values) {
+            *to = value.to_le_bytes();
+        }
+        take(bytes.as_flattened());
+    }
+}

@@ -1,0 +1,103 @@
+//! The sum on its way to the nodes.
+
+use std::ops::Deref;
+
+use bytes::Bytes;
+
+use super::statement::Kind;
+use super::{CHUNK_HEAD, Wire};
+use crate::codec::{DecodeError, Limits, Reader, Writer};
+use crate::digest::Digest;
+
+/// A piece of the sum. The bytes are shared, so that sending one sum to many
+/// nodes does not copy it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SumChunk {
+    /// The context.
+    pub context: Digest,
+    /// Number of the chunk, counted from zero.
+    pub index: u32,
+    /// [`crate::CHUNK_LANES`] packed lanes, fewer only in the last chunk.
+    pub data: ChunkData,
+}
+
+impl Wire for SumChunk {
+    const KIND: Kind = Kind::SumChunk;
+
+    fn write(&self, writer: &mut Writer) {
+        writer.digest(&self.context);
+        writer.u32(self.index);
+        writer.chunk(&self.data);
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Limits) -> Result<Self, DecodeError> {
+        let (context, index) = (reader.digest()?, reader.u32()?);
+        Ok(Self { context, index, data: reader.chunk()?.into() })
+    }
+}
+
+impl SumChunk {
+    /// The frame up to its packed lanes, of which there are `bytes` bytes.
+    pub(crate) fn head(context: &Digest, index: u32, bytes: usize) -> Vec<u8> {
+        let mut writer = super::begin(Self::KIND);
+        writer.digest(context);
+        writer.u32(index);
+        writer.length(bytes);
+        writer.finish()
+    }
+
+    /// The frame, if the lanes lie behind the head of this very message.
+    pub(super) fn ready_frame(&self) -> Option<Bytes> {
+        let ChunkData { bytes, start } = &self.data;
+        let head = Self::head(&self.context, self.index, self.data.len());
+        (bytes.get(..*start) == Some(head.as_slice())).then(|| bytes.clone())
+    }
+}
+
+/// Packed lanes, which may lie in the frame that carries them.
+#[derive(Clone)]
+pub struct ChunkData {
+    bytes: Bytes,
+    start: usize,
+}
+
+impl ChunkData {
+    /// The lanes of a frame.
+    pub(crate) fn within(frame: Bytes) -> Self {
+        Self { bytes: frame, start: CHUNK_HEAD }
+    }
+}
+
+impl Deref for ChunkData {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        self.bytes.get(self.start..).unwrap_or_default()
+    }
+}
+
+impl From<Vec<u8>> for ChunkData {
+    fn from(lanes: Vec<u8>) -> Self {
+        Self { bytes: lanes.into(), start: 0 }
+    }
+}
+
+impl From<&[u8]> for ChunkData {
+    fn from(lanes: &[u8]) -> Self {
+        lanes.to_vec().into()
+    }
+}
+
+impl PartialEq for ChunkData {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for ChunkData {}
+
+impl std::fmt::Debug for ChunkData {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        (**self).fmt(f)
+    }
+}

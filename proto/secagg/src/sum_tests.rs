@@ -1,0 +1,86 @@
+//! The packed sum against lanes in words.
+
+use super::*;
+use crate::digest::hash;
+use crate::messages::ServerMessage;
+use crate::secret::SelfSeed;
+use crate::vector::vector_root;
+
+const ONE: NonZeroUsize = NonZeroUsize::MIN;
+
+fn vector(Shape { length, bits }: Shape, factor: u32) -> Lanes {
+    let words = (0..length).map(|i| (i as u32).wrapping_mul(factor).rotate_left(13));
+    if bits.is_narrow() {
+        words.map(|word| word as u16).collect::<Vec<_>>().into()
+    } else {
+        words.collect::<Vec<_>>().into()
+    }
+}
+
+#[test]
+fn it_is_the_sum_of_what_stays_in_it_without_the_masks() {
+    let ctx = hash("ctx", &[]);
+    let masks = [(SelfSeed::copied(&[5; 32]).mask_key(&ctx).unwrap(), Sign::Minus)];
+    for bits in [1, 7, 16, 17, 26, 32].map(|bits| LaneBits::new(bits).unwrap()) {
+        for length in [1, CHUNK_LANES - 1, CHUNK_LANES, CHUNK_LANES + 1, 2 * CHUNK_LANES + 7] {
+            let (shape, spare) = (Shape { length, bits }, Spare::default());
+            let [a, b, gone] = [2_654_435_761, 40_503, 97].map(|factor| vector(shape, factor));
+            let mut sum = Accumulator::new(shape, &spare);
+            for index in 0..chunk_count(length) {
+                for x in [&a, &gone, &b] {
+                    sum.add(index, &x.pack_chunk(bits, index));
+                }
+                sum.subtract(index, &gone.pack_chunk(bits, index));
+            }
+            let (sum, root) = sum.open(&ctx, &masks, ONE.saturating_add(2), &spare);
+
+            let mut expected = a;
+            expected.add_packed(bits, 0, &b.pack(bits));
+            match &mut expected {
+                Lanes::Narrow(words) => mask::apply_all(&masks, 0, words, ONE),
+                Lanes::Wide(words) => mask::apply_all(&masks, 0, words, ONE),
+            }
+            let expected = expected.reduced(bits);
+            assert_eq!(sum.unpack(), expected);
+            assert_eq!(PackedSum::of(bits, &expected).unpack(), expected);
+            assert_eq!(root, vector_root(VectorKind::Sum, &ctx, bits, &expected));
+            assert!(sum.packed().to_vec().unwrap() == expected.pack(bits));
+            let pieces: Vec<u8> = sum.pieces().flat_map(|piece| piece.pack(bits)).collect();
+            assert!(pieces == expected.pack(bits));
+        }
+    }
+}
+
+#[test]
+fn its_frames_are_those_of_its_messages_and_no_copies() {
+    let (ctx, spare) = (hash("ctx", &[]), Spare::default());
+    let shape = Shape { length: CHUNK_LANES + 3, bits: LaneBits::new(26).unwrap() };
+    let (sum, _) = Accumulator::new(shape, &spare).open(&ctx, &[], ONE, &spare);
+    assert_eq!(sum.messages(ctx).count(), 2);
+    for chunk in sum.messages(ctx) {
+        let message = ServerMessage::from(chunk.clone());
+        assert!(message.frame() == message.encode());
+        assert!(sum.frames.as_ptr_range().contains(&message.frame().as_ptr()), "a copy");
+        // A message that was changed does not leave under its former head.
+        let changed = ServerMessage::from(SumChunk { index: 9, ..chunk });
+        assert!(changed.frame() == changed.encode());
+    }
+}
+
+#[test]
+fn the_next_sum_takes_its_memory_once_nobody_has_it() {
+    let (ctx, spare) = (hash("ctx", &[]), Spare::default());
+    let (bits, length) = (LaneBits::FULL, 3);
+    let opened = |length| {
+        let mut sum = Accumulator::new(Shape { length, bits }, &spare);
+        sum.add(0, &Lanes::from(vec![7u32; length]).pack(bits));
+        sum.open(&ctx, &[], ONE, &spare).0
+    };
+    let (held, second) = (opened(length), opened(length));
+    let place = second.frames.as_ptr();
+    assert_ne!(held.frames.as_ptr(), place);
+    drop((second, opened(1)));
+    let third = opened(length);
+    assert_eq!(third.frames.as_ptr(), place);
+    assert_eq!([held.unpack(), third.unpack()], [0, 1].map(|_| Lanes::from(vec![7u32; length])));
+}

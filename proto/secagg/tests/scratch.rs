@@ -1,0 +1,75 @@
+//! Unfinished uploads in scratch space: whatever that does, half a vector is in no sum that is opened.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+
+use std::collections::BTreeMap;
+use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
+
+use tributary_secagg::messages::Kind;
+use tributary_secagg::{AbortReason, CHUNK_LANES, Scratch};
+
+use crate::common::attack::roomy;
+use crate::common::cheat::{CHEAT, LANES, Round, six};
+use crate::common::{Script, plain_sum, run};
+
+/// A round in which one node sends all its chunks and no end: it is given up at once, or at the deadline.
+fn with_dropout(scratch: &Scratch, silently: bool) -> Round {
+    let mut cluster = roomy();
+    cluster.server = cluster.server.with_scratch(scratch.clone());
+    let vectors = cluster.vectors(LANES);
+    let view = cluster.view(0, 0, LANES as u32);
+    let dies_before = BTreeMap::from([(CHEAT, Kind::MaskedDone)]);
+    let script = Script { dies_before, silently, ..Script::default() };
+    (run(&mut cluster, &view, &vectors, script), vectors)
+}
+
+#[test]
+fn a_dropout_leaves_the_sum_however_full_the_disk_is() {
+    for room in [0, 1000, 4 * CHUNK_LANES, 4 * LANES] {
+        let scratch = Scratch::new(0, move || Ok(Cursor::new(vec![9_u8; room].into_boxed_slice())));
+        for silently in [false, true] {
+            let (outcome, vectors) = with_dropout(&scratch, silently);
+            let rest = six(&[0, 1, 3, 4, 5]);
+            assert!(outcome.opened.unwrap() == (plain_sum(&vectors, &rest), rest), "{room}");
+        }
+    }
+}
+
+/// Takes everything, and gives back other bytes or an error.
+struct Damaged {
+    says_so: bool,
+}
+
+impl Read for Damaged {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        into.fill(0);
+        if self.says_so { Err(io::Error::other("a bad sector")) } else { Ok(into.len()) }
+    }
+}
+
+impl Write for Damaged {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Seek for Damaged {
+    fn seek(&mut self, _: SeekFrom) -> io::Result<u64> {
+        Ok(0)
+    }
+}
+
+#[test]
+fn chunks_that_do_not_come_back_end_the_attempt_and_blame_nobody() {
+    for (says_so, silently) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (outcome, _) =
+            with_dropout(&Scratch::new(0, move || Ok(Damaged { says_so })), silently);
+        let abort = outcome.aborted.unwrap();
+        assert_eq!(abort.reason, AbortReason::Internal);
+        assert!(outcome.opened.is_none() && outcome.evicted.is_empty() && abort.blamed.is_empty());
+    }
+}

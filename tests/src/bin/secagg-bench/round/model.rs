@@ -1,0 +1,57 @@
+//! The aggregator's model, kept as `aggregator serve` keeps its own: in scratch files, read and written piece by piece.
+
+use std::path::Path;
+
+use anyhow::Result;
+use tributary_files::ScratchFolder;
+use tributary_secagg::{CHUNK_LANES, PackedSum, Scratch, Spool};
+
+use super::vectors::Arithmetic;
+
+/// Shorter values stay in memory, bytes: as at `aggregator serve`.
+const LONG: usize = 1 << 20;
+
+/// Scratch files in the folder of a run.
+pub fn scratch(dir: &Path) -> Scratch {
+    let folder = ScratchFolder::new(dir);
+    Scratch::new(LONG, move || folder.file())
+}
+
+/// Parameters in float32.
+pub struct Model {
+    scratch: Scratch,
+    bytes: Spool,
+}
+
+impl Model {
+    /// The model that a job begins with.
+    pub fn first(dim: u32, scratch: Scratch) -> Self {
+        let mut bytes = scratch.spool(4 * dim as usize);
+        for first in (0..dim).step_by(CHUNK_LANES) {
+            let end = dim.min(first.saturating_add(CHUNK_LANES as u32));
+            push(&mut bytes, Arithmetic::first_model(first..end));
+        }
+        Self { scratch, bytes }
+    }
+
+    /// [`Arithmetic::apply`], chunk by chunk.
+    ///
+    /// # Errors
+    /// If the model cannot be read, or is shorter than the sum.
+    pub fn apply(&mut self, arithmetic: &Arithmetic, sum: &PackedSum) -> Result<f64> {
+        let (mut next, mut largest) = (self.scratch.spool(self.bytes.size()), 0.0_f64);
+        for piece in sum.pieces() {
+            let mut bytes = vec![[0; 4]; piece.len()];
+            self.bytes.read(next.size(), bytes.as_flattened_mut())?;
+            let mut values: Vec<f32> = bytes.into_iter().map(f32::from_le_bytes).collect();
+            largest = largest.max(arithmetic.apply(&piece, &mut values)?);
+            push(&mut next, values);
+        }
+        self.bytes = next;
+        Ok(largest)
+    }
+}
+
+fn push(spool: &mut Spool, values: Vec<f32>) {
+    spool.push(values.into_iter().map(f32::to_le_bytes).collect::<Vec<_>>().as_flattened());
+}
