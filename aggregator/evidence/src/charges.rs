@@ -20,9 +20,8 @@ impl Charges {
     /// aggregator left without an entry is seen by the gap.
     pub fn of(record: &Record, plan: &Plan) -> Self {
         let mut charges = Self::default();
-        let last_round = record.rounds.len() as u32;
-        for round in 0..=last_round {
-            charges.add(round, attempts(record, round), plan);
+        for (round, attempts) in (0..).zip(attempts(record)) {
+            charges.add(round, attempts, plan);
         }
         let spent = record.end.as_ref().map_or(0, |end| end.attempts);
         charges.add_of(plan.main().operation, spent.saturating_sub(charges.all()));
@@ -71,8 +70,7 @@ impl Charges {
 pub fn epsilon_by_round(record: &Record, plan: &Plan) -> Result<Vec<f64>, DpError> {
     let Some(job) = Charges::of(record, plan).privacy(plan) else { return Ok(Vec::new()) };
     let delta = job.guarantee(Adversary::Colluders)?.delta_terms.remaining;
-    let rounds = 0..record.rounds.len() as u32;
-    by_round(plan, &job, delta, rounds.map(|round| attempts(record, round)))
+    by_round(plan, &job, delta, attempts(record).into_iter().take(record.rounds.len()))
 }
 
 /// The same for a job that has not begun, if no round is repeated; about, because all of delta is taken.
@@ -101,12 +99,17 @@ fn by_round(
     Ok(out)
 }
 
-/// Attempts of one round: the highest number that an entry names, and one.
-fn attempts(record: &Record, round: u32) -> u32 {
+/// Attempts of each certified round and of the one after them: the highest number that an entry names, and one.
+fn attempts(record: &Record) -> Vec<u32> {
     let rounds = record.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
     let aborts = record.aborts.iter().map(|a| (a.round, a.attempt));
-    let of_round = rounds.chain(aborts).filter(|(r, _)| *r == round);
-    of_round.map(|(_, attempt)| u32::from(attempt) + 1).max().unwrap_or(0)
+    let mut all = vec![0; record.rounds.len() + 1];
+    for (round, attempt) in rounds.chain(aborts) {
+        if let Some(most) = all.get_mut(round as usize) {
+            *most = (u32::from(attempt) + 1).max(*most);
+        }
+    }
+    all
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tributary_ledger::{Entry, Head, canonical_json, verify_lines};
+use tributary_ledger::{Entry, Head, canonical_json, verify_lines_after};
 use tributary_round::record::{
     AbortEntry, AgencyEntry, KIND_ABORT, KIND_AGENCY, KIND_END, KIND_EPOCH, KIND_MANIFEST,
     KIND_ROUND, KIND_UNMASKED, RoundEntry,
@@ -71,7 +71,7 @@ pub struct CertifiedRound {
 }
 
 /// A record whose chain and signatures hold.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Record {
     /// Whether it says that vectors were added unmasked, so that nobody has certified a round.
     pub unmasked: bool,
@@ -89,6 +89,14 @@ pub struct Record {
     pub until: String,
     /// Where the record ends.
     pub head: Head,
+}
+
+/// A record that grows, as far as it is verified: each line is checked once.
+#[derive(Debug, Default)]
+pub struct Reader {
+    record: Record,
+    /// The epoch of the rounds that follow.
+    epoch: Option<EpochEntry>,
 }
 
 /// Reads a record that must begin with this manifest and be signed with this key.
@@ -110,11 +118,7 @@ pub fn parse(
     manifest: &str,
     key: &[u8; 32],
 ) -> Result<Record, EvidenceError> {
-    let refuse = |problem: String| EvidenceError::refused(what, problem);
-    let mut entries = Vec::new();
-    let head = verify_lines(lines, key, |entry| entries.push(entry.clone()))
-        .map_err(|e| refuse(e.to_string()))?;
-    sort(&entries, manifest, head).map_err(refuse)
+    Ok(Reader::default().read_on(what, lines, manifest, key)?.record)
 }
 
 /// Reads a record by the manifest and the key that its own first entry names: whole in itself, but
@@ -135,36 +139,55 @@ pub fn read_own(path: &Path) -> Result<Record, EvidenceError> {
     read(path, &manifest, &key.0)
 }
 
-fn sort(entries: &[Entry], manifest: &str, head: Head) -> Result<Record, String> {
-    let mut record = Record {
-        unmasked: false,
-        rounds: Vec::new(),
-        aborts: Vec::new(),
-        agencies: Vec::new(),
-        accusations: Vec::new(),
-        end: None,
-        until: entries.last().map(|entry| entry.at.clone()).unwrap_or_default(),
-        head,
-    };
-    let mut epoch: Option<EpochEntry> = None;
-    let mut entries = entries.iter();
-    let first = entries.next().ok_or("is empty")?;
-    let recorded = canonical_json(&first.body).map_err(|e| e.to_string())?;
-    if first.kind != KIND_MANIFEST || recorded != manifest {
-        return Err(
-            "does not begin with this run's manifest: it is the record of another job".into()
-        );
+impl Reader {
+    /// What was read so far.
+    #[must_use]
+    pub fn record(&self) -> &Record {
+        &self.record
     }
-    for entry in entries {
+
+    /// Takes the lines that follow those that it has, as [`parse`] does.
+    ///
+    /// # Errors
+    /// As [`read`].
+    pub fn read_on(
+        mut self,
+        what: &str,
+        lines: impl BufRead,
+        manifest: &str,
+        key: &[u8; 32],
+    ) -> Result<Self, EvidenceError> {
+        let refuse = |problem: String| EvidenceError::refused(what, problem);
+        // A broken chain is said before an entry that makes no sense.
+        let mut sorted = Ok(());
+        let head = verify_lines_after(self.record.head.clone(), lines, key, |entry| {
+            if sorted.is_ok() {
+                sorted = self.sort(entry, manifest);
+            }
+        });
+        self.record.head = head.map_err(|e| refuse(e.to_string()))?;
+        sorted.map_err(refuse)?;
+        if self.record.head.length == 0 { Err(refuse("is empty".into())) } else { Ok(self) }
+    }
+
+    fn sort(&mut self, entry: &Entry, manifest: &str) -> Result<(), String> {
+        let Self { record, epoch } = self;
+        record.until.clone_from(&entry.at);
+        if entry.sequence == 0 {
+            let recorded = canonical_json(&entry.body).map_err(|e| e.to_string())?;
+            let other = "does not begin with this run's manifest: it is the record of another job";
+            let is_own = entry.kind == KIND_MANIFEST && recorded == manifest;
+            return if is_own { Ok(()) } else { Err(other.into()) };
+        }
         if record.end.is_some() {
             return Err(format!("line {}: an entry after the end", entry.sequence + 1));
         }
         match entry.kind.as_str() {
             KIND_UNMASKED if entry.sequence == 1 => {
                 record.unmasked = true;
-                epoch = Some(EpochEntry::none());
+                *epoch = Some(EpochEntry::none());
             }
-            KIND_EPOCH => epoch = Some(body(entry)?),
+            KIND_EPOCH => *epoch = Some(body(entry)?),
             KIND_ROUND => {
                 let transcript = epoch.as_ref().map(|epoch| epoch.transcript.clone());
                 let transcript = transcript.ok_or_else(|| {
@@ -184,8 +207,8 @@ fn sort(entries: &[Entry], manifest: &str, head: Head) -> Result<Record, String>
             KIND_END => record.end = Some(body(entry)?),
             other => return Err(format!("line {}: unknown kind {other:?}", entry.sequence + 1)),
         }
+        Ok(())
     }
-    Ok(record)
 }
 
 fn body<T: DeserializeOwned>(entry: &Entry) -> Result<T, String> {

@@ -156,8 +156,7 @@ pub async fn release(store: &Store, job: &Job) -> anyhow::Result<Release> {
 pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
     let planned = trained(job)?;
     let (waiver, earlier) = fairness::check_leaves(store, &job.id, &planned).await?;
-    let rounds = lineage::certified_rounds(store, &job.id).await?;
-    let Some((last, _)) = rounds.last() else {
+    let Some(last) = lineage::last_round(store, &job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
     };
     let sums = evaluation_sums(store, &job.id, planned.plan()).await?;

@@ -5,6 +5,7 @@
 
 pub mod books;
 pub mod catalogue;
+mod excerpts;
 mod failure_cause;
 pub mod former;
 mod identity;

@@ -436,7 +436,7 @@ pub(crate) fn sum_of(round: u32) -> String {
     format!("sum {round}")
 }
 
-fn job_of_row(row: &SqliteRow) -> Result<Job, StoreError> {
+pub(crate) fn job_of_row(row: &SqliteRow) -> Result<Job, StoreError> {
     Ok(Job {
         id: row.try_get("id")?,
         name: row.try_get("name")?,

@@ -11,4 +11,4 @@ pub mod verify;
 
 pub use canonical::canonical_json;
 pub use chain::{Chain, Entry, Head};
-pub use verify::{LedgerError, verify_lines};
+pub use verify::{LedgerError, verify_lines, verify_lines_after};

@@ -49,12 +49,24 @@ pub enum LedgerError {
 pub fn verify_lines(
     lines: impl BufRead,
     key: &[u8; 32],
+    visit: impl FnMut(&Entry),
+) -> Result<Head, LedgerError> {
+    verify_lines_after(Head::default(), lines, key, visit)
+}
+
+/// As [`verify_lines`], of the lines that follow a head which the caller has verified.
+///
+/// # Errors
+/// At the first line that does not hold, counted from the beginning of the record.
+pub fn verify_lines_after(
+    mut head: Head,
+    lines: impl BufRead,
+    key: &[u8; 32],
     mut visit: impl FnMut(&Entry),
 ) -> Result<Head, LedgerError> {
     let key = UnparsedPublicKey::new(&ED25519, key);
-    let mut head = Head::default();
-    for (index, text) in lines.lines().enumerate() {
-        let (text, line) = (text?, index as u64 + 1);
+    for text in lines.lines() {
+        let (text, line) = (text?, head.length + 1);
         let malformed =
             |e: &dyn std::fmt::Display| LedgerError::Malformed { line, problem: e.to_string() };
         let entry: Entry = serde_json::from_str(&text).map_err(|e| malformed(&e))?;
@@ -142,5 +154,19 @@ mod tests {
                 prop_assert!(check(&lines, &key).ok() != Some(head));
             }
         }
+    }
+
+    #[test]
+    fn later_lines_have_to_follow_the_head_that_was_verified() {
+        let (_, key, lines, head) = record(5);
+        let after = |head: Head, lines: &[String]| {
+            verify_lines_after(head, lines.join("\n").as_bytes(), &key, |_| ())
+        };
+        let middle = after(Head::default(), &lines[..2]).unwrap();
+        assert_eq!(after(middle.clone(), &lines[2..]).unwrap(), head);
+        assert_eq!(after(head.clone(), &[]).unwrap(), head);
+        assert!(matches!(after(middle.clone(), &lines[3..]), Err(LedgerError::Broken { line: 3 })));
+        let other = Head { hash: head.hash, ..middle };
+        assert!(matches!(after(other, &lines[2..]), Err(LedgerError::Broken { line: 3 })));
     }
 }

@@ -19,8 +19,11 @@ pub use event::Event;
 /// What an entry says of a version that stands in no earlier one.
 pub const NOT_RECORDED: &str = "not recorded";
 
+/// A text that stands in every line which names a version of a dataset: the beginning of their kinds.
+pub const ABOUT_DATASETS: &str = "\"dataset-";
+
 /// What a whole record holds.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Checked {
     /// Its head.
     pub head: Head,
@@ -64,18 +67,33 @@ pub fn check(
     key: &VerifyingKey,
     kept: Option<&Head>,
 ) -> Result<Checked, AuditError> {
-    let (mut gaps, mut bad, mut found) = (0, None, false);
-    let head = tributary_ledger::verify_lines(lines.join("\n").as_bytes(), &key.0, |entry| {
-        gaps += u64::from(entry.kind == event::GAP);
-        let is_event = Event::from_body(&entry.body).and_then(|event| match event.kind() {
-            kind if kind == entry.kind => Ok(()),
-            kind => Err(format!("an entry {} whose content is a {kind}", entry.kind)),
-        });
-        if let (Err(problem), None) = (is_event, &bad) {
-            bad = Some(AuditError::Entry { line: entry.sequence + 1, problem });
-        }
-        found |= kept.is_some_and(|kept| is_head(entry, kept));
-    })?;
+    check_after(Checked::default(), lines, key, kept)
+}
+
+/// As [`check`], of the lines that follow those which were checked `before`; `kept` has to be among the new ones.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_after(
+    before: Checked,
+    lines: &[String],
+    key: &VerifyingKey,
+    kept: Option<&Head>,
+) -> Result<Checked, AuditError> {
+    let (mut gaps, mut bad, mut found) = (before.gaps, None, false);
+    let text = lines.join("\n");
+    let head =
+        tributary_ledger::verify_lines_after(before.head, text.as_bytes(), &key.0, |entry| {
+            gaps += u64::from(entry.kind == event::GAP);
+            let is_event = Event::from_body(&entry.body).and_then(|event| match event.kind() {
+                kind if kind == entry.kind => Ok(()),
+                kind => Err(format!("an entry {} whose content is a {kind}", entry.kind)),
+            });
+            if let (Err(problem), None) = (is_event, &bad) {
+                bad = Some(AuditError::Entry { line: entry.sequence + 1, problem });
+            }
+            found |= kept.is_some_and(|kept| is_head(entry, kept));
+        })?;
     if let Some(bad) = bad {
         return Err(bad);
     }

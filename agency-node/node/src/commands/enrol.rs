@@ -136,7 +136,8 @@ async fn check_owner(dir: &DataDir, agency: &str, formerly: Option<&str>) -> any
         return Ok(());
     }
     let storage = dir.storage_as_it_is().await?;
-    let (entries, lines) = (storage.book().await?, storage.audit_lines().await?);
+    let lines = storage.audit_lines_with(&["\"enrolled\""]).await?;
+    let entries = storage.book().await?;
     storage.close().await;
     let enrolled = |line: &String| {
         let entry: Entry = serde_json::from_str(line).ok()?;

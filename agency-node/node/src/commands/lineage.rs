@@ -66,8 +66,13 @@ impl Lineage {
 
 /// The version of the dataset that was behind a job last, by its hash, hex; `None` if this node's record does not say.
 pub(super) async fn version_behind(storage: &Storage, job: &str) -> anyhow::Result<Option<String>> {
-    let job = record::find(&storage.audit_lines().await?, job)?;
+    let job = recorded(storage, job).await?;
     Ok(job.and_then(|mut job| job.parts.pop()).map(|part| part.dataset_version))
+}
+
+/// The job whose hash begins like this, from the lines that name it or a version of a dataset.
+async fn recorded(storage: &Storage, prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
+    record::find(&storage.audit_lines_with(&[prefix, crate::audit::ABOUT_DATASETS]).await?, prefix)
 }
 
 async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
@@ -75,7 +80,7 @@ async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
     if let Err(error) = storage.check_audit().await {
         eprintln!("warning: {error}");
     }
-    let job = record::find(&storage.audit_lines().await?, prefix)?;
+    let job = recorded(&storage, prefix).await?;
     let job = job.with_context(|| {
         format!(
             "no job that begins with {prefix:?} was accepted here; `agency-node requests list --all` names those that \

@@ -9,6 +9,7 @@ mod link;
 mod pages;
 #[cfg(test)]
 mod tests;
+pub(crate) mod verified;
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -51,6 +52,8 @@ struct Desk {
     host: String,
     sessions: Sessions<()>,
     link: Link,
+    /// The audit record, as far as it was verified.
+    record: tokio::sync::Mutex<verified::Verified>,
 }
 
 /// The desk with its port, taken.
@@ -78,7 +81,7 @@ impl Listening {
         let entrance = Zeroizing::new(format!("http://{host}/enter/{}", *secret));
         // A steward of several agencies has several desks open.
         let sessions = Sessions::new(&format!("tributary-desk-{}", address.port()), false);
-        let desk = Arc::new(Desk { dir, key, host, sessions, link });
+        let desk = Arc::new(Desk { dir, key, host, sessions, link, record: Default::default() });
         Ok((Self { listener, desk }, entrance))
     }
 

@@ -215,7 +215,8 @@ async fn note_start(
     let policy = duplicates::content_hash(&dir.path().join(&config.policy))?;
     let version = env!("CARGO_PKG_VERSION").to_owned();
     storage.record(&at, &Event::PolicyLoaded { version, policy }, Change::None).await?;
-    let known = audit::dataset_versions(&storage.audit_lines().await?)?;
+    let known =
+        audit::dataset_versions(&storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await?)?;
     for row in storage.datasets().await? {
         let is = match engine.dataset_version(&row.name) {
             None => continue,

@@ -3,8 +3,8 @@
 //! Daemon and commands write to one record, so an entry is made under a lock of the data directory, from
 //! the last line in the database, and its head is written outside before the lock ends.
 
-use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
+use sqlx::{QueryBuilder, Row};
 use tributary_ledger::{Chain, Entry, Head};
 
 use super::consent::{Change, apply};
@@ -45,6 +45,32 @@ impl Storage {
     pub async fn audit_lines(&self) -> Result<Vec<String>, StorageError> {
         let select = "SELECT line FROM audit ORDER BY sequence";
         Ok(sqlx::query_scalar(select).fetch_all(&self.pool).await?)
+    }
+
+    /// The lines in which one of some texts stands, in order, and those that are no JSON: the database looks for them.
+    ///
+    /// # Errors
+    /// From the database.
+    pub async fn audit_lines_with(&self, texts: &[&str]) -> Result<Vec<String>, StorageError> {
+        let mut select = QueryBuilder::new("SELECT line FROM audit WHERE NOT json_valid(line)");
+        for text in texts {
+            select.push(" OR instr(line, ").push_bind(*text).push(") > 0");
+        }
+        Ok(select.push(" ORDER BY sequence").build_query_scalar().fetch_all(&self.pool).await?)
+    }
+
+    /// So many lines at most from the number `first` on, each with its number.
+    ///
+    /// # Errors
+    /// From the database.
+    pub async fn audit_part(
+        &self,
+        first: i64,
+        most: u32,
+    ) -> Result<Vec<(i64, String)>, StorageError> {
+        let select =
+            "SELECT sequence, line FROM audit WHERE sequence >= ? ORDER BY sequence LIMIT ?";
+        Ok(sqlx::query_as(select).bind(first).bind(most).fetch_all(&self.pool).await?)
     }
 
     /// The newest lines of the audit record, the newest last.
@@ -262,5 +288,60 @@ mod tests {
         assert!(storage.record(AT, &event(3), Change::Pin(&row)).await.is_err(), "pinned twice");
         assert_eq!(storage.audit_lines().await.unwrap().len(), 3);
         storage.check_audit().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn versions_of_datasets_are_found_without_the_lines_about_rounds() {
+        let (_root, dir) = enrolled();
+        let storage = dir.storage().await.unwrap();
+        for n in 0..6 {
+            let (dataset, was, is) = ("d".to_owned(), n.to_string(), (n + 1).to_string());
+            let next =
+                if n % 3 == 1 { Event::DatasetChanged { dataset, was, is } } else { event(n) };
+            storage.record(AT, &next, Change::None).await.unwrap();
+        }
+        let lines = storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await.unwrap();
+        assert_eq!((lines.len(), &audit::dataset_versions(&lines).unwrap()["d"][..]), (2, "5"));
+        let both = [audit::ABOUT_DATASETS, "\"round\":3"];
+        assert_eq!(storage.audit_lines_with(&both).await.unwrap().len(), 3);
+        sqlx::query("UPDATE audit SET line = 'cut' WHERE sequence = 0")
+            .execute(&storage.pool)
+            .await
+            .unwrap();
+        let lines = storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await.unwrap();
+        assert!(audit::dataset_versions(&lines).is_err(), "a broken line may have named one");
+    }
+
+    #[tokio::test]
+    async fn a_signature_is_verified_once_and_a_later_change_is_still_seen() {
+        let (_root, dir) = enrolled();
+        let (storage, key) =
+            (dir.storage().await.unwrap(), dir.identity().unwrap().verifying_key());
+        let record = async |rounds: std::ops::Range<u32>| {
+            for n in rounds {
+                storage.record(AT, &event(n), Change::None).await.unwrap();
+            }
+        };
+        let mut known = crate::desk::verified::Verified::default();
+        for (rounds, length) in [(0..7, 7), (7..7, 7), (7..9, 9)] {
+            record(rounds).await;
+            let checked = known.update(&storage, &key).await.unwrap();
+            assert_eq!(
+                checked,
+                audit::check(&storage.audit_lines().await.unwrap(), &key, None).unwrap()
+            );
+            assert_eq!((checked.head.length, known.signatures), (length, length));
+        }
+        let other = tributary_secagg::Identity::generate().unwrap().verifying_key();
+        assert!(known.update(&storage, &other).await.is_err());
+        known.update(&storage, &key).await.unwrap();
+        delete(&storage, 8).await;
+        assert_eq!(known.update(&storage, &key).await.unwrap().head.length, 8);
+        let change = "UPDATE audit SET line = replace(line, '\"round\":4', '\"round\":5')";
+        sqlx::query(change).execute(&storage.pool).await.unwrap();
+        for _ in 0..2 {
+            let error = known.update(&storage, &key).await.unwrap_err().to_string();
+            assert!(error.contains("line 5: content does not match"), "{error}");
+        }
     }
 }

@@ -13,10 +13,10 @@ pub(super) async fn before(store: &Store, id: &str, spec: &JobSpec) -> Result<u3
         about && other.fairness.is_some()
     };
     let is_try = |job: &&Job| {
-        // Most files need not be read.
-        let may_compare = job.manifest.is_some() && job.specification.contains("fairness");
-        may_compare && JobSpec::from_toml(&job.specification).is_ok_and(is_the_same)
+        job.manifest.is_some() && JobSpec::from_toml(&job.specification).is_ok_and(is_the_same)
     };
-    let jobs = store.jobs().await?;
-    Ok(jobs.iter().take_while(|job| job.id != id).filter(is_try).count() as u32)
+    let own = store.job(id).await?.map_or(i64::MAX, |job| job.submitted_at);
+    let is_earlier = |job: &&Job| (job.submitted_at, job.id.as_str()) < (own, id);
+    let jobs = store.jobs_with("fairness").await?;
+    Ok(jobs.iter().take_while(is_earlier).filter(is_try).count() as u32)
 }

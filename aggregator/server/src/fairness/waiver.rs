@@ -90,9 +90,8 @@ pub async fn waive(
 async fn submitters(store: &Store, job: &Job) -> Result<Vec<String>, StoreError> {
     let mut who = vec![job.submitter.clone()];
     if job.submitter == LOCAL {
-        let record = store.own_record().await?;
-        let lines = record.iter().filter(|line| line.contains(&job.id));
-        who.extend(lines.filter_map(|line| {
+        let lines = store.own_record_with(&job.id).await?;
+        who.extend(lines.iter().filter_map(|line| {
             let Entry { kind, body, .. } = serde_json::from_str(line).ok()?;
             let field = |name: &str| body.get(name).and_then(Value::as_str);
             let is_it = kind == "job-submitted" && field("job") == Some(job.id.as_str());

@@ -24,7 +24,7 @@ use tributary_wire::limits::MAX_MESSAGE_BYTES;
 use crate::operations::{self, OperationError};
 
 pub use dataset::{DatasetUses, Use, uses};
-pub use rounds::certified_rounds;
+pub use rounds::last_round;
 
 /// Lineages that are put together at a time for people elsewhere. Each reads whole records, and rounds that run
 /// meanwhile need the machine, too.

@@ -9,6 +9,9 @@ use tributary_store::{Store, StoreError};
 use crate::export;
 use crate::operations::OperationError;
 
+/// Lines that are read at a time by whoever looks for one.
+const LINES: u64 = 16;
+
 /// Number and survivors of each round that the job's released parameters have seen, or its answer, in order. The state
 /// is not read for it: it may have gigabytes.
 ///
@@ -39,38 +42,53 @@ pub(super) async fn have(
 ) -> Result<bool, OperationError> {
     let completed = store.summed_rounds(id).await?.last().map_or(0, |round| round + 1);
     let behind = job.plan().rounds_behind(completed, &evaluations(store, id, job).await?);
-    for line in store.record(id).await? {
-        match round(&line).map_err(|_| StoreError::Corrupt("record.line"))? {
-            Some((round, _)) if round >= behind => break,
-            Some((_, survivors)) if survivors.iter().any(|name| name == agency) => return Ok(true),
-            _ => {}
+    for first in (0..store.record_length(id).await?).step_by(LINES as usize) {
+        for line in store.record_part(id, first..first + LINES).await? {
+            match round(&line)? {
+                Some((round, _)) if round >= behind => return Ok(false),
+                Some((_, survivors)) if survivors.iter().any(|name| name == agency) => {
+                    return Ok(true);
+                }
+                _ => {}
+            }
         }
     }
     Ok(false)
 }
 
-/// Number and survivors of each certified round of a job, in order.
+/// Number of a job's last certified round, from the end of its record.
 ///
 /// # Errors
 /// From the store.
-pub async fn certified_rounds(
-    store: &Store,
-    id: &str,
-) -> Result<Vec<(u32, Vec<String>)>, StoreError> {
+pub async fn last_round(store: &Store, id: &str) -> Result<Option<u32>, StoreError> {
+    for end in (1..=store.record_length(id).await?).rev().step_by(LINES as usize) {
+        for line in store.record_part(id, end.saturating_sub(LINES)..end).await?.iter().rev() {
+            if let Some((round, _)) = round(line)? {
+                return Ok(Some(round));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Number and survivors of each certified round of a job, in order.
+async fn certified_rounds(store: &Store, id: &str) -> Result<Vec<(u32, Vec<String>)>, StoreError> {
     let mut rounds = Vec::new();
     for line in store.record(id).await? {
-        rounds.extend(round(&line).map_err(|_| StoreError::Corrupt("record.line"))?);
+        rounds.extend(round(&line)?);
     }
     Ok(rounds)
 }
 
 /// A certified round in a line of the record; `None` in one about something else.
-fn round(line: &str) -> serde_json::Result<Option<(u32, Vec<String>)>> {
-    let entry: Entry = serde_json::from_str(line)?;
+fn round(line: &str) -> Result<Option<(u32, Vec<String>)>, StoreError> {
+    let corrupt = |_| StoreError::Corrupt("record.line");
+    let entry: Entry = serde_json::from_str(line).map_err(corrupt)?;
     if entry.kind != KIND_ROUND {
         return Ok(None);
     }
-    let RoundEntry { round, survivors, .. } = serde_json::from_value(entry.body)?;
+    let RoundEntry { round, survivors, .. } =
+        serde_json::from_value(entry.body).map_err(corrupt)?;
     Ok(Some((round, survivors)))
 }
 
@@ -81,4 +99,37 @@ async fn evaluations(store: &Store, id: &str, job: &Job) -> Result<Vec<Vec<i64>>
         return Ok(Vec::new());
     }
     Ok(export::in_units(plan, &export::evaluation_sums(store, id, plan).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tributary_ledger::Chain;
+    use tributary_store::Commit;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_last_round_is_found_without_the_lines_before_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+        let line = |kind: &str, round: u32| {
+            let body = json!({"round": round, "attempt": 0, "operation": "", "cohort": [], "survivors": [],
+                "dropped": [], "ctx": "", "sum_root": "", "state_hash": "", "certificate": "",
+                "bytes_up": 0, "millis": 0});
+            let entry = Chain::new().append("2026-01-01T00:00:00Z", kind, body, |_| [0; 64]);
+            entry.unwrap().to_line().unwrap()
+        };
+        for others in [0, LINES - 1, LINES, 2 * LINES + 3] {
+            let id = format!("job-{others}");
+            store.submit(&id, "toy", "", "researcher/ada", 1, None).await.unwrap();
+            assert_eq!(last_round(&store, &id).await.unwrap(), None);
+            let lines =
+                ["whoever reads this fails".into(), line(KIND_ROUND, 6), line(KIND_ROUND, 7)];
+            let record = (0..).zip(lines.into_iter().chain((0..others).map(|_| line("abort", 8))));
+            let commit = Commit { record: record.collect(), ..Commit::default() };
+            store.commit(&id, &commit).await.unwrap();
+            assert_eq!(last_round(&store, &id).await.unwrap(), Some(7));
+        }
+    }
 }

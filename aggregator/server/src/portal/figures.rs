@@ -1,15 +1,13 @@
 //! What a job costs and how good its model is so far: from its plan, its record and its published sums.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Context;
 use tributary_dp::Epsilon;
-use tributary_evidence::{charges, record};
 use tributary_job::EvaluationPoint;
 use tributary_job::{JobSpec, Operation, Plan};
-use tributary_secagg::VerifyingKey;
 use tributary_store::{Job, Store};
 
+use super::records::{Records, Verified};
 use crate::{export, operations};
 
 /// Figures of a job.
@@ -33,31 +31,35 @@ impl Figures {
     ///
     /// # Errors
     /// If what is stored cannot be read, or from the store.
-    pub async fn of(store: &Store, job: &Job) -> anyhow::Result<Self> {
+    pub async fn of(store: &Store, records: &Records, job: &Job) -> anyhow::Result<Self> {
         let Some(manifest) = &job.manifest else {
             let spec = JobSpec::from_toml(&job.specification)?;
             return Self::planned(&operations::rehearse(&spec, job.from_job.is_some())?);
         };
         let planned = tributary_job::Job::from_canonical(manifest)?;
         let plan = planned.plan();
-        let key = VerifyingKey::from_hex(&planned.manifest().aggregator_key);
-        let key = key.context("the manifest's key of the aggregator")?;
-        let lines = store.record(&job.id).await?.join("\n");
-        let record = record::parse("the job's record", lines.as_bytes(), manifest, &key.0)?;
         // Sums of training are as long as the model, and nothing is to be said of them. Those about groups of people
         // are not for everybody who sees the job.
         let is_meant = |kind: Operation| !kind.trains() && !kind.compares_groups();
         let sums = export::published(store, &job.id, plan, is_meant).await?;
-        let remarks = |(round, sum): &(u32, Vec<u8>)| {
-            let operation = plan.operation(*round)?;
-            let certified = record.rounds.iter().find(|one| one.entry.round == *round)?;
-            let survivors = certified.entry.survivors.len();
-            Some(operation.remarks(planned.spec(), &operation.unpack(sum)?, survivors))
+        let figures = |Verified { reader, spent }: &Verified| {
+            let rounds = reader.record().rounds.iter().map(|one| &one.entry);
+            let survivors: BTreeMap<u32, usize> =
+                rounds.map(|entry| (entry.round, entry.survivors.len())).collect();
+            let remarks = |(round, sum): &(u32, Vec<u8>)| {
+                let operation = plan.operation(*round)?;
+                Some(operation.remarks(
+                    planned.spec(),
+                    &operation.unpack(sum)?,
+                    *survivors.get(round)?,
+                ))
+            };
+            (sums.iter().filter_map(remarks).flatten().collect(), spent.clone())
         };
-        let remarks = sums.iter().filter_map(remarks).flatten().collect();
+        let (remarks, spent) = records.with(store, (&job.id, &planned), figures).await?;
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
         Ok(Self {
-            spent: charges::epsilon_by_round(&record, plan)?,
+            spent,
             evaluations: planned.evaluation_points(sums),
             remarks,
             ..Self::planned(plan)?
@@ -139,7 +141,7 @@ pub(super) mod tests {
         begun(&store, "runs", JobState::Training).await;
         let figures = async |id: &str| {
             let job = store.job(id).await.unwrap().unwrap();
-            Figures::of(&store, &job).await.unwrap()
+            Figures::of(&store, &Records::default(), &job).await.unwrap()
         };
         let (waits, runs) = (figures("waits").await, figures("runs").await);
         assert!(waits.spent.is_empty() && waits.reserved.unwrap().epsilon <= 2.0);

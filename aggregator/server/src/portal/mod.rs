@@ -13,6 +13,7 @@ mod gate;
 pub mod links;
 mod page_content;
 mod pages;
+mod records;
 #[cfg(test)]
 mod tests;
 mod trouble;
@@ -64,6 +65,8 @@ pub struct Portal {
     release_key: PathBuf,
     /// Places for signed releases on their way.
     releases: Arc<Semaphore>,
+    /// Records of jobs whose pages were looked at.
+    records: Arc<records::Records>,
     /// Tells the hub that a job was submitted, or access requested.
     submitted: Arc<Notify>,
 }
@@ -127,6 +130,7 @@ impl Portal {
             service: config.address(),
             release_key,
             releases: Arc::new(Semaphore::new(RELEASES)),
+            records: Arc::default(),
             submitted: Arc::default(),
         }
     }

@@ -48,12 +48,10 @@ pub async fn close(
 
 /// Jobs of a study that wait or run.
 async fn open_jobs(store: &Store, hash: &str) -> Result<Vec<String>, OperationError> {
-    let mut open = store.jobs().await?;
+    let mut open = store.jobs_with(hash).await?;
     open.retain(|job| {
         let goes_on = matches!(job.state, JobState::Waiting | JobState::Training);
-        // Cheaper than to read every specification.
-        let names = goes_on && job.specification.contains(hash);
-        let spec = names.then(|| JobSpec::from_toml(&job.specification).ok()).flatten();
+        let spec = goes_on.then(|| JobSpec::from_toml(&job.specification).ok()).flatten();
         spec.is_some_and(|spec| spec.study.as_deref() == Some(hash))
     });
     Ok(open.into_iter().map(|job| job.id).collect())

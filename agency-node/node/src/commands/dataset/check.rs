@@ -89,7 +89,8 @@ pub(super) async fn map(dir: &DataDir, name: &str, file: Option<&Path>) -> anyho
         let (salt, at) = (storage.salt().await?, context::now(&storage).await?.0);
         let read_by = |source| version::of_content(&content, &version::salted(source, &salt));
         let (unmapped, is) = (read_by(&before.source), read_by(&row.source));
-        let known = audit::dataset_versions(&storage.audit_lines().await?)?.remove(name);
+        let lines = storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await?;
+        let known = audit::dataset_versions(&lines)?.remove(name);
         // Else a file that was swapped would pass for a new mapping.
         if let Some(was) = known.clone().filter(|known| *known != unmapped) {
             let (dataset, is) = (name.to_owned(), unmapped.clone());

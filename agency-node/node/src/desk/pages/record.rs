@@ -6,10 +6,9 @@ use tributary_ledger::Entry;
 use tributary_pages::{Table, Text};
 
 use super::{Answer, Here, at_once};
-use crate::audit::{self, Checked, Event};
-use crate::data_dir::DataDir;
-use crate::desk::PageContent;
+use crate::audit::{Checked, Event};
 use crate::desk::gate::refused;
+use crate::desk::{Desk, PageContent};
 use crate::storage::Storage;
 
 /// Entries that are shown, the newest ones.
@@ -22,7 +21,7 @@ pub async fn page(Extension(here): Here) -> Answer {
         let lines = storage.audit_tail(SHOWN).await.map_err(refused)?;
         let table = Table::of_words("Newest entries of the record", ["at", "what"]);
         let table = table.rows(lines.iter().rev().map(|line| row(line)));
-        let checked = check(&here.desk.dir, &storage).await;
+        let checked = check(&here.desk, &storage).await;
         let main = html! {
             section { h2 { "Whether it holds" } (verdict(checked)) }
             section {
@@ -40,10 +39,10 @@ pub async fn page(Extension(here): Here) -> Answer {
 }
 
 /// As `agency-node audit verify` does.
-async fn check(dir: &DataDir, storage: &Storage) -> anyhow::Result<Checked> {
+async fn check(desk: &Desk, storage: &Storage) -> anyhow::Result<Checked> {
     storage.check_audit().await?;
-    let (lines, key) = (storage.audit_lines().await?, dir.identity()?.verifying_key());
-    Ok(audit::check(&lines, &key, None)?)
+    let key = desk.dir.identity()?.verifying_key();
+    desk.record.lock().await.update(storage, &key).await
 }
 
 fn verdict(checked: anyhow::Result<Checked>) -> Markup {

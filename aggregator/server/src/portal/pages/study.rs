@@ -62,12 +62,11 @@ pub async fn page(
 async fn jobs(store: &Store, hash: &str) -> Result<Vec<(JobStatus, bool)>, OperationError> {
     let positions = QueuePositions::now(store).await?;
     let of = |job: &Job| {
-        // Cheaper than to read every specification.
-        let spec = job.specification.contains(hash).then(|| JobSpec::from_toml(&job.specification));
-        let spec = spec?.ok().filter(|spec| spec.study.as_deref() == Some(hash))?;
+        let spec = JobSpec::from_toml(&job.specification);
+        let spec = spec.ok().filter(|spec| spec.study.as_deref() == Some(hash))?;
         Some((positions.status(job), spec.query.is_some()))
     };
-    Ok(store.jobs().await?.iter().rev().filter_map(of).collect())
+    Ok(store.jobs_with(hash).await?.iter().rev().filter_map(of).collect())
 }
 
 fn agencies(study: &StudyStatus) -> Table {

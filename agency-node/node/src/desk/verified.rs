@@ -1,0 +1,67 @@
+//! Whether the audit record holds, for a page that is loaded again and again.
+//!
+//! A line that was changed can only be found by reading it. So all are hashed, a few at a time; but they are parsed and their
+//! signatures verified once, as long as that hash stays.
+
+use aws_lc_rs::digest::{Context, SHA256};
+use tributary_secagg::VerifyingKey;
+
+use crate::audit::{self, Checked};
+use crate::storage::Storage;
+
+/// Lines in memory at a time; tests have several such parts.
+const LINES: u32 = if cfg!(test) { 3 } else { 1000 };
+
+/// What was verified last.
+#[derive(Debug, Default)]
+pub struct Verified {
+    checked: Checked,
+    /// SHA-256 of the key and those lines.
+    digest: Vec<u8>,
+    /// Signatures that were verified so far.
+    pub signatures: u64,
+}
+
+impl Verified {
+    /// As [`audit::check`] of all lines that the record has now.
+    ///
+    /// # Errors
+    /// As [`audit::check`], and from the database.
+    pub async fn update(
+        &mut self,
+        storage: &Storage,
+        key: &VerifyingKey,
+    ) -> anyhow::Result<Checked> {
+        while !self.read(storage, key).await? {
+            self.checked = Checked::default();
+        }
+        Ok(self.checked.clone())
+    }
+
+    /// False if the record does not begin with the lines that were verified; never where there are none.
+    async fn read(&mut self, storage: &Storage, key: &VerifyingKey) -> anyhow::Result<bool> {
+        let (mut checked, mut hash) = (self.checked.clone(), Context::new(&SHA256));
+        hash.update(&key.0);
+        let (mut known, mut next) = (checked.head.length, Some(i64::MIN));
+        while let Some(first) = next {
+            let part = storage.audit_part(first, LINES).await?;
+            next = part.last().and_then(|(number, _)| number.checked_add(1));
+            let mut new = Vec::new();
+            for (_, line) in part {
+                hash.update(&(line.len() as u64).to_le_bytes());
+                hash.update(line.as_bytes());
+                match known {
+                    0 => new.push(line),
+                    1 if hash.clone().finish().as_ref() != self.digest => return Ok(false),
+                    _ => known -= 1,
+                }
+            }
+            self.signatures += new.len() as u64;
+            checked = audit::check_after(checked, &new, key, None)?;
+        }
+        if known == 0 {
+            (self.checked, self.digest) = (checked, hash.finish().as_ref().to_vec());
+        }
+        Ok(known == 0)
+    }
+}
