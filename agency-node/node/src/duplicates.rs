@@ -4,7 +4,7 @@
 //! file was edited, sorted by column or exported again: that two tables hold the same people is for
 //! people to know.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, BufRead, BufReader, Read};
@@ -98,18 +98,29 @@ pub fn duplicates_of<'a>(
     content: &str,
     known: &'a [DatasetRow],
 ) -> Vec<(&'a DatasetRow, DuplicateKind)> {
+    duplicates_by(path, content, known, &mut |there| content_hash(there).ok())
+}
+
+/// The same with the hashes of registered datasets from whoever may know them.
+fn duplicates_by<'a>(
+    path: &Path,
+    content: &str,
+    known: &'a [DatasetRow],
+    hash: &mut dyn FnMut(&Path) -> Option<String>,
+) -> Vec<(&'a DatasetRow, DuplicateKind)> {
     let here = std::fs::metadata(path).ok();
-    let same = |row: &DatasetRow| {
+    let mut same = |row: &DatasetRow| {
         let there = Path::new(&row.path);
         if there == path {
             return Some(DuplicateKind::Path);
         }
-        let linked = here.as_ref().zip(std::fs::metadata(there).ok());
-        if linked.is_some_and(|(a, b)| is_same_file(a, &b)) {
+        let both = here.as_ref().zip(std::fs::metadata(there).ok());
+        if both.as_ref().is_some_and(|(a, b)| is_same_file(a, b)) {
             return Some(DuplicateKind::Link);
         }
+        let differs = both.is_some_and(|(a, b)| a.is_file() && b.is_file() && a.len() != b.len());
         let copy = row.content.as_deref() == Some(content)
-            || content_hash(there).is_ok_and(|now| now == content);
+            || (!differs && hash(there).is_some_and(|now| now == content));
         copy.then_some(DuplicateKind::Copy)
     };
     known.iter().filter_map(|row| Some((row, same(row)?))).collect()
@@ -121,11 +132,22 @@ pub fn conflicts(
     known: &[DatasetRow],
     allowed: impl Fn(&str, &str) -> bool,
 ) -> Vec<(&str, &str, DuplicateKind)> {
-    let mut found = Vec::new();
+    conflicts_by(known, allowed, |path| content_hash(path).ok())
+}
+
+/// The same; `read` is asked once at most for the hash of each.
+fn conflicts_by(
+    known: &[DatasetRow],
+    allowed: impl Fn(&str, &str) -> bool,
+    mut read: impl FnMut(&Path) -> Option<String>,
+) -> Vec<(&str, &str, DuplicateKind)> {
+    let (mut found, mut hashes) = (Vec::new(), HashMap::new());
+    let mut hash =
+        |path: &Path| hashes.entry(path.to_owned()).or_insert_with(|| read(path)).clone();
     for (i, row) in known.iter().enumerate() {
-        let Ok(content) = content_hash(Path::new(&row.path)) else { continue };
-        let others = known.get(i + 1..).unwrap_or_default();
-        for (other, how) in duplicates_of(Path::new(&row.path), &content, others) {
+        let (path, others) = (Path::new(&row.path), known.get(i + 1..).unwrap_or_default());
+        let Some(content) = (!others.is_empty()).then(|| hash(path)).flatten() else { continue };
+        for (other, how) in duplicates_by(path, &content, others, &mut hash) {
             if !allowed(&row.name, &other.name) {
                 found.push((row.name.as_str(), other.name.as_str(), how));
             }
@@ -249,6 +271,14 @@ mod tests {
         std::fs::copy(&known[2].path, &known[0].path).unwrap();
         assert_eq!(conflicts(&known, |_, _| false), [("a", "c", DuplicateKind::Copy)]);
         assert_eq!(conflicts(&known, |a, b| (a, b) == ("a", "c")), []);
+        // Each is read once, and the last one not at all where its length tells it from the others.
+        let (more, mut read) = ([&known[..], &[row("d", "x\n44\n")]].concat(), 0);
+        let counted = |path: &Path| {
+            read += 1;
+            content_hash(path).ok()
+        };
+        assert_eq!(conflicts_by(&more, |_, _| false, counted).len(), 1);
+        assert_eq!(read, 3);
     }
 
     #[test]

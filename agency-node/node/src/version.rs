@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::duplicates;
@@ -23,9 +23,11 @@ const TICK: Duration = Duration::from_secs(2);
 pub struct Versions {
     path: PathBuf,
     salt: Vec<u8>,
-    /// Hashes of the files that were there at the last look and had not just been written, by their paths.
-    known: Mutex<BTreeMap<PathBuf, (FileStamp, String)>>,
+    known: Known,
 }
+
+/// Hashes of the files that were there at the last look and had not just been written, by their paths.
+type Known = Arc<Mutex<BTreeMap<PathBuf, (FileStamp, String)>>>;
 
 /// What changes when a file is written, replaced or given another date.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,12 +42,19 @@ struct FileStamp {
 impl Versions {
     /// Of a registered dataset: another mapping makes another version.
     pub fn of(row: &DatasetRow, salt: &[u8]) -> Self {
-        Self::new(Path::new(&row.path), &salted(&row.source, salt))
+        Self::shared(Path::new(&row.path), &salted(&row.source, salt))
+    }
+
+    /// With what this process knows of the path already: every page of the desk asks anew.
+    fn shared(path: &Path, salt: &[u8]) -> Self {
+        static ALL: Mutex<BTreeMap<PathBuf, Known>> = Mutex::new(BTreeMap::new());
+        let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+        Self { known: all.entry(path.to_owned()).or_default().clone(), ..Self::new(path, salt) }
     }
 
     /// Of a file or folder.
     pub fn new(path: &Path, salt: &[u8]) -> Self {
-        Self { path: path.to_owned(), salt: salt.to_owned(), known: Mutex::default() }
+        Self { path: path.to_owned(), salt: salt.to_owned(), known: Known::default() }
     }
 
     /// The version of what the file holds now.
@@ -200,5 +209,19 @@ mod tests {
             versions.at(|| written + after).unwrap();
             assert_eq!(versions.known.lock().unwrap().len(), remembered, "{after:?}");
         }
+    }
+
+    #[test]
+    fn whoever_asks_next_in_this_process_reads_no_file_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t.csv");
+        std::fs::write(&path, "x\n1\n").unwrap();
+        let look = |salt: &[u8]| Versions::shared(&path, salt).at(|| SystemTime::now() + TICK * 2);
+        look(b"salt").unwrap();
+        Versions::shared(&path, b"").known.lock().unwrap().get_mut(&path).unwrap().1 =
+            "remembered".into();
+        assert_eq!(look(b"pepper").unwrap(), of_content("remembered", b"pepper"));
+        std::fs::write(&path, "x\n12\n").unwrap();
+        assert_eq!(look(b"salt"), Versions::new(&path, b"salt").now());
     }
 }

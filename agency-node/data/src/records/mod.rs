@@ -4,6 +4,7 @@
 //! can be opened must not depend on a cell: see [`crate::source`].
 
 mod columns;
+mod inspection;
 mod unsettled;
 
 use std::fmt;
@@ -15,7 +16,7 @@ use tributary_job::query::{Grid, QuerySpec};
 use tributary_job::spec::DataSpec;
 
 pub use self::columns::ColumnContent;
-pub use self::unsettled::{numbers_of_job, numbers_of_question};
+pub use self::inspection::Inspection;
 use crate::mapping::{Mapped, Mapping};
 use crate::query::{QuerySums, check_hidden, count};
 use crate::report::Report;
@@ -183,6 +184,15 @@ impl Records {
     /// # Errors
     /// As [`Records::check`].
     pub fn check_after(&self, counted: Option<u64>) -> Result<u64, DataError> {
+        self.check_known(counted.filter(|_| !self.mapping.filters() && !self.is_elsewhere()))
+    }
+
+    /// The same; `counted` are the rows that the mapping lets through, where none is broken.
+    fn check_known(&self, counted: Option<u64>) -> Result<u64, DataError> {
+        let check = |mut table: Mapped<'_>| match counted {
+            Some(rows) => check_counted(&table, rows),
+            None => check_table(&mut table),
+        };
         let of_file = |e: DataError| e.of_file(&self.path);
         let columns: Vec<String> = self.mapping.columns().map(str::to_owned).collect();
         if self.is_elsewhere() {
@@ -190,7 +200,7 @@ impl Records {
             let table = self.open()?;
             let header = Box::new(Header(table.names().unwrap_or_default()));
             Mapped::new(header, &self.mapping).select(&columns)?;
-            return check_table(&mut Mapped::new(table, &self.mapping));
+            return check(Mapped::new(table, &self.mapping));
         }
         Mapped::new(self.open()?, &self.mapping).select(&columns).map_err(of_file)?;
         // A file none of whose columns can be read (Parquet with an unusual compression) is refused now.
@@ -198,12 +208,7 @@ impl Records {
         if let Some(names) = table.names() {
             select_all(table.as_mut(), names).map_err(of_file)?;
         }
-        let mut table = Mapped::new(self.open()?, &self.mapping);
-        let rows = match counted.filter(|_| !self.mapping.filters()) {
-            Some(rows) => check_counted(&table, rows),
-            None => check_table(&mut table),
-        };
-        rows.map_err(of_file)
+        check(Mapped::new(self.open()?, &self.mapping)).map_err(of_file)
     }
 
     fn mapped(&self, spec: &DataSpec) -> Result<Mapped<'_>, DataError> {

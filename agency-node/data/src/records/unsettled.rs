@@ -10,10 +10,12 @@ use tributary_job::query::{Column, QuerySpec};
 use tributary_job::spec::{DataSpec, FeatureSpec};
 
 use super::Records;
+use crate::DataError;
+use crate::source::survey::Findings;
 use crate::source::{Format, column_key};
 
 /// Columns that a job reads as numbers.
-pub fn numbers_of_job(spec: &DataSpec) -> Vec<String> {
+pub(super) fn numbers_of_job(spec: &DataSpec) -> Vec<String> {
     let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
     let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
     let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
@@ -22,33 +24,38 @@ pub fn numbers_of_job(spec: &DataSpec) -> Vec<String> {
 }
 
 /// Columns that a question reads as numbers.
-pub fn numbers_of_question(spec: &QuerySpec) -> Vec<String> {
+pub(super) fn numbers_of_question(spec: &QuerySpec) -> Vec<String> {
     let numbers = spec.columns.iter().filter(|(_, column)| matches!(column, Column::Number { .. }));
     numbers.map(|(name, _)| name.clone()).collect()
 }
 
 impl Records {
-    /// Where the numbers of these columns may mean something else, in a line each with what to do. Reads the whole
-    /// file.
-    pub fn unsettled(&self, numbers: &[String]) -> Vec<String> {
-        // Texts have no numbers, and those of images mean one thing.
-        let of_files = matches!(self.reading().format, Format::Texts | Format::Images);
-        if numbers.is_empty() || of_files {
-            return Vec::new();
-        }
-        let found = match self.survey() {
-            Ok(found) => found,
-            Err(error) => return vec![format!("how numbers are written cannot be told: {error}")],
-        };
-        let read = numbers.iter().flat_map(|column| self.mapping.inputs(column));
-        let read: BTreeSet<String> = read.map(|column| column_key(&column)).collect();
+    /// Columns of the file, as [`column_key`] has them, of which these numbers are made and whose way to write them nobody
+    /// has settled.
+    pub(super) fn open_columns(&self, numbers: &[String]) -> BTreeSet<String> {
         let by_rules = self.mapping.decimals().map(|(column, _)| column);
         let settled = self.mapping.written().keys().map(String::as_str).chain(by_rules);
         let settled: BTreeSet<String> = settled.map(column_key).collect();
-        let is_open = |name: &str| {
-            let key = column_key(name);
-            read.contains(&key) && !settled.contains(&key)
+        let read = numbers.iter().flat_map(|column| self.mapping.inputs(column));
+        read.map(|column| column_key(&column)).filter(|key| !settled.contains(key)).collect()
+    }
+
+    /// Whether cells may be numbers that are written in several ways. Texts have no numbers, and those of images and
+    /// databases mean one thing.
+    pub(super) fn has_written_numbers(&self) -> bool {
+        !self.is_elsewhere() && !matches!(self.reading().format, Format::Texts | Format::Images)
+    }
+
+    /// Where the numbers of `open` columns may mean something else, in a line each with what to do.
+    pub(super) fn unsettled(
+        found: Result<Findings, DataError>,
+        open: &BTreeSet<String>,
+    ) -> Vec<String> {
+        let found = match found {
+            Ok(found) => found,
+            Err(error) => return vec![format!("how numbers are written cannot be told: {error}")],
         };
+        let is_open = |name: &str| open.contains(&column_key(name));
         let mut remarks = Vec::new();
         for (name, problem) in &found.unclear {
             if problem.contains("decimal") && is_open(name) {
@@ -72,6 +79,7 @@ impl Records {
 mod tests {
     use super::*;
     use crate::records::Source;
+    use tributary_job::spec::{LabelSpec, Transform};
 
     #[test]
     fn numbers_that_came_later_and_may_mean_something_else_are_named() {
@@ -80,7 +88,9 @@ mod tests {
         let look = |table: &str, mapping: &str| {
             std::fs::write(&path, table).unwrap();
             let records = Records::new(path.clone(), Source::File, Some(mapping)).unwrap();
-            records.unsettled(&["amount".to_owned()])
+            let amount = FeatureSpec::numeric("amount", 0.0, 9e3, Transform::Identity);
+            let spec = DataSpec::new(LabelSpec::binary("kg", "1", "2"), vec![amount]);
+            records.inspect(&spec).unwrap().unsettled
         };
         assert!(look("Amount;kg\n523;1\n", "").is_empty());
         let grown = "Amount;kg\n523;1\n1.234;2\n";

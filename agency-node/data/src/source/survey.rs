@@ -187,6 +187,17 @@ impl ColumnSurvey {
         Ok(())
     }
 
+    /// Whether what the numbers of one of these columns mean depends on columns that were not looked at: it has some like
+    /// 1,234, or like 1.234 and nothing shows that points stand before decimals.
+    pub fn needs_other_columns(&self, is_meant: impl Fn(&str) -> bool) -> bool {
+        let points =
+            self.columns.iter().any(|seen| seen.points && !seen.commas && !seen.is_mixed());
+        let mut meant = self.columns.iter().zip(&self.names).filter(|(_, name)| is_meant(name));
+        meant.any(|(seen, _)| {
+            !seen.is_mixed() && (seen.either || (seen.dotted && !seen.points && !points))
+        })
+    }
+
     /// What follows from all rows, and from what the table has noted.
     pub fn finish(self, notes: Notes) -> Findings {
         let Self { names, columns, long_numbers, rows, foreign, of_dos } = self;

@@ -205,6 +205,16 @@ impl CommandContext {
 
     /// A job in plain words.
     pub fn brief(&self, job: &Job) -> Brief {
+        self.brief_with(job, self.rows(&job.spec().dataset))
+    }
+
+    /// Rows of a dataset now, if it is a table that can be read to its end.
+    pub fn rows(&self, dataset: &str) -> Option<u64> {
+        self.records(dataset).ok()?.check().ok()
+    }
+
+    /// As [`CommandContext::brief`], for whoever has counted the rows.
+    pub fn brief_with(&self, job: &Job, rows: Option<u64>) -> Brief {
         let dataset = &job.spec().dataset;
         let sources = Sources {
             agency: &self.config.agency,
@@ -213,7 +223,7 @@ impl CommandContext {
             book: &self.book,
             consent: &self.consent,
             version: self.version(dataset),
-            rows: self.records(dataset).ok().and_then(|records| records.check().ok()),
+            rows,
             now: self.now.time(),
             card: with_made(card_of(&self.cards, dataset), self.consent.made.get(dataset)),
             approvals: self.with_case(job, |case| case.approvals(&self.policy, &self.consent)),

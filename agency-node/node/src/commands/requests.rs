@@ -12,7 +12,7 @@ use clap::Subcommand;
 use time::Duration;
 use tributary_job::Job;
 use tributary_pages::in_lines;
-use tributary_training::report::Report;
+use tributary_training::records::Inspection;
 
 use self::decide::{Approved, approve, record_refusal, span, take_back};
 use self::studies::Approving;
@@ -22,7 +22,6 @@ use crate::audit;
 use crate::briefs;
 use crate::consent::{RequestRow, Verdict};
 use crate::declared;
-use crate::records::{numbers_of_job, numbers_of_question};
 use crate::steward_key::StewardKey;
 
 /// Jobs and studies that wait for a data steward's approval, and the decision.
@@ -270,45 +269,55 @@ pub(crate) fn state_of(context: &CommandContext, request: &RequestRow) -> State 
 async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result<()> {
     let request = context.request(job).await?;
     let job = context.read(&request)?;
-    let brief = context.brief(&job);
     if json {
-        println!("{}", serde_json::to_string_pretty(&brief)?);
+        println!("{}", serde_json::to_string_pretty(&context.brief(&job))?);
         return Ok(());
     }
+    let Look { rows, warnings } = look(context, &job);
+    let brief = context.brief_with(&job, rows);
     let State { state, why, .. } = state_of(context, &request);
     println!("{}: {}", brief.name, brief.purpose);
     print!("\n{}", in_lines(&briefs::job(&brief)));
-    print!("\n{}", briefs::stands(state, &why, &request.first_seen, &look(context, &job)));
+    print!("\n{}", briefs::stands(state, &why, &request.first_seen, &warnings));
     Ok(())
 }
 
-/// Looks into the table: what is wrong with it for a job. For the steward's eyes; what others are told depends on no
-/// cell.
-pub(crate) fn look(context: &CommandContext, job: &Job) -> Vec<String> {
+/// What one reading of a table says of it for a job.
+pub(crate) struct Look {
+    /// As [`CommandContext::rows`].
+    pub(crate) rows: Option<u64>,
+    /// What is wrong with it.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Looks into the table. For the steward's eyes; what others are told depends on no cell.
+pub(crate) fn look(context: &CommandContext, job: &Job) -> Look {
     let spec = job.spec();
+    let counted = |warnings| Look { rows: context.rows(&spec.dataset), warnings };
     let Some(row) = context.datasets.iter().find(|row| row.name == spec.dataset) else {
-        return Vec::new();
+        return counted(Vec::new());
     };
     if spec.query.is_none() && spec.data.text.is_some() {
-        return super::base::remark(context, job).into_iter().collect();
+        return counted(super::base::remark(context, job).into_iter().collect());
     }
     let records = match context.records(&row.name) {
         Ok(records) => records,
-        Err(problem) => return vec![format!("the table cannot be read: {problem}")],
+        Err(problem) => return counted(vec![format!("the table cannot be read: {problem}")]),
     };
-    let remarks = |report: Report, numbers: &[String]| -> Vec<String> {
-        let rows = declared::remark(&row.name, row.declared_records, report.rows);
-        rows.into_iter().chain(report.remarks()).chain(records.unsettled(numbers)).collect()
+    let (found, what) = match &spec.query {
+        Some(query) => (records.inspect_question(query), "answer this question"),
+        None => (records.inspect(&spec.data), "serve this job"),
     };
-    if let Some(query) = &spec.query {
-        return match records.report_question(query) {
-            Ok(report) => remarks(report, &numbers_of_question(query)),
-            Err(error) => vec![format!("the table cannot answer this question: {error}")],
-        };
-    }
-    match records.report(&spec.data) {
-        Ok(report) => remarks(report.of_job(spec), &numbers_of_job(&spec.data)),
-        Err(error) => vec![format!("the table cannot serve this job: {error}")],
+    match found {
+        Ok(Inspection { rows, report, unsettled }) => {
+            let report = if spec.query.is_some() { report } else { report.of_job(spec) };
+            let declared = declared::remark(&row.name, row.declared_records, report.rows);
+            Look {
+                rows,
+                warnings: declared.into_iter().chain(report.remarks()).chain(unsettled).collect(),
+            }
+        }
+        Err(error) => counted(vec![format!("the table cannot {what}: {error}")]),
     }
 }
 

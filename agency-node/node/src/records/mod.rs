@@ -7,9 +7,7 @@ pub mod postgres;
 
 use std::path::PathBuf;
 
-pub use tributary_training::records::{
-    ColumnContent, Records, numbers_of_job, numbers_of_question,
-};
+pub use tributary_training::records::{ColumnContent, Records};
 
 pub use self::kind::Kind;
 use crate::storage::DatasetRow;

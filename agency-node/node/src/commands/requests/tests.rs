@@ -230,9 +230,9 @@ async fn a_steward_is_warned_of_columns_that_a_question_cannot_read() {
     let job = context.read(&context.request(&hash).await.unwrap()).unwrap();
     let write = |text: String| std::fs::write(root.path().join("t.csv"), text).unwrap();
     write("x,y\n".to_owned() + &"1.5,0\n2.5,1\n".repeat(3));
-    assert!(look(&context, &job).is_empty());
+    assert!(look(&context, &job).warnings.is_empty());
     write("x;y\n".to_owned() + &"1,5;0\n2,5;1\n".repeat(3));
-    let warnings = look(&context, &job);
+    let warnings = look(&context, &job).warnings;
     let [share, remedy] = &warnings[..] else { panic!("{warnings:?}") };
     assert_eq!(share, "x: 100 % not numbers");
     assert!(remedy.starts_with("x: by now the table shows"), "{remedy}");
@@ -247,7 +247,7 @@ async fn a_steward_is_warned_of_a_table_that_does_not_fit_its_declared_number() 
         for (pairs, says) in [(2, "copied to its end?"), (6, "12 rows, and 10 are declared")] {
             let table = "x,y\n".to_owned() + &"1,0\n2,1\n".repeat(pairs);
             std::fs::write(root.path().join("t.csv"), table).unwrap();
-            let warnings = look(&context, &job);
+            let warnings = look(&context, &job).warnings;
             assert!(warnings.len() == 1 && warnings[0].contains(says), "{warnings:?}");
         }
     }

@@ -12,7 +12,7 @@ use super::{Answer, Here, at_once, in_a_page};
 use crate::briefs;
 use crate::commands::context::CommandContext;
 use crate::commands::requests::studies::{self, OfferedStudy};
-use crate::commands::requests::{State, look, state_of};
+use crate::commands::requests::{Look, State, look, state_of};
 use crate::consent::brief::Brief;
 use crate::consent::studies::terms_of;
 use crate::desk::PageContent;
@@ -54,7 +54,8 @@ async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
     };
     let request = context.request(hash).await.map_err(unknown)?;
     let asked = context.read(&request).map_err(refused)?;
-    let (brief, state) = (context.brief(&asked), state_of(context, &request));
+    let Look { rows, warnings } = look(context, &asked);
+    let (brief, state) = (context.brief_with(&asked, rows), state_of(context, &request));
     let refusal = context.consent.refusal(&request.job);
     let by_policy = brief.policy.as_ref().map(|why| format!("the policy refuses the job: {why}"));
     let subject = Subject {
@@ -68,7 +69,7 @@ async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
     let terms = terms(context, &brief).await.map_err(refused)?;
     let main = html! {
         p.lead { (brief.purpose) }
-        (stands(&state, &request.first_seen, &look(context, &asked)))
+        (stands(&state, &request.first_seen, &warnings))
         @for section in briefs::job(&brief) { (section) }
         (terms)
         (decision::section(here, context, &subject))
