@@ -33,7 +33,13 @@ pub(super) fn product(
     rows: usize,
     out: &mut Panels<f32>,
 ) {
-    Arch::new().dispatch(Product { left, right, start, after, rows, out });
+    Arch::new().dispatch(Product { left, right, start, adds: false, after, rows, out });
+}
+
+/// `out += left * right`, with the shapes of [`product`].
+pub(super) fn add_product(left: &Panels<f32>, right: &Panels<f32>, out: &mut Panels<f32>) {
+    let (after, rows) = (After::Nothing, out.rows());
+    Arch::new().dispatch(Product { left, right, start: None, adds: true, after, rows, out });
 }
 
 /// Does to the first `rows` rows what [`product`] does after it.
@@ -56,6 +62,8 @@ struct Product<'a> {
     left: &'a Panels<f32>,
     right: &'a Panels<f32>,
     start: Option<&'a Panels<f32>>,
+    /// Whether sums start from what is in `out`.
+    adds: bool,
     after: After<'a>,
     rows: usize,
     out: &'a mut Panels<f32>,
@@ -79,7 +87,7 @@ impl WithSimd for Product<'_> {
 impl Product<'_> {
     #[inline(always)]
     fn run<S: Simd, const ROWS: usize, const PARTS: usize>(self, simd: S) {
-        let Self { left, right, start, after, rows, out } = self;
+        let Self { left, right, start, adds, after, rows, out } = self;
         let inner = right.rows();
         for first in (0..inner).step_by(DEPTH) {
             let end = inner.min(first + DEPTH);
@@ -87,14 +95,22 @@ impl Product<'_> {
                 let right = &right.panel(number)[first..end];
                 let out = &mut out.panel_mut(number)[..rows];
                 let start = start.map_or([0.0; LANES], |start| start.panel(number)[0].0);
-                let start = (first == 0).then_some(&start);
+                let start = (first == 0 && !adds).then_some(&start);
                 let mut row = 0;
                 while row < rows {
                     let out = &mut out[row..];
                     let left = (left, first / LANES, row);
                     row += match out.len() {
                         n if n >= ROWS => tile::<S, ROWS, PARTS>(simd, left, right, start, out),
-                        n if n >= 4 => tile::<S, 4, PARTS>(simd, left, right, start, out),
+                        // A sum waits for its last step: one row takes as long as eight, so the rest of a short text
+                        // goes into few tiles.
+                        14.. if ROWS > 14 => tile::<S, 14, PARTS>(simd, left, right, start, out),
+                        12.. if ROWS > 12 => tile::<S, 12, PARTS>(simd, left, right, start, out),
+                        10.. if ROWS > 10 => tile::<S, 10, PARTS>(simd, left, right, start, out),
+                        8.. if ROWS > 8 => tile::<S, 8, PARTS>(simd, left, right, start, out),
+                        6.. if ROWS > 6 => tile::<S, 6, PARTS>(simd, left, right, start, out),
+                        4.. => tile::<S, 4, PARTS>(simd, left, right, start, out),
+                        2.. => tile::<S, 2, PARTS>(simd, left, right, start, out),
                         _ => tile::<S, 1, PARTS>(simd, left, right, start, out),
                     };
                 }
@@ -222,7 +238,7 @@ mod tests {
 
     #[test]
     fn it_is_the_product_at_every_edge() {
-        for count in [1, 3, 4, 5, 15, 16, 17, 23, 64, 65, 85] {
+        for count in [1, 3, 4, 5, 8, 11, 12, 15, 16, 17, 23, 64, 65, 85] {
             for (inner, width) in
                 [(1, 1), (7, 8), (8, 9), (9, 7), (16, 17), (17, 16), (33, 31), (48, 1), (300, 2)]
             {
@@ -268,7 +284,7 @@ mod tests {
             let mut alone = Panels::new(1, width);
             product(&matrix(&row, 1, inner), &right, None, After::Nothing, 1, &mut alone);
             let alone = rows(&alone, 1, width);
-            for count in [2, 5, 16, 27, 64, 90] {
+            for count in [2, 5, 6, 8, 12, 14, 16, 27, 64, 90] {
                 let mut out = Panels::new(count, width);
                 product(
                     &matrix(&row.repeat(count), count, inner),

@@ -21,6 +21,9 @@ pub(super) trait Network: Send + Sync {
     /// [`Trainer::name`].
     const NAME: &'static str;
 
+    /// Records whose predictions are worth a thread.
+    const FEWEST_FOR_THREAD: usize = MICROBATCH;
+
     /// Parameters, laid out for the passes.
     type Weights: Send + Sync;
 
@@ -241,7 +244,7 @@ impl<N: Network> Trainer for RecordTrainer<N> {
         let Sizes { inputs, outputs, dimension } = self.sizes;
         check_call(dimension, inputs, parameters, features)?;
         let mut out = vec![0.0; features.len() * outputs];
-        let each = features.len().div_ceil(self.threads.get()).max(MICROBATCH);
+        let each = features.len().div_ceil(self.threads.get()).max(N::FEWEST_FOR_THREAD);
         self.grow(features.len().div_ceil(each));
         let Self { network, workers, .. } = self;
         let weights = network.weights(parameters);

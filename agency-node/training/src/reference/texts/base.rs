@@ -37,7 +37,7 @@ pub(super) struct Linear {
 /// One block: `norm(x + attention(x))`, then `norm(x + down(gelu(up(x))))`.
 pub(super) struct Block {
     /// In the order of [`MAPS`].
-    pub(super) maps: [Arc<Linear>; 6],
+    pub(super) maps: [Linear; 6],
     pub(super) norms: [Norm; 2],
 }
 
@@ -131,7 +131,7 @@ impl Base {
         let epsilon = kind.epsilon() as f32;
         let norm = Norm::new(&next(), &next(), epsilon);
         let blocks = (0..model.layers).map(|_| Block {
-            maps: std::array::from_fn(|_| Arc::new(Linear::new(&next(), &next()))),
+            maps: std::array::from_fn(|_| Linear::new(&next(), &next())),
             norms: std::array::from_fn(|_| Norm::new(&next(), &next(), epsilon)),
         });
         let blocks = blocks.collect();
@@ -156,7 +156,7 @@ impl Base {
         self.norm.forward(out, &mut Normed::default());
     }
 
-    /// The output of so many blocks for a text: `compute` runs once for each text, as long as there is room to keep it.
+    /// What so many blocks make of a text: `compute` runs once for each text, as long as there is room to keep it.
     pub(super) fn kept(
         &self,
         blocks: usize,

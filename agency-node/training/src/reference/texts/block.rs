@@ -1,9 +1,9 @@
 //! The forward and the backward pass of one text through a block.
 
 use super::attention::Head;
-use super::base::{Block, Linear};
+use super::base::Block;
 use super::functions::{Normed, gelu, multiply};
-use super::weights::Maps;
+use super::weights::Adapters;
 use crate::reference::panels::Panels;
 use crate::reference::product::{After, product};
 
@@ -28,6 +28,8 @@ pub(super) struct BlockPass {
     attended: Panels<f32>,
     middle: Panels<f32>,
     hidden: Panels<f32>,
+    /// What each adapter has between its two matrices.
+    inner: [Panels<f32>; 6],
     /// Derivatives of GELU.
     slopes: Panels<f32>,
     norms: [Normed; 2],
@@ -37,28 +39,20 @@ pub(super) struct BlockPass {
     by_attended: Panels<f32>,
 }
 
-fn map(linear: &Linear, read: &Panels<f32>, out: &mut Panels<f32>) {
-    out.fit(read.rows(), linear.forward.width());
-    product(read, &linear.forward, Some(&linear.bias), After::Nothing, read.rows(), out);
-}
-
-/// From the gradient with respect to a map's outputs to that with respect to its inputs.
-fn back(linear: &Linear, slopes: &Panels<f32>, out: &mut Panels<f32>) {
-    out.fit(slopes.rows(), linear.backward.width());
-    product(slopes, &linear.backward, None, After::Nothing, slopes.rows(), out);
-}
-
 impl BlockPass {
     /// From [`Self::read`] to [`Self::given`].
-    pub(super) fn forward<'a>(
-        &mut self,
-        block: &Block,
-        heads: usize,
-        linear: impl Fn(usize) -> &'a Linear,
-    ) {
+    pub(super) fn forward(&mut self, block: &Block, heads: usize, adapters: &Adapters) {
         let (tokens, width) = (self.read.rows(), self.read.width());
+        let mut map = |number: usize, read: &Panels<f32>, out: &mut Panels<f32>| {
+            let linear = &block.maps[number];
+            out.fit(tokens, linear.forward.width());
+            product(read, &linear.forward, Some(&linear.bias), After::Nothing, tokens, out);
+            if let Some(adapter) = &adapters[number] {
+                adapter.forward(read, &mut self.inner[number], out);
+            }
+        };
         for (number, part) in [QUERY, KEY, VALUE].into_iter().zip(&mut self.parts) {
-            map(linear(number), &self.read, part);
+            map(number, &self.read, part);
         }
         self.attended.fit(tokens, width);
         self.heads.resize_with(heads, Head::default);
@@ -67,13 +61,13 @@ impl BlockPass {
             head.forward(number, width / heads, [queries, keys, values], &mut self.attended);
         }
         let ([first, second], [before, after]) = (&block.norms, &mut self.norms);
-        map(linear(OUTPUT), &self.attended, &mut self.middle);
+        map(OUTPUT, &self.attended, &mut self.middle);
         self.middle.add_scaled(&self.read, 1.0);
         first.forward(&mut self.middle, before);
-        map(linear(UP), &self.middle, &mut self.hidden);
+        map(UP, &self.middle, &mut self.hidden);
         self.slopes.fit(tokens, self.hidden.width());
         gelu(&mut self.hidden, &mut self.slopes);
-        map(linear(DOWN), &self.hidden, &mut self.given);
+        map(DOWN, &self.hidden, &mut self.given);
         self.given.add_scaled(&self.middle, 1.0);
         second.forward(&mut self.given, after);
     }
@@ -83,22 +77,32 @@ impl BlockPass {
     pub(super) fn backward(
         &mut self,
         block: &Block,
-        maps: &Maps,
+        adapters: &Adapters,
         gradient: &mut Panels<f32>,
         further: bool,
         out: &mut [Panels<f32>],
     ) {
+        // From the gradient with respect to a map's outputs to that with respect to its inputs, where that is wanted.
+        let mut back = |number: usize,
+                        [read, slopes]: [&Panels<f32>; 2],
+                        mut by_read: Option<&mut Panels<f32>>| {
+            if let Some(by_read) = &mut by_read {
+                let weight = &block.maps[number].backward;
+                by_read.fit(slopes.rows(), weight.width());
+                product(slopes, weight, None, After::Nothing, slopes.rows(), by_read);
+            }
+            if let Some(adapter) = &adapters[number] {
+                adapter.backward([read, &self.inner[number], slopes], by_read, out);
+            }
+        };
         let ([first, second], [before, after]) = (&block.norms, &self.norms);
         second.backward(after, gradient);
-        maps.add(DOWN, &self.hidden, gradient, out);
-        back(maps.map(DOWN), gradient, &mut self.by_hidden);
+        back(DOWN, [&self.hidden, gradient], Some(&mut self.by_hidden));
         multiply(&mut self.by_hidden, &self.slopes);
-        maps.add(UP, &self.middle, &self.by_hidden, out);
-        back(maps.map(UP), &self.by_hidden, &mut self.by_middle);
+        back(UP, [&self.middle, &self.by_hidden], Some(&mut self.by_middle));
         self.by_middle.add_scaled(gradient, 1.0);
         first.backward(before, &mut self.by_middle);
-        maps.add(OUTPUT, &self.attended, &self.by_middle, out);
-        back(maps.map(OUTPUT), &self.by_middle, &mut self.by_attended);
+        back(OUTPUT, [&self.attended, &self.by_middle], Some(&mut self.by_attended));
         // The heads keep the parts that they need.
         let [queries, keys, values] = &mut self.parts;
         let heads = self.heads.len().max(1);
@@ -107,13 +111,12 @@ impl BlockPass {
             let parts = [&mut *queries, &mut *keys, &mut *values];
             head.backward(number, width, &self.by_attended, parts);
         }
-        for (number, part) in [QUERY, KEY, VALUE].into_iter().zip(&self.parts) {
-            maps.add(number, &self.read, part, out);
-        }
         if further {
             gradient.copy_from(&self.by_middle);
-            for (number, part) in [QUERY, KEY, VALUE].into_iter().zip(&self.parts) {
-                back(maps.map(number), part, &mut self.by_attended);
+        }
+        for (number, part) in [QUERY, KEY, VALUE].into_iter().zip(&self.parts) {
+            back(number, [&self.read, part], further.then_some(&mut self.by_attended));
+            if further {
                 gradient.add_scaled(&self.by_attended, 1.0);
             }
         }

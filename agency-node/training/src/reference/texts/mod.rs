@@ -86,7 +86,7 @@ struct Pass {
 }
 
 impl Texts {
-    /// The input of the first block with adapters.
+    /// The input of the first block with adapters; where the head alone is trained, the one row that this reads.
     fn enter(&self, tokens: &[u32], out: &mut Panels<f32>) {
         if self.below == 0 {
             return self.base.enter(tokens, out);
@@ -95,10 +95,15 @@ impl Texts {
             let mut pass = BlockPass::default();
             self.base.enter(tokens, &mut pass.read);
             for block in &self.base.blocks[..self.below] {
-                pass.forward(block, self.base.heads, |map| &block.maps[map]);
+                pass.forward(block, self.base.heads, &[const { None }; 6]);
                 std::mem::swap(&mut pass.read, &mut pass.given);
             }
-            pass.read
+            if self.below < self.base.blocks.len() {
+                return pass.read;
+            }
+            let mut mean = Panels::new(1, self.base.width);
+            add_mean(&pass.read, &mut mean);
+            mean
         });
         out.copy_from(&kept);
     }
@@ -124,6 +129,8 @@ impl Texts {
 
 impl Network for Texts {
     const NAME: &'static str = NAME;
+
+    const FEWEST_FOR_THREAD: usize = 4;
 
     type Weights = Weights;
 
@@ -174,18 +181,12 @@ impl Network for Texts {
             let mut read = std::mem::take(&mut pass.by_given);
             self.enter(&pass.tokens, &mut read);
             let blocks = self.base.blocks[self.below..].iter().zip(&weights.blocks);
-            for ((block, maps), own) in blocks.zip(&mut pass.blocks) {
+            for ((block, adapters), own) in blocks.zip(&mut pass.blocks) {
                 own.read.copy_from(&read);
-                own.forward(block, self.base.heads, |number| maps.map(number));
+                own.forward(block, self.base.heads, adapters);
                 read.copy_from(&own.given);
             }
-            let share = 1.0 / pass.tokens.len() as f32;
-            for panel in 0..read.count() {
-                for row in 0..read.rows() {
-                    let sums = pass.mean.lanes_mut(panel, 0).iter_mut();
-                    sums.zip(read.lanes(panel, row)).for_each(|(sum, value)| *sum += share * value);
-                }
-            }
+            add_mean(&read, &mut pass.mean);
             pass.by_given = read;
         }
         let (head, bias) = (&weights.head.forward, Some(&weights.head.bias));
@@ -208,6 +209,9 @@ impl Network for Texts {
         if let [weight, bias] = head {
             accumulate(&pass.logits, &pass.mean, 1, weight);
             bias.add_scaled(&pass.logits, 1.0);
+        }
+        if pass.blocks.is_empty() {
+            return;
         }
         let back = &weights.head.backward;
         product(&pass.logits, back, None, After::Nothing, 1, &mut pass.by_mean);
@@ -239,6 +243,17 @@ impl Network for Texts {
 
     fn flatten(&self, sum: &Gradient<f64>, out: &mut [f64]) {
         self.order(sum, out);
+    }
+}
+
+/// Adds the mean of all rows to one row.
+fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
+    let share = 1.0 / rows.rows() as f32;
+    for panel in 0..rows.count() {
+        for row in 0..rows.rows() {
+            let sums = out.lanes_mut(panel, 0).iter_mut();
+            sums.zip(rows.lanes(panel, row)).for_each(|(sum, value)| *sum += share * value);
+        }
     }
 }
 

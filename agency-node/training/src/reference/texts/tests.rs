@@ -76,7 +76,9 @@ fn no_text_changes_a_bit_of_the_next_one() {
     if let Some(lora) = &mut last.lora {
         lora.layers = Some(1);
     }
-    for model in [all, last] {
+    let mut head = all.clone();
+    head.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
+    for model in [all, last, head] {
         let make = || text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
         let (parameters, mut trainer) = (parameters(&model), make());
         for text in
@@ -110,4 +112,52 @@ fn texts_longer_than_the_base_has_positions_are_refused() {
     assert!(of(CONTEXT).is_ok());
     let error = of(CONTEXT + 1).err().unwrap().to_string();
     assert!(error.contains("texts of 6 tokens; the model has 5 positions"), "{error}");
+}
+
+/// Every map has an adapter, so each way back through one is taken.
+#[test]
+fn gradients_are_the_slopes_of_the_loss() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
+    model.lora.iter_mut().for_each(|lora| lora.targets = LoraTarget::ALL.to_vec());
+    let mut trainer = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+    let parameters: Vec<f32> = parameters(&model).iter().map(|value| 0.3 * value).collect();
+    let rows = Rows::new(&[5.0, 4.0, 2.0, 1.0, PADDING], CONTEXT).unwrap();
+    let gradient = trainer.gradient_sum(&parameters, &Batch::new(rows, &[1.0]).unwrap()).unwrap();
+    for tensor in model.layout(CONTEXT, 1).tensors() {
+        // Along the tensor's own gradient the slope is the length of that.
+        let own = tensor.offset..tensor.offset + tensor.len();
+        let length = gradient[own.clone()].iter().map(|v| v * v).sum::<f64>().sqrt();
+        let mut loss = |step: f64| {
+            let mut moved = parameters.clone();
+            own.clone().for_each(|i| moved[i] += (step * gradient[i] / length) as f32);
+            -f64::from(trainer.predict(&moved, rows).unwrap()[0]).ln()
+        };
+        let slope = (loss(0.02) - loss(-0.02)) / 0.04;
+        assert!((slope - length).abs() < 0.02 * length + 2e-5, "{}: {slope} {length}", tensor.name);
+    }
+}
+
+#[test]
+fn for_a_head_alone_one_row_of_each_text_is_kept() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
+    let zero_maps = model.layout(CONTEXT, 1).initial_parameters(2);
+    let mut whole = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+    model.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
+    let mut alone = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+    let head = parameters(&model);
+    let both = [&zero_maps[..zero_maps.len() - head.len()], &head].concat();
+    let rows = Rows::new(&[5.0, 4.0, 2.0, 1.0, 0.0], CONTEXT).unwrap();
+    for _ in 0..2 {
+        assert_eq!(alone.predict(&head, rows).unwrap(), whole.predict(&both, rows).unwrap());
+    }
+    let path = folder.path().join("base.safetensors");
+    let base = Base::load(model.base.as_ref().unwrap(), &path, &model).unwrap();
+    let mut made = 0;
+    let kept = base.kept(2, &[5, 4, 2, 1, 0], || {
+        made += 1;
+        Panels::default()
+    });
+    assert_eq!((made, kept.rows()), (0, 1));
 }

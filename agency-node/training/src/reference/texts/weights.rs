@@ -1,23 +1,19 @@
 //! Adapters (Hu et al. 2022, "LoRA") and the head: what is trained.
 //!
-//! An adapted map is computed as one map, `W + s B A`, which is updated whenever the adapter changes.
-
-use std::sync::Arc;
+//! An adapted map is computed as `W x + B (s A x)`, so all trainers read the one frozen `W` and none has a copy of it.
 
 use tributary_job::family::LoraSpec;
 
 use super::base::{Base, Linear, MAPS};
 use crate::reference::outer::accumulate;
 use crate::reference::panels::Panels;
-use crate::reference::product::{After, product};
+use crate::reference::product::{After, add_product, product};
 
-/// A linear map with a trained low-rank part.
+/// The trained low-rank part of a linear map.
 pub(super) struct Adapter {
-    /// The frozen map.
-    base: Arc<Linear>,
-    /// The sum of both, once [`Adapter::fill`] has made it.
-    pub(super) map: Linear,
-    /// A and the transpose of `s B`, `[rank, inputs]` and `[rank, outputs]`.
+    /// Its number among all adapters.
+    place: usize,
+    /// A and the transpose of B, `[rank, inputs]` and `[rank, outputs]`.
     a: Panels<f32>,
     b: Panels<f32>,
     /// `s` times the transpose of A, and `s B`.
@@ -26,33 +22,22 @@ pub(super) struct Adapter {
     scale: f32,
 }
 
-/// The maps of a block of which some have an adapter.
-pub(super) struct Maps {
-    frozen: [Arc<Linear>; 6],
-    /// With the number of each among all adapters.
-    adapters: [Option<(usize, Box<Adapter>)>; 6],
-}
+/// The adapters of a block, in the order of [`MAPS`].
+pub(super) type Adapters = [Option<Adapter>; 6];
 
 /// Everything that is trained, laid out for the passes.
 pub(super) struct Weights {
-    pub(super) blocks: Vec<Maps>,
+    pub(super) blocks: Vec<Adapters>,
     pub(super) head: Linear,
     /// The same in the order of the flat vector.
     pub(super) flat: Vec<f32>,
 }
 
 impl Adapter {
-    fn new(base: &Arc<Linear>, rank: usize, scale: f32) -> Self {
+    fn new(place: usize, base: &Linear, rank: usize, scale: f32) -> Self {
         let (inputs, outputs) = (base.forward.rows(), base.forward.width());
-        // The frozen map is copied when A and B come, and not here as well: that of a large base takes long.
-        let map = Linear {
-            forward: Panels::default(),
-            backward: Panels::default(),
-            bias: base.bias.clone(),
-        };
         Self {
-            base: base.clone(),
-            map,
+            place,
             a: Panels::new(rank, inputs),
             b: Panels::new(rank, outputs),
             a_turned: Panels::new(inputs, rank),
@@ -70,47 +55,40 @@ impl Adapter {
         let (scaled_a, scaled_b) = (scaled(a), scaled(b));
         self.a.fill(a);
         self.a_turned.fill_transposed(&scaled_a);
-        self.b.fill_transposed(&scaled_b);
+        self.b.fill_transposed(b);
         self.b_turned.fill(&scaled_b);
-        self.map.forward.copy_from(&self.base.forward);
-        accumulate(&self.a, &self.b, rank, &mut self.map.forward);
-        self.map.backward.copy_from(&self.base.backward);
-        accumulate(&self.b, &self.a, rank, &mut self.map.backward);
         rest
     }
 
-    /// Adds the gradients with respect to A, `[rank, inputs]`, and to the transpose of B, `[rank, outputs]`, given the map's
-    /// input and the gradient with respect to its output.
-    fn add(&self, read: &Panels<f32>, slopes: &Panels<f32>, [a, b]: [&mut Panels<f32>; 2]) {
-        let (tokens, rank) = (read.rows(), self.a.rows());
-        let mut inner = Panels::new(tokens, rank);
-        product(slopes, &self.b_turned, None, After::Nothing, tokens, &mut inner);
-        accumulate(&inner, read, tokens, a);
-        product(read, &self.a_turned, None, After::Nothing, tokens, &mut inner);
-        accumulate(&inner, slopes, tokens, b);
-    }
-}
-
-impl Maps {
-    /// A map, with its adapter if it has one.
-    pub(super) fn map(&self, number: usize) -> &Linear {
-        match &self.adapters[number] {
-            Some((_, adapter)) => &adapter.map,
-            None => &self.frozen[number],
-        }
-    }
-
-    /// Adds a map's part of the gradient, if it has an adapter.
-    pub(super) fn add(
+    /// Adds its part to the outputs of the frozen map. `inner` becomes `s A x`, `[tokens, rank]`.
+    pub(super) fn forward(
         &self,
-        number: usize,
         read: &Panels<f32>,
-        slopes: &Panels<f32>,
+        inner: &mut Panels<f32>,
+        out: &mut Panels<f32>,
+    ) {
+        inner.fit(read.rows(), self.a.rows());
+        product(read, &self.a_turned, None, After::Nothing, read.rows(), inner);
+        add_product(inner, &self.b, out);
+    }
+
+    /// Adds the gradients with respect to A, `[rank, inputs]`, and to the transpose of B, `[rank, outputs]`, to their places
+    /// in `out`, and its part to the gradient with respect to the map's input. `read` and `inner` are those of
+    /// [`Adapter::forward`], `slopes` is the gradient with respect to the map's output.
+    pub(super) fn backward(
+        &self,
+        [read, inner, slopes]: [&Panels<f32>; 3],
+        by_read: Option<&mut Panels<f32>>,
         out: &mut [Panels<f32>],
     ) {
-        let Some((place, adapter)) = &self.adapters[number] else { return };
-        if let Some([a, b]) = out.get_mut(place * 2..place * 2 + 2) {
-            adapter.add(read, slopes, [a, b]);
+        let Some([a, b]) = out.get_mut(self.place * 2..self.place * 2 + 2) else { return };
+        let tokens = read.rows();
+        let mut by_inner = Panels::new(tokens, self.a.rows());
+        product(slopes, &self.b_turned, None, After::Nothing, tokens, &mut by_inner);
+        accumulate(&by_inner, read, tokens, a);
+        accumulate(inner, slopes, tokens, b);
+        if let Some(by_read) = by_read {
+            add_product(&by_inner, &self.a, by_read);
         }
     }
 }
@@ -124,11 +102,11 @@ impl Weights {
             let mut adapters = [const { None }; 6];
             for target in &lora.targets {
                 let Some(map) = MAPS.iter().position(|map| map == target) else { continue };
-                let adapter = Adapter::new(&block.maps[map], lora.rank as usize, scale);
-                adapters[map] = Some((count, Box::new(adapter)));
+                adapters[map] =
+                    Some(Adapter::new(count, &block.maps[map], lora.rank as usize, scale));
                 count += 1;
             }
-            Maps { frozen: block.maps.clone(), adapters }
+            adapters
         });
         let blocks = blocks.collect();
         let head = Linear {
@@ -139,13 +117,13 @@ impl Weights {
         Self { blocks, head, flat: Vec::new() }
     }
 
-    /// Updates all maps from `flat`.
+    /// Updates adapters and head from `flat`.
     pub(super) fn refresh(&mut self) {
         let mut rest = &self.flat[..];
-        for maps in &mut self.blocks {
-            let mut adapters: Vec<_> = maps.adapters.iter_mut().flatten().collect();
-            adapters.sort_by_key(|(place, _)| *place);
-            for (_, adapter) in adapters {
+        for block in &mut self.blocks {
+            let mut adapters: Vec<_> = block.iter_mut().flatten().collect();
+            adapters.sort_by_key(|adapter| adapter.place);
+            for adapter in adapters {
                 rest = adapter.fill(rest);
             }
         }

@@ -163,8 +163,8 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let block = width.saturating_mul(4 * width + 2 * hidden);
     let tables = width.saturating_mul(vocabulary + positions);
     let context = data.text.as_ref().map_or(0, |text| text.context);
-    // Every map of a block lies there as it is, and transposed, and once more with its adapter. While the file is read
-    // there are two copies of everything.
+    // Every map of a block lies there as it is, and transposed. While the file is read there are two copies of
+    // everything. Room for the adapted maps is a margin: no trainer copies them.
     let numbers = block.saturating_mul(2 * layers).saturating_add(tables);
     let numbers = numbers.saturating_add(tables.max(2 * adapted));
     Memory {
