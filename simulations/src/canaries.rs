@@ -153,7 +153,8 @@ impl Canaries {
             |error: tributary_training::TrainerError| SimulationError::Trainer(error.to_string());
         let rows = Rows::new(&windows, table.input_width()).map_err(said)?;
         let mut losses = |parameters: &[f32]| {
-            trainers::with_all_cores(|| trainer.window_losses(parameters, rows)).map_err(said)
+            trainers::with_all_cores(|| trainer.batched_window_losses(parameters, rows))
+                .map_err(said)
         };
         let changes = losses(after)?.into_iter().zip(losses(before)?);
         let losses: Vec<f64> = changes.map(|(after, before)| after.nats - before.nats).collect();

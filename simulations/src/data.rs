@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tributary_job::spec::{DataSpec, PrivacyMode};
-use tributary_training::{Assets, Dataset};
+use tributary_training::{Assets, Dataset, KeptTokenizers};
 
 use crate::error::SimulationError;
 use crate::own_tables::TableFile;
@@ -144,14 +144,24 @@ impl DataDir {
     /// # Errors
     /// If a table is missing or does not fit; the message may quote a cell.
     pub fn load(&self, agencies: &[String], spec: &DataSpec) -> Result<Tables, SimulationError> {
+        self.load_beside(None, agencies, spec)
+    }
+
+    /// As [`DataDir::load`], for whoever may have read the test table already.
+    pub(crate) fn load_beside(
+        &self,
+        test: Option<Dataset>,
+        agencies: &[String],
+        spec: &DataSpec,
+    ) -> Result<Tables, SimulationError> {
         self.check(agencies)?;
-        let assets = self.assets();
+        let (assets, _tokenizers) = (self.assets(), KeptTokenizers::begin());
         let silo = |name: &String| {
             Ok::<_, SimulationError>((name.clone(), load(&self.train(name), spec, &assets)?))
         };
         Ok(Tables {
             silos: agencies.iter().map(silo).collect::<Result<_, _>>()?,
-            test: load(&self.test(), spec, &assets)?,
+            test: test.map_or_else(|| load(&self.test(), spec, &assets), Ok)?,
             assets,
             data: self.clone(),
         })

@@ -67,6 +67,12 @@ pub(crate) fn computed_with() -> String {
     format!("{device:?} {precision:?} {microbatch:?}")
 }
 
+/// Whether trainer programs compute on a CUDA device.
+pub(crate) fn on_device() -> bool {
+    let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
+    programs.as_ref().is_some_and(|programs| trainers::has_cuda(programs.compute.device))
+}
+
 /// The program for the next trainer.
 fn program(assets: Option<&Path>) -> Arc<Process> {
     let mut programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -90,7 +96,7 @@ fn started() -> (Option<PathBuf>, NonZeroUsize) {
     elsewhere.unwrap_or_else(|| (None, cores()))
 }
 
-fn cores() -> NonZeroUsize {
+pub(crate) fn cores() -> NonZeroUsize {
     std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
 }
 

@@ -43,5 +43,5 @@ pub use dataset::{DataError, Dataset, ListUse};
 pub use detokenizer::Detokenizer;
 pub use persons::Persons;
 pub use structure::{check_counted, check_structure, check_table};
-pub use token_file::count_tokens;
+pub use token_file::{KeptTokenizers, count_tokens};
 pub use tokens::{PADDING, read_token};

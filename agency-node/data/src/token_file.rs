@@ -9,7 +9,9 @@ use std::path::Path;
 use tributary_job::spec::TextSpec;
 
 mod limits;
+mod parsed;
 
+pub use self::parsed::KeptTokenizers;
 use crate::assets::Assets;
 use crate::error::DataError;
 use crate::prompts::Piece;
@@ -70,9 +72,11 @@ impl TokenFile {
         let path = assets.find("tokenizer", sha256).map_err(|e| refuse(e.to_string()))?;
         let name = path.display();
         let wrong = |e: tokenizers::Error| refuse(format!("{name}: {e}"));
-        let text_of_file = std::fs::read(&path).map_err(|e| refuse(format!("{name}: {e}")))?;
-        limits::check(&text_of_file).map_err(|problem| refuse(format!("{name} {problem}")))?;
-        let mut file = tokenizers::Tokenizer::from_bytes(&text_of_file).map_err(wrong)?;
+        let mut file = parsed::or_parse(sha256, || {
+            let text_of_file = std::fs::read(&path).map_err(|e| refuse(format!("{name}: {e}")))?;
+            limits::check(&text_of_file).map_err(|problem| refuse(format!("{name} {problem}")))?;
+            tokenizers::Tokenizer::from_bytes(&text_of_file).map_err(wrong)
+        })?;
         let found = file.get_vocab_size(true);
         if found != vocabulary as usize {
             return Err(refuse(format!("{name} has {found} tokens, the job says {vocabulary}")));

@@ -90,10 +90,21 @@ impl<N: Network> Core<N> {
         inputs: &Inputs,
         read: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
     ) -> Result<Vec<T>, TrainerError> {
+        self.in_groups(inputs, 1, read)
+    }
+
+    /// What `read` makes of so many rows at a time, in order; the last group may have fewer.
+    pub(crate) fn in_groups<T: Send>(
+        &self,
+        inputs: &Inputs,
+        size: usize,
+        read: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
+    ) -> Result<Vec<T>, TrainerError> {
         let start = || (self.worker(), Vec::new());
-        let parts = fold(0, inputs.len(), start, |(worker, out), row| {
+        let parts = fold(0, inputs.len().div_ceil(size), start, |(worker, out), group| {
             let Worker { network, parameters } = worker;
-            let tensors = inputs.tensors(row, row + 1, 1, parameters.device())?;
+            let (row, end) = (group * size, inputs.len().min((group + 1) * size));
+            let tensors = inputs.tensors(row, end, end - row, parameters.device())?;
             let value = no_grad(|| read(*network, &mut Tape::plain(parameters), &tensors))?;
             out.push((row, value));
             Ok::<_, PrivateError>(())

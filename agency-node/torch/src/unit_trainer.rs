@@ -52,6 +52,15 @@ pub trait Family: Debug + Send {
         Err(TrainerError::Unsupported { trainer: NAME, what })
     }
 
+    /// As [`Trainer::batched_window_losses`], once parameters are in their place.
+    fn batched_window_losses(
+        &self,
+        core: &Core<Self::Network>,
+        rows: Rows<'_>,
+    ) -> Result<Vec<TokenLosses>, TrainerError> {
+        self.window_losses(core, rows)
+    }
+
     /// As [`Trainer::next_logits`], once parameters are in their place.
     fn next_logits(&self, _: &Core<Self::Network>, _: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
         Err(TrainerError::Unsupported { trainer: NAME, what: "write texts" })
@@ -165,6 +174,15 @@ impl<F: Family> Trainer for UnitTrainer<F> {
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         self.begin(parameters, windows)?;
         self.family.window_losses(&self.core, windows)
+    }
+
+    fn batched_window_losses(
+        &mut self,
+        parameters: &[f32],
+        windows: Rows<'_>,
+    ) -> Result<Vec<TokenLosses>, TrainerError> {
+        self.begin(parameters, windows)?;
+        self.family.batched_window_losses(&self.core, windows)
     }
 
     fn next_logits(

@@ -9,8 +9,8 @@ use crate::amounts::{self, Errors};
 use crate::batch::{Batch, Rows};
 use crate::concordance::concordance;
 use crate::dataset::Dataset;
-use crate::metrics;
 use crate::trainer::{EventLosses, TokenLosses, Trainer, TrainerError};
+use crate::{PADDING, metrics};
 
 /// Quality on a set of records; `None` where it is not defined (see [`crate::metrics`]).
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -68,9 +68,10 @@ impl Evaluation {
 }
 
 /// Rows that are turned into inputs at a time.
-const CHUNK: usize = 4096;
+pub const CHUNK: usize = 4096;
 
-/// Predicts the given records and measures.
+/// Predicts the given records and measures. Windows of text may be computed together, as
+/// [`Trainer::batched_window_losses`] says.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -81,8 +82,26 @@ pub fn evaluate(
     rows: &[u32],
     norm: &Normalisation,
 ) -> Result<Evaluation, TrainerError> {
+    evaluate_in_parts(trainer, parameters, (dataset, rows), norm, (CHUNK, &mut |_| {}))
+}
+
+/// The most rows of one call of the trainer, and who hears after each how many are through.
+pub type Parts<'a> = (usize, &'a mut dyn FnMut(usize));
+
+/// As [`evaluate`], for models that take their time; labels that are amounts or times are measured in one go. Parts of any
+/// multiple of [`WINDOWS_AT_ONCE`](crate::trainer::WINDOWS_AT_ONCE) rows give the same bits.
+///
+/// # Errors
+/// As [`Trainer::predict`].
+pub fn evaluate_in_parts(
+    trainer: &mut dyn Trainer,
+    parameters: &[f32],
+    (dataset, rows): (&Dataset, &[u32]),
+    norm: &Normalisation,
+    (size, done): Parts<'_>,
+) -> Result<Evaluation, TrainerError> {
     if !dataset.has_labels() {
-        return evaluate_tokens(trainer, parameters, dataset, rows, norm);
+        return evaluate_tokens(trainer, parameters, (dataset, rows), norm, (size, done));
     }
     if dataset.has_amounts() {
         return amounts::evaluate(trainer, parameters, dataset, rows, norm);
@@ -90,7 +109,12 @@ pub fn evaluate(
     if dataset.has_durations() {
         return evaluate_events(trainer, parameters, dataset, rows, norm);
     }
-    let probabilities = predict(trainer, parameters, dataset, rows, norm)?;
+    let (mut probabilities, mut through) = (Vec::with_capacity(rows.len()), 0);
+    for part in rows.chunks(size.max(1)) {
+        probabilities.extend(predict(trainer, parameters, dataset, part, norm)?);
+        through += part.len();
+        done(through);
+    }
     Ok(Evaluation::of(&probabilities, trainer.outputs(), &dataset.labels(rows)))
 }
 
@@ -140,18 +164,31 @@ fn evaluate_events(
 fn evaluate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
-    dataset: &Dataset,
-    rows: &[u32],
+    (dataset, rows): (&Dataset, &[u32]),
     norm: &Normalisation,
+    (size, done): Parts<'_>,
 ) -> Result<Evaluation, TrainerError> {
-    let (mut total, mut windows) = (TokenLosses::default(), Vec::new());
-    for chunk in rows.chunks(CHUNK) {
-        dataset.features(chunk, norm, &mut windows);
+    let (mut total, mut windows, mut through) = (TokenLosses::default(), Vec::new(), 0);
+    let mut rows = rows.to_vec();
+    if dataset.is_language_model() {
+        // Windows that are computed together are as long as the longest of them.
+        rows.sort_by_cached_key(|row| {
+            dataset.features(&[*row], norm, &mut windows);
+            windows.iter().filter(|value| **value != PADDING).count()
+        });
+    }
+    for part in rows.chunks(size.clamp(1, CHUNK)) {
+        dataset.features(part, norm, &mut windows);
         let view = Rows::new(&windows, dataset.input_width())?;
-        let TokenLosses { nats, tokens, right } = trainer.token_losses(parameters, view)?;
-        total.nats += nats;
-        total.tokens += tokens;
-        total.right += right;
+        for TokenLosses { nats, tokens, right } in
+            trainer.batched_window_losses(parameters, view)?
+        {
+            total.nats += nats;
+            total.tokens += tokens;
+            total.right += right;
+        }
+        through += part.len();
+        done(through);
     }
     let mean = |sum: f64| (total.tokens > 0).then(|| sum / total.tokens as f64);
     let accuracy = mean(total.right as f64).filter(|_| dataset.is_language_model());

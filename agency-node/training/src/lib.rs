@@ -41,9 +41,9 @@ pub mod dataset {
 }
 
 pub use tributary_data::{
-    Asking, Assets, DataError, Dataset, Detokenizer, ListUse, PADDING, Persons, Skipped, assets,
-    byte_pairs, check_counted, check_structure, check_table, count_tokens, dropout, mapping,
-    masking, persons, query, read_token, records, report, source, sparse,
+    Asking, Assets, DataError, Dataset, Detokenizer, KeptTokenizers, ListUse, PADDING, Persons,
+    Skipped, assets, byte_pairs, check_counted, check_structure, check_table, count_tokens,
+    dropout, mapping, masking, persons, query, read_token, records, report, source, sparse,
 };
 pub use tributary_model::{card, description, export, hugging_face, provenance};
 

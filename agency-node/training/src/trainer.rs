@@ -16,6 +16,9 @@ use crate::chosen::ChosenUnits;
 /// Most bytes that a process's trainers keep of what they have computed from records, to save time.
 pub const KEPT_BYTES: u64 = 1 << 29;
 
+/// Windows that [`Trainer::batched_window_losses`] may compute together.
+pub const WINDOWS_AT_ONCE: usize = 16;
+
 /// Computes gradients and predictions of one model family over flat parameters.
 ///
 /// # Contract
@@ -155,6 +158,20 @@ pub trait Trainer: Send {
         Err(TrainerError::Unsupported { trainer: self.name(), what })
     }
 
+    /// As [`Trainer::window_losses`], for tables that lie in one place: [`WINDOWS_AT_ONCE`] neighbours may be computed
+    /// together, which is faster the more alike their lengths are. The last bits of a window's losses then depend on the
+    /// others, so nothing that leaves an agency may be made of them.
+    ///
+    /// # Errors
+    /// As [`Trainer::window_losses`].
+    fn batched_window_losses(
+        &mut self,
+        parameters: &[f32],
+        windows: Rows<'_>,
+    ) -> Result<Vec<TokenLosses>, TrainerError> {
+        self.window_losses(parameters, windows)
+    }
+
     /// What a decoder says about the token after each of some texts of one length: logits `[texts, outputs]`.
     ///
     /// # Errors
@@ -167,7 +184,7 @@ pub trait Trainer: Send {
         Err(TrainerError::Unsupported { trainer: self.name(), what: "write texts" })
     }
 
-    /// The same of all windows together.
+    /// The sum of [`Trainer::window_losses`].
     ///
     /// # Errors
     /// As [`Trainer::window_losses`].

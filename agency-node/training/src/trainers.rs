@@ -158,7 +158,7 @@ fn bytes_per_thread(model: &ModelSpec, inputs: usize, outputs: usize) -> u64 {
 }
 
 /// Whether a model is to be computed on a CUDA device, which libtorch alone can do.
-fn has_cuda(device: Device) -> bool {
+pub fn has_cuda(device: Device) -> bool {
     match device {
         Device::Cpu => false,
         Device::Cuda => true,

@@ -121,6 +121,12 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
     assert!(hidden < 0.9 * before && hidden > after, "{before} {hidden} {after}");
     assert!(epsilon.unwrap() <= 8.0);
 
+    // Figures of states that were measured during the run are those of a replay by itself, and none is measured twice.
+    let run = ["run", "scenario.toml", "--out", "again", "--no-comparisons", "--progress", "json"];
+    let said = String::from_utf8(simulate(folder, &run).stderr).unwrap();
+    assert!(said.contains("measuring the model after round 20: 24 of 24 test records"), "{said}");
+    assert!(!said.contains("measuring the released model"), "{said}");
+
     // PEFT finds the base by its name alone.
     let config = fs::read(folder.join("plain/adapter_config.json")).unwrap();
     let config: Value = serde_json::from_slice(&config).unwrap();

@@ -6,17 +6,18 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_round::RoundEntry;
 use tributary_simulations::SimulationError;
 use tributary_simulations::charges::planned_epsilon_by_round;
 use tributary_simulations::data::DataDir;
 use tributary_simulations::evidence::RunDir;
 use tributary_simulations::federation::{self, KeptRounds, Setup};
-use tributary_simulations::finish::{Finish, finish};
+use tributary_simulations::finish::{Ahead, Finish, finish_after};
 use tributary_simulations::results_folder::{EVIDENCE, RunFolder};
 use tributary_simulations::scenario::{DataSource, Scenario};
 use tributary_simulations::trainers;
+use tributary_training::{Dataset, KeptTokenizers};
 
 use crate::cli::RunArgs;
 use crate::commands::tell;
@@ -40,10 +41,11 @@ pub fn run(args: &RunArgs) -> Result<()> {
     }
     let (trainer, watched) = (super::trainer(&args.training)?, args.training.progress);
     let started = Instant::now();
+    let _tokenizers = KeptTokenizers::begin();
     let spinner = watched.steps();
     let folder = RunFolder::open(&args.out)?;
     folder.check()?;
-    let (data, declared, remarks) =
+    let Prepared { data, test, declared, remarks } =
         prepare(&scenario, &folder.making(), &|step| spinner.set_message(step.to_owned()))?;
     spinner.finish_and_clear();
     let chosen = scenario.settle(&declared).map(|chosen| format!("note: {chosen}"));
@@ -76,7 +78,11 @@ pub fn run(args: &RunArgs) -> Result<()> {
         bar.round(round.round + 1, round.survivors.len(), epsilon);
     };
     let mut doing = |text: &str| bar.set_message(text.to_owned());
-    let outcome = federation::run_kept(&setup, &mut kept, &mut observe, &mut doing)?;
+    let mut ahead = Ahead::begin(trainer, &scenario.job, (test, data.assets()));
+    let mut show = |plan: &Plan, state: &ModelState| {
+        ahead.iter_mut().for_each(|ahead| ahead.show(plan, state))
+    };
+    let outcome = federation::run_shown(&setup, &mut kept, &mut observe, &mut doing, &mut show)?;
     bar.finish_and_clear();
     timings.insert("train".into(), started.elapsed().as_secs_f64() + earlier);
 
@@ -101,7 +107,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     };
     let spinner = watched.steps();
     let mut progress = |step: &str| spinner.set_message(step.to_owned());
-    let summary = finish(&task, &mut progress)?;
+    let summary = finish_after(&task, ahead, &mut progress)?;
     folder.publish()?;
     kept.end();
     spinner.finish_and_clear();
@@ -124,13 +130,22 @@ fn as_it_was_run(args: &RunArgs, text: &str) -> String {
     copy + "\n" + text.trim_start_matches('\u{feff}')
 }
 
-/// Makes the tables of a scenario, and reads and checks them. Returns where they are, the declared records of each agency
-/// and what people should know before anything is trained.
+/// The tables of a scenario, checked.
+struct Prepared {
+    data: DataDir,
+    test: Dataset,
+    /// Records of each agency.
+    declared: Vec<u64>,
+    /// What people should know before anything is trained.
+    remarks: Vec<String>,
+}
+
+/// Makes the tables of a scenario, and reads and checks them.
 fn prepare(
     scenario: &Scenario,
     out: &Path,
     tell: &dyn Fn(&str),
-) -> Result<(DataDir, Vec<u64>, Vec<String>), SimulationError> {
+) -> Result<Prepared, SimulationError> {
     let JobSpec { agencies, data: spec, privacy, .. } = &scenario.job;
     let mut remarks = Vec::new();
     tell("preparing tables");
@@ -140,7 +155,7 @@ fn prepare(
     let warnings = tables.check(&scenario.job, &data)?;
     tables.check_test(spec)?;
     remarks.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
-    Ok((data, tables.declared(privacy.mode), remarks))
+    Ok(Prepared { data, declared: tables.declared(privacy.mode), test: tables.test, remarks })
 }
 
 /// Declared records of a scenario, with every table of a folder read and checked. Says what is to be known of them.
@@ -154,7 +169,7 @@ pub fn declared(scenario: &Scenario) -> Result<Vec<u64>> {
         // How many windows a corpus makes, or rows a faulty table has, is known once they are there.
         _ => {
             let folder = tempfile::tempdir().context("a temporary folder for made-up tables")?;
-            let (_, declared, remarks) = prepare(scenario, folder.path(), &|_| ())?;
+            let Prepared { declared, remarks, .. } = prepare(scenario, folder.path(), &|_| ())?;
             remarks.iter().for_each(|remark| eprintln!("{remark}"));
             Ok(declared)
         }

@@ -15,7 +15,7 @@ mod unmasked;
 use std::num::NonZeroUsize;
 
 use tributary_job::manifest::{MANIFEST_VERSION, simulated_nonce};
-use tributary_job::{JobSpec, Manifest};
+use tributary_job::{JobSpec, Manifest, ModelState, Plan};
 use tributary_round::{Gathering, RoundEntry};
 use tributary_secagg::{Identity, VerifyingKey};
 
@@ -89,13 +89,27 @@ pub fn run_kept(
     observe: &mut dyn FnMut(&RoundEntry),
     doing: &mut dyn FnMut(&str),
 ) -> Result<Outcome, SimulationError> {
+    run_shown(setup, kept, observe, doing, &mut |_, _| {})
+}
+
+/// As [`run_kept`]; `show` sees each state from the one on with which this run begins, once or more.
+///
+/// # Errors
+/// As [`run_kept`].
+pub fn run_shown(
+    setup: &Setup<'_>,
+    kept: &mut KeptRounds,
+    observe: &mut dyn FnMut(&RoundEntry),
+    doing: &mut dyn FnMut(&str),
+    show: &mut dyn FnMut(&Plan, &ModelState),
+) -> Result<Outcome, SimulationError> {
     doing("the job's plan is made");
     // Questions are counted before their round, by an engine alone.
     let is_question = setup.job.query.is_some();
     match setup.conditions.protocol {
-        _ if is_question => protocol::run(setup, observe, doing),
-        Protocol::Full => protocol::run(setup, observe, doing),
-        Protocol::Sums => unmasked::run(setup, kept, observe, doing),
+        _ if is_question => protocol::run(setup, observe, doing, show),
+        Protocol::Full => protocol::run(setup, observe, doing, show),
+        Protocol::Sums => unmasked::run(setup, kept, observe, doing, show),
     }
 }
 

@@ -8,8 +8,8 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Instant;
 
-use tributary_job::Job;
 use tributary_job::source::SignedSource;
+use tributary_job::{Job, ModelState, Plan};
 use tributary_round::Bridge;
 use tributary_round::{Capacity, Coordinator, Effect, Event, JobPhase, RoundEntry, Timeouts};
 use tributary_secagg::{Identity, NodeIndex};
@@ -39,10 +39,13 @@ pub fn run(
     setup: &Setup<'_>,
     observe: &mut dyn FnMut(&RoundEntry),
     doing: &mut dyn FnMut(&str),
+    show: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
     let mut federation = Federation::new(setup)?;
     federation.open(doing)?;
-    while !federation.step(observe, doing)? {}
+    while !federation.step(observe, doing)? {
+        show(federation.coordinator.job().plan(), federation.coordinator.state());
+    }
     Ok(Outcome { evidence: federation.evidence, round_millis: federation.round_millis })
 }
 

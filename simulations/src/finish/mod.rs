@@ -2,8 +2,12 @@
 //!
 //! Works the same on what real processes left and on what a simulation left.
 
+mod ahead;
+mod curve;
+mod meter;
 mod submitted;
 mod summarise;
+mod tester;
 mod tree_comparison;
 
 use std::collections::BTreeMap;
@@ -11,28 +15,29 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Instant;
 
-use tributary_job::family::Encoder;
-use tributary_job::spec::{DataSpec, LabelValues, ModelSpec};
-use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
+use tributary_job::JobSpec;
+use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_training::card::MARKDOWN;
 use tributary_training::description::KEY_FROM_JOB;
 use tributary_training::export::write_model;
 use tributary_training::hugging_face::write_config;
-use tributary_training::{Dataset, Evaluation, ModelDescription, Trainer, evaluate};
+use tributary_training::{Evaluation, ModelDescription};
 
 use crate::baselines::{self, Baselines};
 use crate::card;
-use crate::data::{DataDir, Tables, all_rows};
-use crate::effects::{self, Effects};
+use crate::data::{DataDir, Tables};
 use crate::error::{SimulationError, make_folder, write_file};
 use crate::evidence::{RECORD, RunDir};
 use crate::replay::{Replay, replay};
 use crate::scenario::Scenario;
-use crate::summary::{CurvePoint, Summary};
-use crate::trainers::{self, TrainerKind};
-use crate::{personal, report, statement, summary};
+use crate::summary::Summary;
+use crate::trainers::TrainerKind;
+use crate::{report, statement, summary};
+use meter::Meter;
 use summarise::summarise;
+use tester::Tester;
 
+pub use ahead::Ahead;
 pub use submitted::as_submitted;
 
 /// Name of the released model in a results folder.
@@ -41,14 +46,6 @@ pub const MODEL: &str = "model.safetensors";
 /// The files that every run has.
 pub const FILES: [&str; 7] =
     [MODEL, card::FILE, MARKDOWN, statement::FILE, RECORD, summary::FILE, report::FILE];
-
-/// Points of the learning curve, about.
-const CURVE_POINTS: u32 = 25;
-/// Training rounds that are measured besides: most is learned early.
-const EARLY: [u32; 5] = [1, 2, 3, 5, 8];
-/// The same on a pretrained model, whose every measurement costs as much as rounds of training: where it writes, and where it
-/// tells labels.
-const FEW_POINTS: [u32; 2] = [4, 10];
 
 /// What to finish.
 #[derive(Debug)]
@@ -103,14 +100,30 @@ pub fn finish(
     task: &Finish<'_>,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
+    finish_after(task, None, progress)
+}
+
+/// As [`finish`], with what was measured of the same job and test table during the run.
+///
+/// # Errors
+/// As [`finish`].
+pub fn finish_after(
+    task: &Finish<'_>,
+    ahead: Option<Ahead>,
+    progress: &mut dyn FnMut(&str),
+) -> Result<Summary, SimulationError> {
     let started = Instant::now();
     make_folder(task.out)?;
+    let (test, tester) = ahead.and_then(|ahead| ahead.end(progress)).unzip();
     progress("loading the tables");
-    let tables = task.data.load(&task.job.agencies, &task.job.data)?;
+    task.data.check(&task.job.agencies)?;
+    // Nothing else reads the agencies' records.
+    let agencies = if task.compares || task.with_trees { &task.job.agencies[..] } else { &[] };
+    let tables = task.data.load_beside(test, agencies, &task.job.data)?;
     let (summary, trees) = std::thread::scope(|scope| {
         // While the record is verified all cores but one have nothing to do.
         let trees = task.with_trees.then(|| scope.spawn(|| tree_comparison::train(task, &tables)));
-        let summary = conclude(task, &tables, progress);
+        let summary = conclude(task, (&tables, tester.flatten()), progress);
         let stopped = |_| Err(SimulationError::Trainer("the boosted trees broke off".into()));
         (summary, trees.map(|trees| trees.join().unwrap_or_else(stopped)))
     });
@@ -127,15 +140,19 @@ pub fn finish(
 /// Everything but the summary's own file, the report and [`Finish::with_trees`].
 fn conclude(
     task: &Finish<'_>,
-    tables: &Tables,
+    (tables, tester): (&Tables, Option<Tester>),
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
     let what = "verifying the record and replaying every round";
     progress(what);
-    let mut meter = Meter::new((task.trainer, task.job), tables)?;
+    let tester = tester.map_or_else(|| Tester::new(task.trainer, task.job, &tables.assets), Ok)?;
+    let (mut meter, records) = (Meter::new(tester, task.job, &tables.test), tables.test.len());
     let replayed = replay(task.run, |plan, state| {
-        progress(&format!("{what}: {} of {}", state.completed, plan.rounds));
-        meter.visit(plan, state)
+        let round = format!("{what}: {} of {}", state.completed, plan.rounds);
+        progress(&round);
+        meter.visit(plan, state, &mut |done| {
+            progress(&format!("{round}, measured on {done} of {records} test records"));
+        })
     })?;
     if replayed.job.spec() != task.job {
         return Err(SimulationError::Job {
@@ -145,7 +162,9 @@ fn conclude(
     }
     let last = match &replayed.job.plan().personal {
         Some(_) => meter.measure_agencies(task.run, &replayed)?,
-        None => meter.measure(&replayed.released())?,
+        None => meter.measure(&replayed.released(), &mut |done| {
+            progress(&format!("measuring the released model: {done} of {records} test records"));
+        })?,
     };
     let triggered = task.data.load_triggered(&task.job.data)?;
     let backdoor_success =
@@ -153,7 +172,7 @@ fn conclude(
     let canaries = match task.scenario.and_then(|scenario| scenario.canaries.as_ref()) {
         Some(canaries) => {
             progress("measuring what the model knows of made-up secrets");
-            let (trainer, known) = (meter.trainer.as_mut(), (task.data, &task.job.data));
+            let (trainer, known) = (meter.tester.trainer.as_mut(), (task.data, &task.job.data));
             let first = replayed.job.plan().layout.initial_parameters(task.job.training.seed);
             canaries.measure(trainer, [&first, replayed.state.released()], known)?
         }
@@ -198,162 +217,6 @@ fn compare(
         heard.iter().for_each(|(done, of)| progress(&format!("{what}: {done} of {of} models")));
         let stopped = |_| Err(SimulationError::Trainer("the comparisons broke off".into()));
         compared.join().unwrap_or_else(stopped)
-    })
-}
-
-/// Measures states on the test table as they come by.
-struct Meter<'a> {
-    trainer: Box<dyn Trainer>,
-    tables: &'a Tables,
-    data: &'a DataSpec,
-    curve: Vec<CurvePoint>,
-    /// Points of the curve, where measuring takes long.
-    few: Option<u32>,
-    /// The state that was measured last: the final one is often the released one.
-    known: Option<(Vec<f32>, Normalisation, Evaluation)>,
-}
-
-impl<'a> Meter<'a> {
-    fn new(
-        (kind, job): (TrainerKind, &'a JobSpec),
-        tables: &'a Tables,
-    ) -> Result<Self, SimulationError> {
-        let JobSpec { data, model, .. } = job;
-        let trainer = trainers::make_alone(kind, (model, data), &tables.assets);
-        let trainer = trainer.map_err(SimulationError::Trainer)?;
-        let [writing, labels] = FEW_POINTS;
-        let few = match model {
-            ModelSpec::Pretrained(_) => Some(writing),
-            ModelSpec::Encoder(Encoder { base: Some(_), .. }) => Some(labels),
-            _ => None,
-        };
-        Ok(Self { trainer, tables, data, curve: Vec::new(), few, known: None })
-    }
-
-    fn visit(&mut self, plan: &Plan, state: &ModelState) -> Result<(), SimulationError> {
-        // Of tensors that stay at the agencies only the last are known.
-        if plan.personal.is_some() {
-            return Ok(());
-        }
-        let Some(before) = state.completed.checked_sub(1) else {
-            return self.visit_first(plan, state);
-        };
-        // Measuring a model leaves it as it was.
-        let before = plan.operation(before).map(|planned| planned.operation);
-        let measured = before.is_some_and(|kind| kind.measures() || kind.compares_groups());
-        if measured { Ok(()) } else { self.visit_trained(plan, state) }
-    }
-
-    /// Where nothing comes before training the first state can be measured.
-    fn visit_first(&mut self, plan: &Plan, state: &ModelState) -> Result<(), SimulationError> {
-        let trains = plan.operation(0).is_some_and(|o| o.operation.trains());
-        if trains { self.visit_trained(plan, state) } else { Ok(()) }
-    }
-
-    fn visit_trained(&mut self, plan: &Plan, state: &ModelState) -> Result<(), SimulationError> {
-        let (trained, training) =
-            (plan.schedule.trained_in(state.completed), plan.schedule.training);
-        let is_early = self.few.is_none() && EARLY.contains(&trained);
-        let every = training.div_ceil(self.few.unwrap_or(CURVE_POINTS)).max(1);
-        if trained.is_multiple_of(every) || is_early || trained == training {
-            let measured = self.measure(state)?;
-            self.note(state.completed, &measured)?;
-        }
-        Ok(())
-    }
-
-    /// A point of the learning curve.
-    fn note(&mut self, round: u32, measured: &Evaluation) -> Result<(), SimulationError> {
-        self.curve.push(CurvePoint {
-            round,
-            test_auc: auc(self.data, measured)?,
-            test_accuracy: accuracy(self.data, measured)?,
-            test_explained: match self.data.label.is_number() {
-                true => Some(explained(measured)?),
-                false => None,
-            },
-            test_log_loss: defined("loss", measured.log_loss)?,
-        });
-        Ok(())
-    }
-
-    /// The mean over the agencies' models, each with the tensors that it keeps for itself.
-    fn measure_agencies(
-        &mut self,
-        run: &RunDir,
-        replayed: &Replay,
-    ) -> Result<Evaluation, SimulationError> {
-        let mut each = Vec::new();
-        for parameters in personal::models(run, replayed)?.into_values() {
-            each.push(self.measure(&ModelState { parameters, ..replayed.state.clone() })?);
-        }
-        let records = self.tables.test.len();
-        let mean = Evaluation { records, ..personal::together(&each) };
-        self.note(replayed.state.completed, &mean)?;
-        Ok(mean)
-    }
-
-    /// The share of these records that get their label, which is that of a backdoor; the mean over the agencies'
-    /// models, where each has its own.
-    fn backdoor(
-        &mut self,
-        run: &RunDir,
-        replayed: &Replay,
-        triggered: &Dataset,
-    ) -> Result<f64, SimulationError> {
-        let models = released(run, replayed)?;
-        let count = models.len() as f64;
-        let right = models.into_iter().map(|parameters| {
-            let state = ModelState { parameters, ..replayed.state.clone() };
-            defined("accuracy", self.measure_on(triggered, &state)?.accuracy)
-        });
-        Ok(right.sum::<Result<f64, _>>()? / count)
-    }
-
-    /// What matters to the released model; to the agencies' models together, where each has its own.
-    fn effects(
-        &mut self,
-        task: &Finish<'_>,
-        replayed: &Replay,
-    ) -> Result<Option<Effects>, SimulationError> {
-        let (models, norm) = (released(task.run, replayed)?, &replayed.state.normalisation);
-        let (trainer, model) = (self.trainer.as_mut(), &replayed.job.spec().model);
-        effects::measure(trainer, (model, self.data), &models, &self.tables.test, norm)
-            .map_err(|e| SimulationError::Trainer(e.to_string()))
-    }
-
-    fn measure(&mut self, state: &ModelState) -> Result<Evaluation, SimulationError> {
-        let ModelState { parameters, normalisation, .. } = state;
-        if let Some((of, norm, found)) = &self.known
-            && (of, norm) == (parameters, normalisation)
-        {
-            return Ok(*found);
-        }
-        let tables = self.tables;
-        let found = self.measure_on(&tables.test, state)?;
-        self.known = Some((parameters.clone(), normalisation.clone(), found));
-        Ok(found)
-    }
-
-    fn measure_on(
-        &mut self,
-        table: &Dataset,
-        state: &ModelState,
-    ) -> Result<Evaluation, SimulationError> {
-        let (trainer, rows) = (self.trainer.as_mut(), all_rows(table));
-        // Agencies have ended; each record is computed by itself, whatever the number of threads.
-        trainers::with_all_cores(|| {
-            evaluate(trainer, &state.parameters, table, &rows, &state.normalisation)
-        })
-        .map_err(|e| SimulationError::Trainer(e.to_string()))
-    }
-}
-
-/// The parameters of the released model, or of each agency's, where it has its own.
-fn released(run: &RunDir, replayed: &Replay) -> Result<Vec<Vec<f32>>, SimulationError> {
-    Ok(match &replayed.job.plan().personal {
-        Some(_) => personal::models(run, replayed)?.into_values().collect(),
-        None => vec![replayed.state.released().to_vec()],
     })
 }
 

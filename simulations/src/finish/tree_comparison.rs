@@ -6,7 +6,7 @@ use toml::{Table, Value};
 use tributary_job::{JobSpec, Plan};
 use tributary_training::Evaluation;
 
-use super::{Finish, Meter};
+use super::{Finish, Meter, Tester};
 use crate::conditions::Conditions;
 use crate::data::Tables;
 use crate::error::SimulationError;
@@ -50,8 +50,9 @@ pub(super) fn train(task: &Finish<'_>, tables: &Tables) -> Result<Option<f64>, S
     let folder = tempfile::tempdir().map_err(SimulationError::io(&std::env::temp_dir()))?;
     let run = outcome.evidence.write(folder.path())?;
     let replayed = replay(&run, |_, _| Ok::<_, SimulationError>(()))?;
-    let mut meter = Meter::new((task.trainer, &job), tables)?;
-    Ok(quality(&meter.measure(&replayed.released())?))
+    let mut meter =
+        Meter::new(Tester::new(task.trainer, &job, &tables.assets)?, &job, &tables.test);
+    Ok(quality(&meter.measure(&replayed.released(), &mut |_| {})?))
 }
 
 /// By what models are compared.

@@ -4,6 +4,7 @@ use std::marker::PhantomData;
 
 use tch::Tensor;
 use tributary_job::family::{self, Family as _, NormKind};
+use tributary_training::trainer::WINDOWS_AT_ONCE;
 use tributary_training::{Batch, Rows, TokenLosses, TrainerError};
 
 use super::{token_losses, windows};
@@ -44,6 +45,24 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
         targets: &Tensor,
     ) -> Result<(Tensor, Tensor), PrivateError> {
         Ok((self.logits(tape, tokens)?, targets.shallow_clone()))
+    }
+
+    /// What each of some windows `[B, T]` loses; they may be computed together.
+    ///
+    /// # Errors
+    /// As [`logits`](Self::logits).
+    fn batched_losses(
+        &self,
+        tape: &mut Tape<'_>,
+        tokens: &Tensor,
+        targets: &Tensor,
+    ) -> Result<Vec<TokenLosses>, PrivateError> {
+        let rows = tokens.f_split(1, 0)?.into_iter().zip(targets.f_split(1, 0)?);
+        let one = |(tokens, targets): (Tensor, Tensor)| {
+            let (logits, targets) = self.answers(tape, &tokens, &targets)?;
+            token_losses(&logits, &targets)
+        };
+        rows.map(one).collect()
     }
 }
 
@@ -176,6 +195,20 @@ impl<N: CausalNetwork> Family for Decoders<N> {
             }
             _ => Err(PrivateError::Examples("a window without its targets".into())),
         })
+    }
+
+    fn batched_window_losses(
+        &self,
+        core: &Core<Scaled<N>>,
+        rows: Rows<'_>,
+    ) -> Result<Vec<TokenLosses>, TrainerError> {
+        let windows = windows::of(rows, self.tokens);
+        let groups =
+            core.in_groups(&windows, WINDOWS_AT_ONCE, |network, tape, inputs| match inputs {
+                [tokens, targets] => network.network.batched_losses(tape, tokens, targets),
+                _ => Err(PrivateError::Examples("windows without their targets".into())),
+            })?;
+        Ok(groups.into_iter().flatten().collect())
     }
 
     fn next_logits(

@@ -9,7 +9,7 @@ use tch::{Device, Tensor, no_grad};
 use tributary_job::family::pretrained::{DecoderKind, DecoderNetwork, Resolved};
 use tributary_job::family::{Family as _, Pretrained};
 use tributary_training::checkpoint::Checkpoint;
-use tributary_training::{Assets, TrainerError};
+use tributary_training::{Assets, TokenLosses, TrainerError};
 
 use super::decoder::{CausalNetwork, Decoders, Scaled};
 use crate::compute;
@@ -138,6 +138,15 @@ impl CausalNetwork for PretrainedDecoder {
             _ => self.read(tape, tokens)?.f_select(1, -1)?,
         };
         self.told(tape, &value)
+    }
+
+    fn batched_losses(
+        &self,
+        tape: &mut Tape<'_>,
+        tokens: &Tensor,
+        targets: &Tensor,
+    ) -> Result<Vec<TokenLosses>, PrivateError> {
+        self.losses(tape, tokens, targets)
     }
 
     fn answers(

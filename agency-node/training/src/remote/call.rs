@@ -11,7 +11,7 @@ use tributary_job::spec::ModelSpec;
 use crate::compute::Compute;
 use crate::trainer::TrainerError;
 
-/// Changes with every change of what crosses: both ends are installed together, and a program of another
+/// Changes whenever one end would misread what the other sends: both ends are installed together, and a program of another
 /// version is refused.
 pub(super) const VERSION: u32 = 3;
 
@@ -55,6 +55,9 @@ pub struct Network {
 pub(super) struct Call {
     pub(super) network: Network,
     pub(super) method: Method,
+    /// Whether windows may be computed together; a program that does not know this computes each by itself.
+    #[serde(default)]
+    pub(super) batched: bool,
     /// Threads of this call in place of [`Compute::threads`].
     pub(super) threads: Option<NonZeroUsize>,
     /// Number of parameters, f32.

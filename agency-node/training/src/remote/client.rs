@@ -44,6 +44,7 @@ struct Arguments<'a> {
     rows: Rows<'a>,
     labels: &'a [f32],
     units: Option<&'a [u32]>,
+    batched: bool,
 }
 
 /// What came back.
@@ -80,10 +81,11 @@ impl RemoteTrainer {
     }
 
     fn ask(&mut self, arguments: Arguments<'_>) -> Result<Response, TrainerError> {
-        let Arguments { method, parameters, rows, labels, units } = arguments;
+        let Arguments { method, parameters, rows, labels, units, batched } = arguments;
         let call = |threads: Option<NonZeroUsize>| Call {
             network: self.network.clone(),
             method,
+            batched,
             threads,
             parameters: parameters.len(),
             values: rows.values().len(),
@@ -121,6 +123,26 @@ impl RemoteTrainer {
         }
     }
 
+    fn losses(
+        &mut self,
+        parameters: &[f32],
+        windows: Rows<'_>,
+        batched: bool,
+    ) -> Result<Vec<TokenLosses>, TrainerError> {
+        self.check(parameters, windows)?;
+        match self.ask(Arguments {
+            batched,
+            ..Arguments::of(Method::WindowLosses, parameters, windows)
+        })? {
+            Response::Losses(losses) if losses.len() == 3 * windows.len() => {
+                let of =
+                    |v: &[f64]| TokenLosses { nats: v[0], tokens: v[1] as u64, right: v[2] as u64 };
+                Ok(losses.chunks_exact(3).map(of).collect())
+            }
+            _ => Err(foreign()),
+        }
+    }
+
     fn check(&self, parameters: &[f32], rows: Rows<'_>) -> Result<(), TrainerError> {
         check_call(self.dimension, self.network.inputs, parameters, rows)
     }
@@ -128,12 +150,12 @@ impl RemoteTrainer {
 
 impl<'a> Arguments<'a> {
     fn of(method: Method, parameters: &'a [f32], rows: Rows<'a>) -> Self {
-        Self { method, parameters, rows, labels: &[], units: None }
+        Self { method, parameters, rows, labels: &[], units: None, batched: false }
     }
 
     fn with(method: Method, parameters: &'a [f32], batch: &Batch<'a>) -> Self {
         let (rows, labels, units) = (batch.rows(), batch.labels(), batch.units());
-        Self { method, parameters, rows, labels, units }
+        Self { method, parameters, rows, labels, units, batched: false }
     }
 }
 
@@ -245,7 +267,8 @@ impl Trainer for RemoteTrainer {
                 let rows = Rows::new(&values, self.network.inputs)?;
                 let method = Method::Descend { learning_rate };
                 let (labels, units) = (&labels[..], Some(&lengths[..]));
-                let arguments = Arguments { method, parameters, rows, labels, units };
+                let arguments =
+                    Arguments { method, parameters, rows, labels, units, batched: false };
                 match self.ask(arguments)? {
                     Response::Numbers(moved) if moved.len() == parameters.len() => {
                         parameters.copy_from_slice(&moved);
@@ -282,16 +305,15 @@ impl Trainer for RemoteTrainer {
         parameters: &[f32],
         windows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        self.check(parameters, windows)?;
-        let arguments = Arguments::of(Method::WindowLosses, parameters, windows);
-        match self.ask(arguments)? {
-            Response::Losses(losses) if losses.len() == 3 * windows.len() => {
-                let of =
-                    |v: &[f64]| TokenLosses { nats: v[0], tokens: v[1] as u64, right: v[2] as u64 };
-                Ok(losses.chunks_exact(3).map(of).collect())
-            }
-            _ => Err(foreign()),
-        }
+        self.losses(parameters, windows, false)
+    }
+
+    fn batched_window_losses(
+        &mut self,
+        parameters: &[f32],
+        windows: Rows<'_>,
+    ) -> Result<Vec<TokenLosses>, TrainerError> {
+        self.losses(parameters, windows, true)
     }
 
     fn window_tokens(&self) -> usize {

@@ -9,6 +9,7 @@ mod descent;
 mod find;
 mod frame;
 mod program;
+mod queue;
 mod server;
 #[cfg(test)]
 mod tests;

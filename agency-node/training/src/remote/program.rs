@@ -18,6 +18,7 @@ use crate::compute::{Compute, Device, Precision};
 use super::call::{Start, Started, VERSION};
 use super::find::{self, Libtorch};
 use super::frame;
+use super::queue::Queue;
 
 /// Variables that the program gets from this process, if they are set.
 const PASSED: [&str; 6] =
@@ -75,6 +76,8 @@ pub struct Process {
     first: Mutex<State>,
     /// Those that work beside it.
     further: Vec<Mutex<State>>,
+    /// Calls that wait for one of them.
+    queue: Queue,
 }
 
 #[derive(Debug, Default)]
@@ -99,7 +102,7 @@ struct Alive {
 impl Process {
     /// Of a program that is started with the first call.
     pub fn new(program: Program) -> Self {
-        Self { program, first: Mutex::default(), further: Vec::new() }
+        Self { program, first: Mutex::default(), further: Vec::new(), queue: Queue::default() }
     }
 
     /// The same with up to so many processes at a time, for as many threads that ask.
@@ -120,7 +123,7 @@ impl Process {
         let says = Running { device: String::new(), sandbox: String::new() };
         let alive = Some(Alive { child: None, stream, _life: None, says });
         let first = Mutex::new(State { alive, lost: Default::default(), answers: 0 });
-        Self { program, first, further: Vec::new() }
+        Self { first, ..Self::new(program) }
     }
 
     /// Starts it if it does not run, and says what it computes on.
@@ -139,6 +142,7 @@ impl Process {
         &self,
         exchange: impl Fn(&mut UnixStream, Option<NonZeroUsize>) -> io::Result<T>,
     ) -> Result<T, ProcessError> {
+        let _turn = self.queue.enter(1 + self.further.len());
         let mut state = self.free();
         if state.lost.0 >= LOST {
             let why = &state.lost.1;

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use tributary_engine::engine::AgencyModel;
 use tributary_engine::engine::unmasked::UnmaskedJob;
-use tributary_job::{Job, ModelState, OperationPlan};
+use tributary_job::{Job, ModelState, OperationPlan, Plan};
 use tributary_round::RoundEntry;
 use tributary_secagg::{Digest, Identity};
 
@@ -34,14 +34,17 @@ pub fn run(
     kept: &mut KeptRounds,
     observe: &mut dyn FnMut(&RoundEntry),
     doing: &mut dyn FnMut(&str),
+    show: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
     let mut federation = Federation::new(setup, doing)?;
     if !federation.go_on(kept) {
         kept.forget();
         federation = Federation::new(setup, doing)?;
     }
+    show(federation.job.job().plan(), &federation.state);
     while let Some(operation) = federation.next() {
         federation.attempt(&operation, None, observe, doing)?;
+        show(federation.job.job().plan(), &federation.state);
         federation.keep(kept, false)?;
     }
     federation.keep(kept, true)?;

@@ -7,7 +7,7 @@ use tributary_dp::SecretRng;
 use tributary_engine::engine::unmasked::{self, Addend, UnmaskedJob};
 use tributary_job::{ModelState, OperationPlan};
 use tributary_secagg::Digest;
-use tributary_training::{Dataset, Trainer};
+use tributary_training::{Dataset, KeptTokenizers, Trainer};
 
 use super::super::node::derive;
 use super::super::{Setup, threads};
@@ -148,6 +148,7 @@ pub fn load(
     doing: &mut dyn FnMut(&str),
 ) -> Result<Vec<Dataset>, SimulationError> {
     let (names, assets) = (&setup.job.agencies, setup.data.assets());
+    let _tokenizers = KeptTokenizers::begin();
     let next = AtomicUsize::new(0);
     let (answers, answered) = mpsc::channel();
     let mut loaded: Vec<Option<Dataset>> = names.iter().map(|_| None).collect();

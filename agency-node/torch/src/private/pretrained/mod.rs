@@ -3,6 +3,7 @@
 //! Tensors have the names of their checkpoints. No dropout. Knows no file.
 
 mod block;
+mod losses;
 mod past;
 
 use std::sync::{Mutex, PoisonError};

@@ -47,3 +47,60 @@ fn maps_in_bfloat16_give_the_same_products() {
     let far = exact.iter().zip(&converted).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
     assert!(far > 0.0 && far < 0.05 * largest, "{far} of {largest}");
 }
+
+/// With more texts and tokens than go through at a time, and with logits that are all equal.
+#[test]
+fn texts_lose_together_what_each_loses_by_itself() {
+    const CONTEXT: usize = 12;
+    let llama = serde_json::json!({
+        "model_type": "llama", "hidden_size": 32, "num_attention_heads": 4, "num_key_value_heads": 2, "num_hidden_layers": 2,
+        "intermediate_size": 48, "vocab_size": 29, "max_position_embeddings": 16, "rms_norm_eps": 1e-5, "hidden_act": "silu",
+    });
+    let gpt2 = serde_json::json!({
+        "model_type": "gpt2", "n_embd": 32, "n_head": 4, "n_layer": 2, "vocab_size": 29, "n_positions": 16,
+        "layer_norm_epsilon": 1e-5, "activation_function": "gelu_new",
+    });
+    for (config, size) in [(&llama, 0.3), (&gpt2, 0.3), (&gpt2, 0.0)] {
+        let mut parameters = Parameters::new(Kind::Float, 1);
+        let decoder =
+            PretrainedDecoder::new(&mut parameters, &DecoderNetwork::describe(config).unwrap())
+                .unwrap();
+        let values: Vec<f32> =
+            (0..parameters.dimension()).map(|i| size * ((i * i % 1009) as f32).sin()).collect();
+        parameters.set_flat(&values).unwrap();
+        parameters.freeze_all();
+        let mut tape = Tape::plain(&parameters);
+        let (mut tokens, mut targets, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
+        // Places that are learned; the fifth and the sixth text, which go through together, have none.
+        for (row, learned) in [0..12, 3..5, 0..1, 6..11, 0..0, 0..0, 2..9].into_iter().enumerate() {
+            let text: Vec<i64> = (0..CONTEXT).map(|i| ((i * 7 + row * 3) % 29) as i64).collect();
+            let value = decoder.read(&mut tape, &Tensor::from_slice(&text).unsqueeze(0)).unwrap();
+            let chances = decoder
+                .told(&mut tape, &value)
+                .unwrap()
+                .squeeze_dim(0)
+                .log_softmax(1, Kind::Double);
+            let (mut nats, mut right) = (0.0, 0);
+            for place in 0..CONTEXT as i64 {
+                let best = chances.get(place).argmax(0, false).int64_value(&[]);
+                let target = if place % 2 == 0 { best } else { (place * 5 + row as i64) % 29 };
+                let is_learned = learned.contains(&place);
+                targets.push(if is_learned { target } else { -100 });
+                if is_learned {
+                    nats -= chances.double_value(&[place, target]);
+                    right += u64::from(target == best);
+                }
+            }
+            tokens.extend(text);
+            wanted.push((nats, learned.count() as u64, right));
+        }
+        let [tokens, targets] =
+            [tokens, targets].map(|all| Tensor::from_slice(&all).view([-1, CONTEXT as i64]));
+        let found = decoder.losses(&mut tape, &tokens, &targets).unwrap();
+        assert_eq!(found.len(), wanted.len());
+        for (found, (nats, tokens, right)) in found.iter().zip(wanted) {
+            assert_eq!((found.tokens, found.right), (tokens, right), "{config} {size}");
+            assert!((found.nats - nats).abs() < 1e-4, "{} {nats}", found.nats);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! What several texts lose, computed together and without gradients.
+//!
+//! A short text spends most of its time on fetching the base's weights; here many share that. Logits are made for a part of
+//! the vocabulary at a time, which stays in the cache. Not for records of an agency: the last bits depend on the company.
+
+use tch::{Kind, Tensor};
+use tributary_training::TokenLosses;
+
+use super::PretrainedDecoder;
+use crate::private::ops::linear;
+use crate::private::{PrivateError, Tape};
+
+/// Places of all texts that go through the blocks at a time, unless one text has more.
+const PLACES: usize = if cfg!(test) { 40 } else { 1024 };
+
+/// Tokens of the vocabulary whose logits are made at a time.
+const TOKENS: i64 = if cfg!(test) { 8 } else { 2048 };
+
+/// Products of matrices are fastest where their rows are a multiple of this.
+const ROWS: usize = 16;
+
+impl PretrainedDecoder {
+    /// Of each row of tokens `[B, T]` with targets `[B, T]`, of which those below 0 count nothing.
+    ///
+    /// # Errors
+    /// As [`read`](Self::read).
+    pub fn losses(
+        &self,
+        tape: &mut Tape<'_>,
+        tokens: &Tensor,
+        targets: &Tensor,
+    ) -> Result<Vec<TokenLosses>, PrivateError> {
+        let context = tokens.size().last().map_or(1, |size| *size as usize).max(1);
+        let targets = Vec::<i64>::try_from(targets.f_flatten(0, -1)?)?;
+        let rows: Vec<&[i64]> = targets.chunks_exact(context).collect();
+        let longest = |rows: &[&[i64]]| {
+            let ends = rows.iter().filter_map(|row| row.iter().rposition(|target| *target >= 0));
+            ends.max().map(|last| last + 1)
+        };
+        let mut out = vec![TokenLosses::default(); rows.len()];
+        let at_once = 1usize << (PLACES / longest(&rows).unwrap_or(1)).max(1).ilog2();
+        for (number, (rows, out)) in rows.chunks(at_once).zip(out.chunks_mut(at_once)).enumerate() {
+            let Some(least) = longest(rows) else { continue };
+            let fits = |length: &usize| (length * rows.len()).is_multiple_of(ROWS);
+            let length = (least..context).find(fits).unwrap_or(context);
+            let own = tokens.f_narrow(0, (number * at_once) as i64, rows.len() as i64)?;
+            let value = self.read(tape, &own.f_narrow(1, 0, length as i64)?)?.f_flatten(0, 1)?;
+            let all = rows.iter().flat_map(|row| &row[..length]).copied();
+            let (places, targets): (Vec<i64>, Vec<i64>) =
+                (0..).zip(all).filter(|(_, target)| *target >= 0).unzip();
+            for (place, (nats, is_right)) in
+                places.iter().zip(self.at(tape, &value, &places, &targets)?)
+            {
+                let own = &mut out[*place as usize / length];
+                own.nats += nats;
+                own.tokens += 1;
+                own.right += u64::from(is_right);
+            }
+        }
+        Ok(out)
+    }
+
+    /// The cross-entropy at some rows of `value` `[.., width]`, and whether the target is the most probable token.
+    fn at(
+        &self,
+        tape: &Tape<'_>,
+        value: &Tensor,
+        places: &[i64],
+        targets: &[i64],
+    ) -> Result<Vec<(f64, bool)>, PrivateError> {
+        let parameters = tape.parameters();
+        let filled = |values: &[i64]| {
+            let mut values = values.to_vec();
+            values.resize(values.len().next_multiple_of(ROWS), 0);
+            Tensor::f_from_slice(&values)?.f_to(parameters.device())
+        };
+        let (value, wanted) =
+            (value.f_index_select(0, &filled(places)?)?, filled(targets)?.f_unsqueeze(1)?);
+        let weight = parameters.value(self.output.unwrap_or(self.tokens))?;
+        let mut totals = vec![Total::NONE; places.len()];
+        for (first, weight) in (0i64..).step_by(TOKENS as usize).zip(weight.f_split(TOKENS, 0)?) {
+            let size = weight.size().first().copied().unwrap_or(1);
+            let mut logits = linear::forward(&value, &weight, None, parameters.products())?;
+            let own =
+                logits.f_gather(1, &wanted.f_sub_scalar(first)?.f_clamp(0, size - 1)?, false)?;
+            let most = logits.f_amax([1], true)?;
+            let [own, largest] = [&own, &most].map(crate::tensors::to_f32);
+            let (own, largest) = (own?, largest?);
+            // Where the largest stands is slow to find, and matters only where the target's logit is as large.
+            let mut first_largest = Vec::with_capacity(places.len());
+            for (row, target) in targets.iter().enumerate() {
+                let may_be = (first..first + size).contains(target) && own[row] == largest[row];
+                let place =
+                    || logits.f_select(0, row as i64)?.f_argmax(0, false)?.f_int64_value(&[]);
+                first_largest.push(may_be && first + place()? == *target);
+            }
+            let sums = logits.f_sub_(&most)?.f_exp_()?.f_sum_dim_intlist(1, false, None::<Kind>)?;
+            for (row, (total, sum)) in
+                totals.iter_mut().zip(crate::tensors::to_f32(&sums)?).enumerate()
+            {
+                total.add(f64::from(largest[row]), f64::from(sum), first_largest[row]);
+                if (first..first + size).contains(&targets[row]) {
+                    total.target = f64::from(own[row]);
+                }
+            }
+        }
+        Ok(totals
+            .iter()
+            .map(|total| (total.most + total.sum.ln() - total.target, total.is_right))
+            .collect())
+    }
+}
+
+/// The softmax of one place over the tokens so far (Milakov and Gimelshein 2018, "Online normalizer calculation for softmax").
+#[derive(Clone)]
+struct Total {
+    /// The largest logit, and the sum of `exp(logit - most)`.
+    most: f64,
+    sum: f64,
+    /// The target's logit, and whether it is the first of the largest.
+    target: f64,
+    is_right: bool,
+}
+
+impl Total {
+    const NONE: Self =
+        Self { most: f64::NEG_INFINITY, sum: 0.0, target: f64::NAN, is_right: false };
+
+    /// Takes the same of further tokens.
+    fn add(&mut self, most: f64, sum: f64, is_right: bool) {
+        if most > self.most {
+            self.sum = self.sum * (self.most - most).exp() + sum;
+            (self.most, self.is_right) = (most, is_right);
+        } else {
+            self.sum += sum * (most - self.most).exp();
+        }
+    }
+}
