@@ -11,6 +11,7 @@ use tributary_daemon::signing_key;
 use tributary_dp::SecretRng;
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_secagg::{Identity, VerifyingKey};
+use tributary_training::query::pushdown::Counted;
 use tributary_training::remote::Program;
 use tributary_training::{Assets, DataError, TrainerKind};
 use tributary_transport::NodeCredentials;
@@ -241,9 +242,15 @@ fn problem_of(path: &Path, error: DataError) -> DatasetProblem {
 fn counter(records: Result<Records, String>, watch: Watch) -> QueryCounter {
     Box::new(move |spec: &QuerySpec, hidden: &[String], grid: Grid, rng: &mut SecretRng| {
         let records = records.as_ref().map_err(Clone::clone)?;
-        let counted = records.count(spec, hidden, grid, rng);
-        let counted = counted.map_err(|error| problem_of(records.path(), error))?;
-        watch.found(counted.rows);
+        let counted = records.count_at_source(spec, hidden, grid, rng);
+        let Counted { sums: counted, is_whole, received } =
+            counted.map_err(|error| problem_of(records.path(), error))?;
+        if let Some(rows) = received {
+            tracing::debug!(path = %records.path().display(), rows, "from the database for a question");
+        }
+        if is_whole {
+            watch.found(counted.rows);
+        }
         if counted.unread > 0 {
             // For this log alone: the number depends on the records.
             tracing::warn!(

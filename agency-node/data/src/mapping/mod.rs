@@ -12,6 +12,7 @@ mod fields;
 mod missing;
 mod rule;
 mod table;
+mod unchanged;
 mod units;
 
 #[cfg(test)]

@@ -161,6 +161,11 @@ impl Rule {
         !renamed || changed || self.has_comma()
     }
 
+    /// Whether a cell that is not missing stays as it is.
+    pub(super) fn only_renames(&self) -> bool {
+        matches!(self.origin, Origin::Column(_)) && !self.merges()
+    }
+
     /// Whether it has a code table.
     pub(super) fn has_codes(&self) -> bool {
         self.codes.is_some()

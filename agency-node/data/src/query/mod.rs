@@ -13,6 +13,7 @@ mod condition;
 mod draw;
 mod persons;
 mod profile;
+pub mod pushdown;
 mod sums;
 pub mod survey;
 

@@ -4,6 +4,7 @@
 //! can be opened must not depend on a cell: see [`crate::source`].
 
 mod columns;
+mod pushdown;
 mod unsettled;
 
 use std::fmt;
@@ -17,6 +18,7 @@ use tributary_job::spec::DataSpec;
 pub use self::columns::ColumnContent;
 pub use self::unsettled::{numbers_of_job, numbers_of_question};
 use crate::mapping::{Mapped, Mapping};
+use crate::query::pushdown::Database;
 use crate::query::{QuerySums, check_hidden, count};
 use crate::report::Report;
 use crate::source::survey::{Findings, bad_files, select_all, survey};
@@ -51,6 +53,14 @@ pub trait Origin: fmt::Debug + Send + Sync {
     /// # Errors
     /// If they cannot be read to the end, or there is no room for them.
     fn fetch(&self, path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError>;
+
+    /// The same rows in a database that works on questions, if they are in one.
+    ///
+    /// # Errors
+    /// If it cannot be reached.
+    fn database(&self, _path: &Path) -> Result<Option<Box<dyn Database>>, DataError> {
+        Ok(None)
+    }
 }
 
 /// A dataset's records.

@@ -20,7 +20,7 @@ mod restored;
 pub(crate) mod row;
 pub mod survey;
 mod table;
-mod zone;
+pub(crate) mod zone;
 
 #[cfg(test)]
 mod tests;

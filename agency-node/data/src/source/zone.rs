@@ -3,6 +3,7 @@
 //! A moment that says how far its clock is from UTC, or a column of instants, is the same moment in every format; what
 //! hour and day it was depends on where. One setting says so for a whole dataset, and UTC counts without it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use tributary_value::calendar::{DAY, Moment, time_of_day};
@@ -45,6 +46,34 @@ impl Zone {
     pub(crate) fn wall(&self, instant: i64) -> i64 {
         let local = self.0.as_ref().and_then(|zone| zone.find_local_time_type(instant).ok());
         instant.saturating_add(local.map_or(0, |local| i64::from(local.ut_offset())))
+    }
+
+    /// From which instant on the clock is how many seconds ahead of UTC, within these instants; nothing for UTC.
+    pub(crate) fn offsets(&self, instants: Range<i64>) -> Vec<(i64, i64)> {
+        let Some(zone) = &self.0 else { return Vec::new() };
+        let offset = |instant: i64| self.wall(instant) - instant;
+        // Behind the listed changes a yearly rule goes on, whose changes are more than a day apart.
+        let listed = TimeZone::as_ref(zone)
+            .transitions()
+            .iter()
+            .map(tz::timezone::Transition::unix_leap_time);
+        let days = instants.clone().step_by(DAY as usize).chain([instants.end - 1]);
+        let mut looks: Vec<i64> = listed.filter(|at| instants.contains(at)).chain(days).collect();
+        looks.sort_unstable();
+        let mut offsets = vec![(instants.start, offset(instants.start))];
+        for (before, now) in looks.iter().zip(looks.iter().skip(1)) {
+            let ahead = offset(*now);
+            if offsets.last().is_some_and(|(_, last)| *last != ahead) {
+                offsets.push((first_where(*before..*now, |at| offset(at) == ahead), ahead));
+            }
+        }
+        offsets
+    }
+
+    /// Seconds that the clock is from UTC at most.
+    pub(crate) fn farthest(&self) -> i64 {
+        // No named zone ever was a day away.
+        self.0.as_ref().map_or(0, |_| self.wall(0).abs().max(DAY))
     }
 
     /// A moment by this zone's clock, of one by a clock that is so many seconds ahead of UTC, if that is known.
@@ -93,6 +122,20 @@ impl Zone {
         let is_instant = moment.seconds.is_some() && offset.is_some();
         is_instant.then(|| self.told(moment, offset).to_string())
     }
+}
+
+/// The first of these numbers from which on something holds, by bisection; else their end.
+pub(crate) fn first_where(numbers: Range<i64>, holds: impl Fn(i64) -> bool) -> i64 {
+    let Range { mut start, mut end } = numbers;
+    while start < end {
+        let middle = start.saturating_add_unsigned(start.abs_diff(end) / 2);
+        if holds(middle) {
+            end = middle;
+        } else {
+            start = middle + 1;
+        }
+    }
+    end
 }
 
 #[cfg(test)]

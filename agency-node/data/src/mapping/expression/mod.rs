@@ -97,6 +97,12 @@ impl Expression {
         &self.columns
     }
 
+    /// One that reads the same columns and always holds.
+    pub(crate) fn always(&self) -> Self {
+        let one = || Box::new(Node::Number(1.0));
+        Self { root: Node::Binary(Operator::Equal, one(), one()), ..self.clone() }
+    }
+
     /// Whether it is nothing but a column's name.
     pub(crate) fn is_column(&self) -> bool {
         matches!(self.root, Node::Column(_))

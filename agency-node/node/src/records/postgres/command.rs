@@ -1,4 +1,4 @@
-//! Where a command ends within the text of a query, by PostgreSQL's lexical rules.
+//! Where a command ends within the text of a query, and where its order begins, by PostgreSQL's lexical rules.
 //!
 //! Knows texts, names and comments and no grammar:
 //! <https://www.postgresql.org/docs/current/sql-syntax-lexical.html>.
@@ -13,6 +13,27 @@ pub(super) fn without_end(query: &str) -> &str {
         at += token(rest);
     }
     query
+}
+
+/// One command without the `ORDER BY` at its end, unless that may decide which rows there are.
+pub(super) fn without_order(query: &str) -> &str {
+    let (mut at, mut depth, mut end, mut last) = (0, 0_i64, query.len(), ("", 0));
+    while let Some(rest) = query.get(at..).filter(|rest| !rest.is_empty()) {
+        let word = rest.get(..token(rest)).unwrap_or(rest);
+        let is = |known: &&str| word.eq_ignore_ascii_case(known);
+        if ["limit", "offset", "fetch", "distinct"].iter().any(is) {
+            return query;
+        }
+        depth += i64::from(word == "(") - i64::from(word == ")");
+        if depth == 0 && is(&"by") && last.0.eq_ignore_ascii_case("order") {
+            end = last.1;
+        }
+        if !word.trim().is_empty() {
+            last = (word, at);
+        }
+        at += word.len();
+    }
+    query.get(..end).unwrap_or(query)
 }
 
 /// Bytes of the comment, text or word that begins here, or of one character. What nothing closes goes on to the end.
@@ -82,6 +103,23 @@ fn escaped(text: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_order_is_left_out_where_it_chooses_no_rows() {
+        for rest in ["SELECT a FROM t ", "SELECT 'limit', rank() OVER (ORDER BY a) FROM t -- c\n"] {
+            assert_eq!(without_order(rest), rest);
+            assert_eq!(without_order(&format!("{rest}order\n BY a, f(b) DESC")), rest);
+        }
+        for whole in [
+            "SELECT a FROM t ORDER BY a LIMIT 5",
+            "SELECT a FROM t ORDER BY a OFFSET 5",
+            "SELECT a FROM t ORDER BY a FETCH FIRST ROW ONLY",
+            "(SELECT DISTINCT ON (a) a, b FROM t) ORDER BY a, b",
+            "SELECT 'ORDER BY a', \"order\" by FROM t -- ORDER BY a",
+        ] {
+            assert_eq!(without_order(whole), whole);
+        }
+    }
 
     #[test]
     fn a_command_ends_at_a_semicolon_that_is_in_no_text_name_or_comment() {

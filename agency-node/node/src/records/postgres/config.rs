@@ -39,9 +39,23 @@ pub struct Config {
     /// Rows that are fetched at a time.
     #[serde(default = "fetch_rows")]
     pub fetch_rows: u32,
-    /// Longest that the database may work on one fetch, seconds.
+    /// Longest that the database may work on one fetch, or on the sums of a question, seconds.
     #[serde(default = "timeout")]
     pub statement_timeout_seconds: u32,
+    /// What the database does for a question; `sums` if left out.
+    pub questions: Option<Questions>,
+}
+
+/// What the database does for a question.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Questions {
+    /// Sends every row.
+    Rows,
+    /// Groups and sums all rows, whether they match or not.
+    Sums,
+    /// Groups and sums the rows that may match, which indexes find. Others can tell from the time roughly how many these are.
+    Indexed,
 }
 
 /// How the connection is protected.

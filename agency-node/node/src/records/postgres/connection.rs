@@ -12,6 +12,7 @@ use sqlx::{AssertSqlSafe, Column, ConnectOptions, Row as _};
 use super::command::without_end;
 use super::config::{Config, Tls};
 use super::connection_errors::shown;
+use super::types::Type;
 
 /// Longest that connecting may take.
 const CONNECT: Duration = Duration::from_secs(20);
@@ -38,8 +39,8 @@ pub fn forget_environment() {
 }
 
 /// Connects, begins a transaction that reads, and makes a cursor `records` of the query, of which nothing runs yet.
-/// Returns the names of its columns, too.
-pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<String>), String> {
+/// Returns the names and types of its columns, too.
+pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, Type)>), String> {
     let options = options(config)?;
     let connecting = tokio::time::timeout(CONNECT, options.connect()).await;
     let connection = connecting.map_err(|_| {
@@ -76,8 +77,10 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<String>),
     );
     let columns = sqlx::raw_sql(AssertSqlSafe(columns)).fetch_one(&mut connection).await;
     let columns = columns.map_err(|e| shown("the columns of the query", &e))?;
-    let names = columns.columns().iter().map(|column| column.name().to_owned()).collect();
-    Ok((connection, names))
+    let columns = columns.columns().iter().map(|column| {
+        (column.name().to_owned(), Type::of(column.type_info().oid().map_or(0, |oid| oid.0)))
+    });
+    Ok((connection, columns.collect()))
 }
 
 /// What the file says, and nothing else.

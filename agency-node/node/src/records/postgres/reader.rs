@@ -1,71 +1,149 @@
 //! The thread that drives the connection: fetches until the end, or until nobody wants more.
 
 use std::sync::mpsc::{Receiver, SyncSender};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use sqlx::postgres::{PgConnection, PgRow};
 use sqlx::{AssertSqlSafe, Column, Connection as _, Row as _, TypeInfo, ValueRef};
+use tokio_stream::StreamExt as _;
 use tributary_training::source::Row;
 
 use super::config::Config;
 use super::connection::open;
 use super::connection_errors::shown;
+use super::types::Type;
 
 /// Longest that a goodbye may take.
 const CLOSE: Duration = Duration::from_secs(5);
 
-type Names = SyncSender<Result<Vec<String>, String>>;
-type Batches = SyncSender<Result<Vec<Row>, String>>;
+/// The planner takes a class of numbers for as many groups as there are numbers, and would sort all rows. Compiling a
+/// thousand sums takes longer than they do, and no time limit ends it.
+const PLANNING: &str = "SAVEPOINT asked; SET LOCAL enable_sort = off; SET LOCAL jit = off";
 
-/// Connects, says which columns there are, waits for a choice among them, and sends rows. An empty
-/// batch ends it. Whoever has read enough drops the receiver.
-pub(super) fn run(config: &Config, names: &Names, choice: &Receiver<Vec<usize>>, rows: &Batches) {
+type Columns = SyncSender<Result<Vec<(String, Type)>, String>>;
+type Batches = SyncSender<Result<Vec<Row>, Failure>>;
+
+/// Which rows are wanted.
+pub(super) enum Ask {
+    /// These columns of the query, and nothing afterwards.
+    Columns(Vec<usize>),
+    /// Those of a statement, through a cursor: the time limit is that of each fetch. Nothing afterwards.
+    Cursor(String),
+    /// Those of a statement, which may have parallel workers as no cursor has.
+    Statement(String),
+}
+
+/// Why there are no more rows.
+pub(super) struct Failure {
+    pub(super) text: String,
+    /// The statement has failed or taken too long. Nobody has cancelled it, and the database is still there.
+    pub(super) is_given_up: bool,
+}
+
+/// Connects, says which columns there are, and sends the rows of what it is asked. An empty batch ends each. Whoever has
+/// read enough drops the receiver.
+pub(super) fn run(config: &Config, columns: &Columns, asks: &Receiver<Ask>, rows: &Batches) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
-            _ = names.send(Err(error.to_string()));
+            _ = columns.send(Err(error.to_string()));
             return;
         }
     };
-    let (mut connection, columns) = match runtime.block_on(open(config)) {
-        Ok((connection, columns)) => (connection, columns),
+    let (connection, found) = match runtime.block_on(open(config)) {
+        Ok(opened) => opened,
         Err(text) => {
-            _ = names.send(Err(text));
+            _ = columns.send(Err(text));
             return;
         }
     };
-    let places = names.send(Ok(columns)).ok().and_then(|()| choice.recv().ok());
-    let done = places.map(|places| runtime.block_on(fetch(&mut connection, config, &places, rows)));
+    _ = columns.send(Ok(found));
+    let mut reader = Reader { connection, config, rows };
+    let last = loop {
+        match asks.recv() {
+            Ok(Ask::Statement(statement)) => {
+                let done = runtime.block_on(reader.statement(statement));
+                _ = rows.send(done.map(|()| Vec::new()));
+            }
+            Ok(Ask::Cursor(statement)) => break Some(runtime.block_on(reader.cursor(&statement))),
+            Ok(Ask::Columns(places)) => {
+                break Some(runtime.block_on(reader.fetch("records", Some(&places))));
+            }
+            Err(_) => break None,
+        }
+    };
     // Before the last word, as the next reader may need the only connection of a pool.
-    runtime.block_on(leave(connection));
-    if let Some(done) = done {
+    runtime.block_on(leave(reader.connection));
+    if let Some(done) = last {
         _ = rows.send(done.map(|()| Vec::new()));
     }
 }
 
-async fn fetch(
-    connection: &mut PgConnection,
-    config: &Config,
-    places: &[usize],
-    rows: &Batches,
-) -> Result<(), String> {
-    let (next, mut count) = (format!("FETCH {} FROM records", config.fetch_rows), 0);
-    loop {
+struct Reader<'a> {
+    connection: PgConnection,
+    config: &'a Config,
+    rows: &'a Batches,
+}
+
+impl Reader<'_> {
+    async fn fetch(&mut self, cursor: &str, places: Option<&[usize]>) -> Result<(), Failure> {
+        let (next, mut count) = (format!("FETCH {} FROM {cursor}", self.config.fetch_rows), 0);
+        while self.send(next.clone(), places, &mut count).await? {}
+        Ok(())
+    }
+
+    async fn cursor(&mut self, statement: &str) -> Result<(), Failure> {
+        self.send(format!("DECLARE asked NO SCROLL CURSOR FOR {statement}"), None, &mut 0).await?;
+        self.fetch("asked", None).await
+    }
+
+    /// Leaves the transaction as it was, whether the statement fails or not.
+    async fn statement(&mut self, statement: String) -> Result<(), Failure> {
+        self.send(PLANNING.to_owned(), None, &mut 0).await?;
+        let done = self.send(statement, None, &mut 0).await;
+        let back = sqlx::raw_sql("ROLLBACK TO SAVEPOINT asked").execute(&mut self.connection);
+        let back = tokio::time::timeout(CLOSE, back).await.is_ok_and(|back| back.is_ok());
+        done.map(drop)
+            .map_err(|failure| Failure { is_given_up: failure.is_given_up && back, ..failure })
+    }
+
+    /// Runs commands and passes their rows on, with these columns or all; whether there were any, and they are wanted.
+    async fn send(
+        &mut self,
+        commands: String,
+        places: Option<&[usize]>,
+        count: &mut u64,
+    ) -> Result<bool, Failure> {
+        let (begun, before, mut batch) = (Instant::now(), *count, Vec::new());
+        let limit = Duration::from_secs(self.config.statement_timeout_seconds.into());
+        let failure = |error| Failure::of(&error, begun.elapsed() >= limit);
         // The simple protocol: every value comes as text, whatever its type.
-        let fetched = sqlx::raw_sql(AssertSqlSafe(next.clone())).fetch_all(&mut *connection);
-        let fetched = fetched.await.map_err(|e| shown("reading", &e))?;
-        if fetched.is_empty() {
-            return Ok(());
+        let mut fetched = sqlx::raw_sql(AssertSqlSafe(commands)).fetch(&mut self.connection);
+        while let Some(row) = fetched.next().await {
+            // Only with a further row in hand: the time limit of a fetch does not run while its batch waits.
+            if batch.len() >= self.config.fetch_rows as usize
+                && self.rows.send(Ok(std::mem::take(&mut batch))).is_err()
+            {
+                return Ok(false);
+            }
+            *count += 1;
+            batch.push(row.and_then(|row| cells(&row, places, *count)).map_err(failure)?);
         }
-        let mut batch = Vec::with_capacity(fetched.len());
-        for row in &fetched {
-            count += 1;
-            batch.push(cells(row, places, count)?);
-        }
-        if rows.send(Ok(batch)).is_err() {
-            return Ok(());
-        }
+        Ok(*count > before && self.rows.send(Ok(batch)).is_ok())
+    }
+}
+
+impl Failure {
+    fn of(error: &sqlx::Error, is_late: bool) -> Self {
+        let code = error.as_database_error().and_then(|error| error.code());
+        // Class 08 is the connection's. Class 57 is an operator's doing, or that of the time limit.
+        let is_given_up = code.is_some_and(|code| match code.get(..2) {
+            Some("08") => false,
+            Some("57") => is_late && code == "57014",
+            _ => true,
+        });
+        Self { text: shown("reading", error), is_given_up }
     }
 }
 
@@ -78,15 +156,16 @@ async fn leave(mut connection: PgConnection) {
     _ = tokio::time::timeout(CLOSE, leaving).await;
 }
 
-fn cells(row: &PgRow, places: &[usize], number: u64) -> Result<Row, String> {
-    let mut out = Row::default();
-    out.start(number, places.len());
-    for (at, place) in places.iter().enumerate() {
-        let value = row.try_get_raw(*place).map_err(|e| shown("reading", &e))?;
+fn cells(row: &PgRow, places: Option<&[usize]>, number: u64) -> Result<Row, sqlx::Error> {
+    let (mut out, width) = (Row::default(), places.map_or(row.len(), <[usize]>::len));
+    out.start(number, width);
+    for at in 0..width {
+        let place = places.and_then(|places| places.get(at)).copied().unwrap_or(at);
+        let value = row.try_get_raw(place)?;
         if value.is_null() {
             continue;
         }
-        let is_bool = row.columns().get(*place).is_some_and(|c| c.type_info().name() == "BOOL");
+        let is_bool = row.columns().get(place).is_some_and(|c| c.type_info().name() == "BOOL");
         match value.as_bytes().unwrap_or_default() {
             b"t" if is_bool => out.set_text(at, b"true"),
             b"f" if is_bool => out.set_text(at, b"false"),

@@ -15,6 +15,7 @@ use tributary_training::records::{Origin, places};
 use tributary_training::source::{Row, Table};
 use zeroize::Zeroizing;
 
+use super::reader::Ask;
 use super::{NAME, Query};
 
 /// Bytes of rows from which a chunk is written.
@@ -49,7 +50,7 @@ impl Fetched {
     pub fn take(path: &Path) -> Result<Self, DataError> {
         let mut query = Query::open(path)?;
         let width = query.names.len();
-        query.begin((0..width).collect())?;
+        query.ask(Ask::Columns((0..width).collect()))?;
         let file = tempfile::tempfile().map_err(|e| no_room(&e))?;
         let mut secret = Zeroizing::new([0; 32]);
         let key = aws_lc_rs::rand::fill(&mut *secret)

@@ -2,6 +2,9 @@
 
 #![cfg(unix)]
 
+mod conformance;
+mod drawn;
+mod questions;
 mod server;
 
 use tributary_job::JobSpec;
@@ -20,15 +23,29 @@ impl Server {
 
     /// As [`Server::records`], through a pool.
     fn records_by(&self, pool: Option<&str>, query: &str, mapping: &str) -> Records {
+        self.records_with(pool, query, mapping, "fetch_rows = 3")
+    }
+
+    /// The same with these further lines in the configuration.
+    fn records_with(&self, pool: Option<&str>, query: &str, mapping: &str, more: &str) -> Records {
         let path = self.path("query.toml");
         let (socket, port) =
             (self.path(pool.unwrap_or_default()), pool.map_or(5432, |_| POOL_PORT));
         let text = format!(
             "socket = {socket:?}\nport = {port}\ntls = \"off\"\ndatabase = \"postgres\"\nuser = \"owner\"\n\
-             query = {query:?}\nfetch_rows = 3\n"
+             query = {query:?}\n{more}\n"
         );
         std::fs::write(&path, text).unwrap();
         Records::new(path, Kind::parse("postgres").unwrap(), Some(mapping)).unwrap()
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.path("log")).unwrap()
+    }
+
+    /// The errors in the log.
+    fn errors(&self) -> String {
+        self.log().split_inclusive('\n').filter(|line| line.contains("ERROR:")).collect()
     }
 }
 

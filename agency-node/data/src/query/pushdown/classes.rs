@@ -1,0 +1,145 @@
+//! Which cells of each column a database may put together for a question, and which numbers it may sum.
+//!
+//! Wherever that is in doubt cells are told apart by their texts, which is always right and makes more groups.
+
+use std::collections::BTreeSet;
+
+use tributary_job::query::{Column, Measure, QuerySpec, Tally, TimeField, TimePart, TimeUnit};
+use tributary_value::calendar::DAY;
+
+use super::cuts;
+use super::reader::{Reader, Source, Typed};
+use super::request::{CellType, Classes, Factor, Periods};
+use crate::query::condition::place;
+
+/// The classes of each chosen column.
+pub(super) fn of(reader: &Reader<'_>, spec: &QuerySpec) -> Vec<(usize, Classes)> {
+    let products = products(spec);
+    let by_text = by_text(reader, spec, &products);
+    let classes = |column: usize| {
+        let asked = spec.columns.iter().zip(&reader.sources).enumerate();
+        let asked = asked.filter_map(|(at, ((name, asked), source))| {
+            let typed = source.typed.as_ref().filter(|typed| typed.column == column)?;
+            let is_summed = products.iter().flatten().any(|factor| *factor == at);
+            Some(Asked { name, column: asked, typed, is_summed })
+        });
+        let asked: Vec<Asked<'_>> = asked.filter(|_| !by_text.contains(&column)).collect();
+        match asked.first().map(|asked| asked.typed.cell_type) {
+            Some(CellType::Integer | CellType::Real) => numbers(&asked, spec),
+            Some(CellType::Moment) => moments(&asked, spec, Vec::new()),
+            Some(CellType::Instant) => moments(&asked, spec, reader.zone.offsets(Classes::YEARS)),
+            Some(CellType::Other) | None => Classes::Texts,
+        }
+    };
+    reader.chosen.iter().map(|column| (*column, classes(*column))).collect()
+}
+
+/// For each column of the question that of the database, if its numbers differ within a group and are summed there.
+pub(super) fn summed(reader: &Reader<'_>, classes: &[(usize, Classes)]) -> Vec<Option<usize>> {
+    let differs = |column: &usize| {
+        classes.iter().any(|(at, of)| at == column && matches!(of, Classes::Numbers { .. }))
+    };
+    let column = |source: &Source| source.typed.as_ref().map(|typed| typed.column).filter(differs);
+    reader.sources.iter().map(column).collect()
+}
+
+/// A column of the question that is one of the database.
+struct Asked<'a> {
+    name: &'a str,
+    column: &'a Column,
+    typed: &'a Typed,
+    is_summed: bool,
+}
+
+/// The question's columns whose values are in each product.
+fn products(spec: &QuerySpec) -> Vec<Vec<usize>> {
+    let factors = |measure| match measure {
+        Measure::Product(columns, powers) => {
+            let factors = columns.iter().zip(powers).filter(|(_, power)| *power > 0);
+            factors.map(|(name, _)| place(name, spec)).collect()
+        }
+        Measure::Rows | Measure::Missing(_) => Vec::new(),
+    };
+    spec.tables.iter().flat_map(Tally::measures).map(factors).collect()
+}
+
+/// Columns of the database of which the node has to see each text.
+fn by_text(reader: &Reader<'_>, spec: &QuerySpec, products: &[Vec<usize>]) -> BTreeSet<usize> {
+    let mut by_text: BTreeSet<usize> = reader.filtered_by.iter().copied().collect();
+    for (column, source) in spec.columns.values().zip(&reader.sources) {
+        if !source.typed.as_ref().is_some_and(|typed| has_classes(column, typed)) {
+            by_text.extend(&source.inputs);
+        }
+    }
+    // A product is worked out at one place: by the node if it alone knows one of the factors.
+    let number = |at: &usize| {
+        let typed = reader.sources.get(*at)?.typed.as_ref()?;
+        matches!(typed.cell_type, CellType::Integer | CellType::Real).then_some(typed.column)
+    };
+    loop {
+        let before = by_text.len();
+        for factors in products {
+            if factors.iter().any(|at| number(at).is_none_or(|column| by_text.contains(&column))) {
+                by_text.extend(factors.iter().filter_map(number));
+            }
+        }
+        if by_text.len() == before {
+            return by_text;
+        }
+    }
+}
+
+fn has_classes(column: &Column, typed: &Typed) -> bool {
+    match column {
+        Column::Number { min, max } => {
+            min.abs().max(max.abs()) <= Factor::LARGEST && max - min >= 2.0 / Factor::LARGEST
+        }
+        // A code must neither be in a period nor stand for one.
+        Column::Time { .. } => typed.codes.iter().all(|code| {
+            let near = Classes::YEARS.start - 7 * DAY..Classes::YEARS.end + 7 * DAY;
+            !near.contains(&(*code as i64))
+        }),
+        Column::Text { .. } => false,
+    }
+}
+
+fn numbers(asked: &[Asked<'_>], spec: &QuerySpec) -> Classes {
+    let apart = cuts::ordered(asked.iter().flat_map(|asked| asked.typed.codes.clone()).collect());
+    let cuts = asked.iter().flat_map(|asked| cuts::of_column(asked.name, spec));
+    let cuts = cuts.chain(apart.iter().copied().flat_map(cuts::around)).collect();
+    Classes::Numbers { cuts: cuts::ordered(cuts), apart }
+}
+
+fn moments(asked: &[Asked<'_>], spec: &QuerySpec, offsets: Vec<(i64, i64)>) -> Classes {
+    let parts = asked.iter().filter_map(|asked| match asked.column {
+        Column::Time { part, .. } => Some((asked, *part)),
+        Column::Number { .. } | Column::Text { .. } => None,
+    });
+    if parts.clone().any(|(asked, part)| asked.is_summed || !cuts::grows(part)) {
+        let finest = parts.map(|(_, part)| unit(part)).min_by_key(|(seconds, _)| *seconds);
+        let periods = Periods::Every(finest.map_or(TimeUnit::Second, |(_, unit)| unit));
+        return Classes::Moments { offsets, periods };
+    }
+    let mut from = BTreeSet::new();
+    for (asked, part) in parts {
+        let cuts = cuts::of_column(asked.name, spec).into_iter();
+        from.extend(cuts.map(|cut| cuts::first_second(part, cut)));
+    }
+    // No clock is a week from UTC. Cuts further out divide nothing, and codes may be there.
+    let first = Classes::YEARS.start - 7 * DAY;
+    let within = from.range(first + 1..Classes::YEARS.end + 7 * DAY).copied();
+    let periods = Periods::From(std::iter::once(first).chain(within).collect());
+    Classes::Moments { offsets, periods }
+}
+
+/// The longest of day, hour, minute and second within which a part does not change, with its seconds.
+fn unit(part: TimePart) -> (i64, TimeUnit) {
+    match part {
+        _ if part.is_of_days() => (DAY, TimeUnit::Day),
+        TimePart::Unit(TimeUnit::Hour) | TimePart::Field(TimeField::Hour) => (3600, TimeUnit::Hour),
+        TimePart::Unit(TimeUnit::Minute) | TimePart::Field(TimeField::Minute) => {
+            (60, TimeUnit::Minute)
+        }
+        _ => (1, TimeUnit::Second),
+    }
+}

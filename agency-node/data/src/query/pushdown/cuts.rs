@@ -1,0 +1,112 @@
+//! Where along a column's numbers, or along time, a question begins to see something else.
+//!
+//! Cuts are searched for with the question's own functions and not worked out, so that they are right to the last bit.
+
+use std::ops::Range;
+
+use tributary_job::query::{Column, Filter, Key, QuerySpec, TimeField, TimePart};
+use tributary_value::calendar::{DAY, Moment};
+
+use crate::source::zone::first_where;
+
+/// The years 1 to 9999, in seconds since 1970: no other moment can be read.
+pub(super) const CALENDAR: Range<i64> = -62_135_596_800..253_402_300_800;
+
+/// Numbers of a column from one of these and below the next are alike to every condition, key and bound. In no order.
+pub(super) fn of_column(name: &str, spec: &QuerySpec) -> Vec<f64> {
+    let mut cuts = vec![f64::MIN];
+    if let Some((min, max)) = spec.columns.get(name).and_then(Column::bounds) {
+        cuts.extend([min, max.next_up()]);
+    }
+    let filters = spec.tables.iter().filter_map(|table| table.filter.as_ref());
+    spec.filter.iter().chain(filters).for_each(|filter| of_filter(filter, name, &mut cuts));
+    let bands = spec.tables.iter().filter_map(|table| table.bands.as_ref());
+    for key in spec.groups.iter().chain(bands).filter(|key| key.column() == name) {
+        match key {
+            Key::Values { .. } => {}
+            Key::Numbers { values, .. } => cuts.extend(values.iter().copied().flat_map(around)),
+            Key::Bands { count, .. } => {
+                let from = |band| first_number(|number| key.of_number(number) >= Some(band));
+                cuts.extend((1..*count as usize).map(from));
+            }
+        }
+    }
+    cuts
+}
+
+/// The cuts that make a number a class of its own.
+pub(super) fn around(number: f64) -> [f64; 2] {
+    [number, number.next_up()]
+}
+
+/// The finite ones, ascending and each once.
+pub(super) fn ordered(mut cuts: Vec<f64>) -> Vec<f64> {
+    cuts.retain(|cut| cut.is_finite());
+    cuts.sort_by(f64::total_cmp);
+    cuts.dedup();
+    cuts
+}
+
+/// Whether the part of a later moment is never less.
+pub(super) fn grows(part: TimePart) -> bool {
+    matches!(part, TimePart::Unit(_) | TimePart::Field(TimeField::Year))
+}
+
+/// The first second of the calendar whose part, which [`grows`], is this number or more; else the calendar's end.
+pub(super) fn first_second(part: TimePart, number: f64) -> i64 {
+    first_where(CALENDAR, |second| part.of(Moment::of_seconds(second)) as f64 >= number)
+}
+
+/// Seconds since 1970.
+pub(super) fn seconds(moment: Moment) -> i64 {
+    moment.days * DAY + i64::from(moment.seconds.unwrap_or(0))
+}
+
+fn of_filter(filter: &Filter, name: &str, cuts: &mut Vec<f64>) {
+    match filter {
+        Filter::All(parts) | Filter::Any(parts) => {
+            parts.iter().for_each(|part| of_filter(part, name, cuts));
+        }
+        Filter::Not(part) => of_filter(part, name, cuts),
+        Filter::Compare { column, is, to } if column == name => {
+            let changes = |cut: &f64| is.holds(cut.next_down(), *to) != is.holds(*cut, *to);
+            cuts.extend(around(*to).into_iter().filter(changes));
+        }
+        Filter::Compare { .. } | Filter::In { .. } | Filter::Missing { .. } => {}
+    }
+}
+
+/// The lowest finite number from which on something holds; else infinity.
+fn first_number(holds: impl Fn(f64) -> bool) -> f64 {
+    // Without their signs numbers are in the order of their bits.
+    let number = |rank: i64| f64::from_bits(rank.unsigned_abs()).copysign(rank as f64);
+    let largest = f64::MAX.to_bits() as i64;
+    number(first_where(-largest..largest + 1, |rank| holds(number(rank))))
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::query::TimeUnit;
+
+    use super::super::request::Classes;
+    use super::*;
+
+    #[test]
+    fn a_band_begins_where_the_division_says_and_not_at_the_product() {
+        let key = Key::Bands { column: "x".into(), width: 0.1, first: 0, count: 9, times: 0.1 };
+        let third = first_number(|number| key.of_number(number) >= Some(3));
+        assert_eq!([third.next_down(), third].map(|x| key.of_number(x)), [Some(2), Some(3)]);
+        assert!(third > 0.3);
+        assert_eq!([true, false].map(|holds| first_number(|_| holds)), [f64::MIN, f64::INFINITY]);
+    }
+
+    #[test]
+    fn years_begin_at_their_first_second() {
+        let year = |year| first_second(TimePart::Field(TimeField::Year), year);
+        assert_eq!((year(-5.0)..year(1e9), year(1901.0)..year(2100.0)), (CALENDAR, Classes::YEARS));
+        let text = |second| Moment::of_seconds(second).to_string();
+        assert_eq!(text(CALENDAR.start), "0001-01-01T00:00:00");
+        assert_eq!(text(CALENDAR.end - 1), "9999-12-31T23:59:59");
+        assert_eq!(text(first_second(TimePart::Unit(TimeUnit::Month), 0.5)), "1970-02-01T00:00:00");
+    }
+}

@@ -1,0 +1,196 @@
+//! A question's conditions as ranges and lists of a database's own values, which its indexes can serve.
+//!
+//! Every row that may count is selected. What cannot be said so selects all rows.
+
+use std::collections::BTreeMap;
+
+use tributary_job::query::{Column, Comparison, Filter, QuerySpec, Truth};
+
+use super::cuts::{self, CALENDAR};
+use super::reader::{Reader, Typed};
+use super::request::{CellType, Database, Selection};
+use crate::error::DataError;
+use crate::query::cells::CellValue;
+use crate::query::condition::{Condition, place};
+use crate::source::Row;
+
+/// Most bytes of all lists of values together.
+const LISTS: usize = 1 << 20;
+
+/// Rows that may count in one of the question's tables. The reader does not filter.
+pub(super) fn of(
+    database: &mut dyn Database,
+    reader: Reader<'_>,
+    spec: &QuerySpec,
+) -> Result<Selection, DataError> {
+    let mut selector = Selector { database, reader, spec, known: BTreeMap::new(), room: LISTS };
+    let mut rows = |filter: &Option<Filter>| match filter {
+        Some(filter) => selector.rows(filter, true),
+        None => Ok(Selection::EVERY),
+    };
+    let asked = rows(&spec.filter)?;
+    if spec.tables.iter().any(|table| table.filter.is_none()) {
+        return Ok(asked);
+    }
+    let tables: Result<_, _> = spec.tables.iter().map(|table| rows(&table.filter)).collect();
+    Ok(all(vec![asked, any(tables?)]))
+}
+
+struct Selector<'a, 'b> {
+    database: &'a mut dyn Database,
+    reader: Reader<'b>,
+    spec: &'a QuerySpec,
+    /// By the question's columns; `None` where the database does not list them.
+    known: BTreeMap<usize, Option<Values>>,
+    /// Bytes that lists may still have.
+    room: usize,
+}
+
+/// All that a column of the database holds, NULL included, and what the question makes of each.
+type Values = Vec<(Option<String>, CellValue)>;
+
+impl Selector<'_, '_> {
+    /// Rows of which a condition may say yes, or no.
+    fn rows(&mut self, filter: &Filter, yes: bool) -> Result<Selection, DataError> {
+        let name = match filter {
+            Filter::Not(part) => return self.rows(part, !yes),
+            Filter::All(parts) | Filter::Any(parts) => {
+                let parts: Result<_, _> = parts.iter().map(|part| self.rows(part, yes)).collect();
+                return parts.map(if matches!(filter, Filter::All(_)) == yes { all } else { any });
+            }
+            Filter::Compare { column, .. }
+            | Filter::In { column, .. }
+            | Filter::Missing { column } => column,
+        };
+        let at = place(name, self.spec);
+        let (Some(asked), Some(source)) =
+            (self.spec.columns.get(name), self.reader.sources.get(at))
+        else {
+            return Ok(Selection::EVERY);
+        };
+        match (&source.typed, &source.inputs[..]) {
+            (Some(typed), _) => {
+                let is_instant = typed.cell_type == CellType::Instant;
+                let margin = if is_instant { self.reader.zone.farthest() } else { 0 };
+                let ranges = Ranges { asked, typed, margin };
+                Ok(match filter {
+                    Filter::Compare { is, to, .. } => ranges.compared(*is, *to, yes),
+                    Filter::Missing { .. } if yes => ranges.missing(),
+                    _ => Selection::EVERY,
+                })
+            }
+            (None, &[column]) => self.listed(filter, yes, at, column),
+            (None, _) => Ok(Selection::EVERY),
+        }
+    }
+
+    /// The same for a condition on the question's column `at`, which is made of one of the database alone.
+    fn listed(
+        &mut self,
+        filter: &Filter,
+        yes: bool,
+        at: usize,
+        column: usize,
+    ) -> Result<Selection, DataError> {
+        if !self.known.contains_key(&at) {
+            let values = self.values(at, column)?;
+            self.known.insert(at, values);
+        }
+        let Some(Some(values)) = self.known.get(&at) else { return Ok(Selection::EVERY) };
+        let condition = Condition::of(Some(filter), self.spec);
+        let (mut row, mut texts, mut null) = (vec![CellValue::Missing; at], Vec::new(), None);
+        for (text, value) in values {
+            row.truncate(at);
+            row.push(*value);
+            match text {
+                _ if condition.holds(&row) != Truth::of(yes) => {}
+                Some(text) => texts.push(text.clone()),
+                None => null = Some(Selection::Null(column)),
+            }
+        }
+        let bytes = texts.iter().map(|text| text.len() + 1).sum();
+        let Some(room) = self.room.checked_sub(bytes) else { return Ok(Selection::EVERY) };
+        self.room = room;
+        let among = (!texts.is_empty()).then_some(Selection::Among(column, texts));
+        Ok(any(among.into_iter().chain(null).collect()))
+    }
+
+    fn values(&mut self, at: usize, column: usize) -> Result<Option<Values>, DataError> {
+        let Some(texts) = self.database.values(column)? else { return Ok(None) };
+        let (mut row, mut values) = (Row::default(), Vec::new());
+        for text in texts.into_iter().map(Some).chain([None]) {
+            row.start(1, self.reader.chosen.len());
+            for (place, _) in self.reader.chosen.iter().enumerate().filter(|(_, of)| **of == column)
+            {
+                row.set_text(place, text.as_deref().unwrap_or_default().as_bytes());
+            }
+            let value = self.reader.read(&row)?.and_then(|read| read.cells.get(at).copied());
+            let Some(value) = value else { return Ok(None) };
+            values.push((text, value));
+        }
+        Ok(Some(values))
+    }
+}
+
+/// A column whose order in the database is that of the question's numbers.
+struct Ranges<'a> {
+    asked: &'a Column,
+    typed: &'a Typed,
+    /// Most seconds between a moment in the database and on the wall.
+    margin: i64,
+}
+
+impl Ranges<'_> {
+    fn compared(&self, is: Comparison, to: f64, yes: bool) -> Selection {
+        let (below, above) = (to.next_down(), to.next_up());
+        let range = |number: f64, range| (is.holds(number, to) == yes).then_some(range);
+        let lower = range(below, (f64::NEG_INFINITY, below));
+        let upper = range(above, (above, f64::INFINITY));
+        let ranges = match range(to, (to, to)) {
+            Some(at) => vec![(lower.unwrap_or(at).0, upper.unwrap_or(at).1)],
+            None => lower.into_iter().chain(upper).collect(),
+        };
+        any(ranges.into_iter().map(|(low, high)| self.between(low, high)).collect())
+    }
+
+    fn between(&self, low: f64, high: f64) -> Selection {
+        match self.asked {
+            Column::Time { part, .. } if cuts::grows(*part) => {
+                let from = cuts::first_second(*part, low);
+                let before = cuts::first_second(*part, high.next_up());
+                let from = Some(from - self.margin).filter(|from| *from > CALENDAR.start);
+                let before = Some(before + self.margin).filter(|before| *before < CALENDAR.end);
+                Selection::Moments(self.typed.column, from, before)
+            }
+            Column::Number { .. } => Selection::Numbers(self.typed.column, low, high),
+            Column::Time { .. } | Column::Text { .. } => Selection::EVERY,
+        }
+    }
+
+    fn missing(&self) -> Selection {
+        let Typed { column, cell_type, codes } = self.typed;
+        let mut parts = vec![Selection::Null(*column)];
+        if matches!(self.asked, Column::Time { .. }) {
+            if !codes.is_empty() {
+                return Selection::EVERY;
+            }
+            parts.push(Selection::Moments(*column, None, Some(CALENDAR.start + self.margin)));
+            parts.push(Selection::Moments(*column, Some(CALENDAR.end - self.margin), None));
+        }
+        if *cell_type == CellType::Real {
+            parts.push(self.between(f64::NEG_INFINITY, f64::MIN));
+            parts.push(self.between(f64::MAX, f64::INFINITY));
+        }
+        parts.extend(codes.iter().map(|code| self.between(*code, *code)));
+        any(parts)
+    }
+}
+
+fn all(mut parts: Vec<Selection>) -> Selection {
+    parts.retain(|part| *part != Selection::EVERY);
+    Selection::All(parts)
+}
+
+fn any(parts: Vec<Selection>) -> Selection {
+    if parts.contains(&Selection::EVERY) { Selection::EVERY } else { Selection::Any(parts) }
+}

@@ -1,0 +1,213 @@
+//! From groups of rows to a question's sums.
+//!
+//! Each row's value is rounded by itself to a multiple of 1 / [`FINE`], by the database or here, and these are summed
+//! exactly. A database has no secret randomness to round rows to the release's grid with, so each sum is rounded once:
+//! `floor(sum + u)` in steps of the grid, with u uniform in [0, 1) and drawn anew for each sum.
+//!
+//! **A row changes the result by no more than if it were rounded by itself.** For every u and whatever the others add,
+//! `floor(others + value + u) - floor(others + u)` is one of the two whole numbers around the value, as [`Grid::round`]
+//! gives: within `[-steps, steps]`, 0 where the row adds nothing, and `steps` where it is counted. So the argument for
+//! the exact encoding holds as it stands, given all u. The mean is the sum, and the variance is that of one row's rounding.
+
+use rand_core::RngCore;
+use tributary_job::query::{Column, Grid, Layout, Measure, QuerySpec};
+
+use super::reader::Read;
+use super::request::{FINE, Factor};
+use crate::error::DataError;
+use crate::query::cells::CellValue;
+use crate::query::condition::{place, seen};
+use crate::query::sums::Sums;
+use crate::query::{QuerySums, is_bounded};
+use crate::report::NOTABLE;
+use crate::source::Row;
+
+/// The sums so far.
+pub(super) struct Totals<'a> {
+    /// What the database has to sum.
+    pub(super) products: Vec<Vec<Factor>>,
+    spec: &'a QuerySpec,
+    grid: Grid,
+    layout: Layout,
+    /// Says where a row belongs, and sums nothing.
+    places: Sums<'a>,
+    /// What a row adds to each table.
+    tables: Vec<Vec<Term>>,
+    /// In steps of 1 / [`FINE`].
+    fine: Vec<i128>,
+    rows: u64,
+    bad_numbers: u64,
+    /// For each column its numbers so far, and those beyond its bounds.
+    numbers: Vec<(u64, u64)>,
+}
+
+/// What a row adds to one sum; columns are the question's.
+enum Term {
+    /// 1 if any of these columns is missing, or if none is.
+    Count { columns: Vec<usize>, missing: bool },
+    /// A product if all factors are numbers, and which of the database's sums has it unless all rows of a group add the same.
+    Product(Vec<Factor>, Option<usize>),
+}
+
+impl<'a> Totals<'a> {
+    /// Zeros. `summed` has for each column of the question that of the database, if it is summed there.
+    pub(super) fn new(
+        spec: &'a QuerySpec,
+        grid: Grid,
+        summed: Vec<Option<usize>>,
+    ) -> Result<Self, DataError> {
+        let nothing = || DataError::Malformed("the question has nothing to sum".to_owned());
+        let (layout, places) = spec.layout().zip(Sums::of(spec, grid)).ok_or_else(nothing)?;
+        let mut products = Vec::new();
+        let mut term = |measure| Term::of(measure, spec, &summed, &mut products);
+        let tables = spec.tables.iter().map(|table| table.measures().map(&mut term).collect());
+        let (tables, fine) = (tables.collect(), vec![0; layout.len()]);
+        let (rows, bad_numbers, numbers) = (0, 0, vec![(0, 0); spec.columns.len()]);
+        Ok(Self { products, spec, grid, layout, places, tables, fine, rows, bad_numbers, numbers })
+    }
+
+    /// Adds a group, whose number of rows stands at `at` with the database's sums behind it. One that does not count adds
+    /// zeros, and takes as long.
+    pub(super) fn add(&mut self, read: &Read<'_>, group: &Row, at: usize) -> Result<(), DataError> {
+        let whole = |at: usize| std::str::from_utf8(group.whole_text(at)).ok()?.parse().ok();
+        let numbers: Option<Vec<i128>> = (at..=at + self.products.len()).map(whole).collect();
+        let numbers = numbers.as_deref().and_then(<[i128]>::split_first);
+        let numbers = numbers.and_then(|(rows, sums)| Some((u64::try_from(*rows).ok()?, sums)));
+        let (rows, sums) = numbers
+            .ok_or_else(|| DataError::Database("the database's sums are no numbers".into()))?;
+        let Self { layout, places, tables, fine, .. } = self;
+        places.show(read.cells, |matching| {
+            let table = layout.tables.get(matching.table).zip(tables.get(matching.table));
+            let Some((place, terms)) = table else { return };
+            let (group, band) = (matching.cell / place.bands, matching.cell % place.bands);
+            let first = group * layout.width + place.at + band * place.measures;
+            for (sum, term) in fine.iter_mut().skip(first).zip(terms) {
+                let added = term.sum(read.cells, rows, sums) * i128::from(matching.holds);
+                *sum = sum.saturating_add(added);
+            }
+        });
+        self.rows = self.rows.saturating_add(rows);
+        self.bad_numbers = self.bad_numbers.saturating_add(read.bad_numbers.saturating_mul(rows));
+        let columns = self.spec.columns.values().zip(read.cells).zip(&mut self.numbers);
+        for ((column, cell), (all, beyond)) in columns {
+            if let (Some((min, max)), CellValue::Number(number)) = (column.bounds(), cell) {
+                *all = all.saturating_add(rows);
+                *beyond = beyond.saturating_add(rows * u64::from(!(min..=max).contains(number)));
+            }
+        }
+        Ok(())
+    }
+
+    /// The sums on the grid.
+    pub(super) fn finish<R: RngCore + ?Sized>(self, rng: &mut R) -> QuerySums {
+        let share = |(name, (all, beyond)): (&String, &(u64, u64))| {
+            let share = *beyond as f64 / (*all).max(1) as f64;
+            let is_notable = share >= NOTABLE && is_bounded(self.spec, name);
+            is_notable.then(|| (name.clone(), (100.0 * share).round() as u64))
+        };
+        let beyond = self.spec.columns.keys().zip(&self.numbers).filter_map(share).collect();
+        let sums = self.fine.iter().map(|sum| rounded(*sum, self.grid, rng.next_u64())).collect();
+        QuerySums { sums, rows: self.rows, unread: 0, bad_numbers: self.bad_numbers, beyond }
+    }
+}
+
+impl Term {
+    /// Adds its product to those of the database, if it is summed there.
+    fn of(
+        measure: Measure<'_>,
+        spec: &QuerySpec,
+        summed: &[Option<usize>],
+        products: &mut Vec<Vec<Factor>>,
+    ) -> Self {
+        let count = |columns: &[String], missing| Self::Count {
+            columns: columns.iter().map(|name| place(name, spec)).collect(),
+            missing,
+        };
+        let (columns, powers) = match measure {
+            Measure::Rows => return count(&[], false),
+            Measure::Missing(columns) => return count(columns, true),
+            Measure::Product(columns, [0, 0]) => return count(columns, false),
+            Measure::Product(columns, powers) => (columns, powers),
+        };
+        let factor = |(name, power): (&String, u8)| {
+            let (min, max) = spec.columns.get(name).and_then(Column::bounds).unwrap_or((-1.0, 1.0));
+            let (middle, half) = (f64::midpoint(min, max), (max - min) / 2.0);
+            Factor { column: place(name, spec), middle, half, power }
+        };
+        let factors: Vec<Factor> = columns.iter().zip(powers).map(factor).collect();
+        let there =
+            |factor: &Factor| Some(Factor { column: (*summed.get(factor.column)?)?, ..*factor });
+        let product: Option<Vec<Factor>> =
+            factors.iter().filter(|factor| factor.power > 0).map(there).collect();
+        let sum = product.filter(|product| !product.is_empty()).map(|product| {
+            products.iter().position(|known| *known == product).unwrap_or_else(|| {
+                products.push(product);
+                products.len() - 1
+            })
+        });
+        Self::Product(factors, sum)
+    }
+
+    /// What so many rows add together for which these cells stand.
+    fn sum(&self, cells: &[CellValue], rows: u64, sums: &[i128]) -> i128 {
+        let most = i128::from(rows) * i128::from(FINE);
+        let (factors, sum) = match self {
+            Self::Count { columns, missing } => {
+                let any = columns.iter().any(|column| seen(cells, *column) == CellValue::Missing);
+                return most * i128::from(any == *missing);
+            }
+            Self::Product(factors, sum) => (factors, sum),
+        };
+        let value = |Factor { column, middle, half, power }: &Factor| match seen(cells, *column) {
+            CellValue::Number(number) => {
+                ((number - middle) / half).clamp(-1.0, 1.0).powi(i32::from(*power))
+            }
+            _ => f64::NAN,
+        };
+        let value: f64 = factors.iter().map(value).product();
+        match sum.and_then(|at| sums.get(at)) {
+            _ if value.is_nan() => 0,
+            Some(sum) => (*sum).clamp(-most, most),
+            None => i128::from(rows) * (value * FINE as f64 - 0.5).ceil() as i128,
+        }
+    }
+}
+
+/// A sum in steps of a grid, with random bits.
+fn rounded(fine: i128, grid: Grid, random: u64) -> i64 {
+    // A power of two, so that the rest is uniform.
+    let step = i128::from((FINE / grid.steps().max(1)).max(1));
+    let steps = fine.saturating_add(i128::from(random) % step).div_euclid(step);
+    steps.clamp(i64::MIN.into(), i64::MAX.into()) as i64
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_row_more_adds_one_of_the_two_steps_around_its_value(
+            others in -(1_i128 << 62)..1 << 62,
+            value in prop_oneof![-FINE..=FINE, Just(FINE), Just(-FINE), Just(0)],
+            coarser in 0..=48_u32,
+            random: u64,
+        ) {
+            let grid = Grid::finest(1 << (14 + coarser));
+            let exact = value as f64 / FINE as f64 * grid.steps() as f64;
+            let added = rounded(others + i128::from(value), grid, random) - rounded(others, grid, random);
+            prop_assert!([exact.floor(), exact.ceil()].contains(&(added as f64)));
+        }
+    }
+
+    #[test]
+    fn the_mean_of_the_rounded_sum_is_the_sum() {
+        // A step is eight of the finest.
+        let grid = Grid::finest(1 << 17);
+        for fine in -20..20 {
+            assert_eq!((0..8).map(|random| rounded(fine, grid, random)).sum::<i64>(), fine as i64);
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! PostgreSQL at work on a question: one connection and one snapshot for all that it is asked.
+
+use tributary_training::DataError;
+use tributary_training::query::pushdown::{CellType, Database, Selection, Wanted};
+use tributary_training::source::{Row, Table as _};
+
+use super::Query;
+use super::command::without_end;
+use super::config::{Config, Questions};
+use super::reader::Ask;
+use super::statement::Source;
+use super::types::Type;
+
+/// Most values of a column that are looked up, each by one descent of an index.
+const VALUES: usize = 10_000;
+
+/// Longest of them, bytes.
+const LONGEST: usize = 256;
+
+/// Steps of a plan that do not read a whole table to find a first row.
+const STEPS: [&str; 11] = [
+    "Index",
+    "Limit",
+    "Append",
+    "Merge Append",
+    "Nested Loop",
+    "Memoize",
+    "Result",
+    "Subquery Scan",
+    "Recursive Union",
+    "WorkTable Scan",
+    "CTE Scan",
+];
+
+/// An open query that is asked about its rows.
+pub(super) struct Asked {
+    query: Query,
+    /// The agency's query as one command.
+    text: String,
+    selects: bool,
+}
+
+impl Asked {
+    pub(super) fn open(config: Config) -> Result<Self, DataError> {
+        let text = without_end(config.query.trim()).to_owned();
+        let selects = config.questions == Some(Questions::Indexed);
+        let mut asked = Self { query: Query::connect(config)?, text, selects };
+        // In other encodings a cell may have no UTF-8: an error would tell whether its row matches.
+        let converts = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
+        asked.selects = selects && asked.holds(converts.to_owned())?;
+        Ok(asked)
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source { query: &self.text, types: &self.query.types }
+    }
+
+    /// The first cell of each row of a statement; `None` if the database gives it up.
+    fn texts(&mut self, statement: String) -> Result<Option<Vec<String>>, DataError> {
+        self.query.ask(Ask::Statement(statement))?;
+        let (mut row, mut texts) = (Row::default(), Vec::new());
+        loop {
+            match self.query.next(&mut row) {
+                Ok(true) => texts.push(String::from_utf8_lossy(row.whole_text(0)).into_owned()),
+                Ok(false) => return Ok(Some(texts)),
+                Err(_) if self.query.has_given_up => return Ok(None),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn holds(&mut self, statement: String) -> Result<bool, DataError> {
+        Ok(self.texts(statement)?.is_some_and(|texts| texts == ["true"]))
+    }
+
+    /// Whether an index tells all texts of a column apart: under some collations `a` equals `A`.
+    fn equal_means_same(&mut self, column: usize) -> Result<bool, DataError> {
+        match self.query.types.get(column) {
+            Some(Type::Integer | Type::Date | Type::Plain) => Ok(true),
+            Some(Type::Text) => self.holds(format!(
+                "SELECT (SELECT collisdeterministic FROM pg_catalog.pg_collation \
+                 WHERE oid = pg_collation_for(c{column})::regcollation) \
+                 FROM (SELECT 1) AS one LEFT JOIN {} ON false",
+                self.source().table()
+            )),
+            Some(Type::Other(oid)) => self
+                .holds(format!("SELECT typtype = 'e' FROM pg_catalog.pg_type WHERE oid = {oid}")),
+            _ => Ok(false),
+        }
+    }
+}
+
+impl Database for Asked {
+    fn columns(&self) -> Vec<(String, CellType)> {
+        let types = self.query.types.iter().map(|of| of.cell_type());
+        self.query.names.iter().cloned().zip(types).collect()
+    }
+
+    fn selects(&self) -> bool {
+        self.selects
+    }
+
+    /// A loose index scan: from each value to the next larger one, until there is none.
+    fn values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError> {
+        if !self.equal_means_same(column)? {
+            return Ok(None);
+        }
+        let table = self.source().table();
+        let first =
+            |is| format!("(SELECT c{column} FROM {table} WHERE c{column} {is} ORDER BY 1 LIMIT 1)");
+        // The sign tells a blank text from the NULL at the end.
+        let statement = format!(
+            "WITH RECURSIVE values_so_far (latest) AS (SELECT {} UNION ALL SELECT {} FROM values_so_far AS so_far \
+             WHERE so_far.latest IS NOT NULL) SELECT '=' || left(latest::text, {LONGEST}) FROM values_so_far LIMIT {}",
+            first("IS NOT NULL"),
+            first("> so_far.latest"),
+            VALUES + 1
+        );
+        let plan = self.texts(format!("EXPLAIN (COSTS OFF) {statement}"))?;
+        if !plan.is_some_and(|plan| descends_an_index(&plan)) {
+            return Ok(None);
+        }
+        let Some(mut texts) = self.texts(statement)? else { return Ok(None) };
+        if texts.pop().is_none_or(|end| !end.is_empty()) {
+            return Ok(None);
+        }
+        let whole = |text: &String| {
+            text.strip_prefix('=').filter(|text| text.len() < LONGEST).map(str::to_owned)
+        };
+        Ok(texts.iter().map(whole).collect())
+    }
+
+    fn begin(&mut self, selection: &Selection, wanted: &Wanted) -> Result<(), DataError> {
+        let statement = self.source().statement(selection, wanted);
+        self.query.ask(match wanted {
+            Wanted::Rows(_) => Ask::Cursor(statement),
+            Wanted::Groups { .. } => Ask::Statement(statement),
+        })
+    }
+
+    fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
+        self.query.next(row).inspect_err(|error| {
+            if self.query.has_given_up {
+                tracing::warn!("{error}; all rows are read for this question instead");
+            }
+        })
+    }
+
+    fn has_given_up(&self) -> bool {
+        self.query.has_given_up
+    }
+}
+
+/// Whether a plan finds each next value in an index, among rows that are the same each time.
+fn descends_an_index(plan: &[String]) -> bool {
+    let mut lines = plan.iter().map(|line| line.trim_start());
+    let mut steps = lines.clone().filter_map(|line| line.strip_prefix("->"));
+    steps.all(|step| STEPS.iter().any(|known| step.trim_start().starts_with(known)))
+        && !lines.clone().any(|line| line.contains("random("))
+        && lines.any(|line| line.starts_with("Index Cond:") && line.contains("so_far.latest"))
+}

@@ -1,0 +1,197 @@
+//! What PostgreSQL is asked for a question, as SQL around the agency's query.
+//!
+//! Nothing of a question gets here but numbers, and columns go by their places: `c0`, `c1`. No cell can make a statement fail:
+//! PostgreSQL has errors where IEEE 754 overflows or underflows, so numbers are clamped before anything is worked out. The
+//! steps are those of the node, in its order and in `float8`, and so are the bits.
+
+use tributary_job::query::TimeUnit;
+use tributary_training::query::pushdown::{Classes, FINE, Factor, Periods, Selection, Wanted};
+
+use super::command::without_order;
+use super::types::{Type, float, moment, text};
+
+/// The agency's query as one command, and the types of its columns.
+pub(super) struct Source<'a> {
+    pub(super) query: &'a str,
+    pub(super) types: &'a [Type],
+}
+
+impl Source<'_> {
+    /// The statement for a request.
+    pub(super) fn statement(&self, selection: &Selection, wanted: &Wanted) -> String {
+        let condition = self.condition(selection);
+        let (columns, products) = match wanted {
+            Wanted::Groups { columns, products } => (columns, products),
+            Wanted::Rows(columns) => {
+                let cells = list(columns.iter().map(|at| format!("c{at}")));
+                return format!("SELECT {cells} FROM {} WHERE {condition}", self.named(self.query));
+            }
+        };
+        // Named once, since products repeat them. The planner puts them in.
+        let mut numbers = vec!["*".to_owned()];
+        let (mut keys, mut shown) = (Vec::new(), Vec::new());
+        for (at, classes) in columns {
+            let number = format!("{} AS x{at}", self.type_of(*at).number(&format!("c{at}")));
+            if matches!(classes, Classes::Numbers { .. }) && !numbers.contains(&number) {
+                numbers.push(number);
+            }
+            let mut key = |key: String| {
+                keys.push(key);
+                format!("v{}", keys.len() - 1)
+            };
+            shown.push(self.class(*at, classes, &mut key));
+        }
+        let by = if keys.is_empty() { "()".to_owned() } else { list(1..=keys.len()) };
+        let sums = products.iter().map(|factors| sum(factors));
+        let values: Vec<String> = ["count(*)".to_owned()].into_iter().chain(sums).collect();
+        shown.extend((keys.len()..).take(values.len()).map(|at| format!("v{at}")));
+        let values = keys.iter().chain(&values).zip(0..).map(|(of, at)| format!("{of} AS v{at}"));
+        format!(
+            "SELECT {} FROM (SELECT {} FROM (SELECT {} FROM {} WHERE {condition}) AS r GROUP BY {by}) AS g",
+            list(shown),
+            list(values),
+            list(numbers),
+            self.table(),
+        )
+    }
+
+    /// The query as a table `q`, in any order: a sort would read every row first.
+    pub(super) fn table(&self) -> String {
+        self.named(without_order(self.query))
+    }
+
+    fn named(&self, query: &str) -> String {
+        let names = list((0..self.types.len()).map(|at| format!("c{at}")));
+        if names.is_empty() {
+            format!("({query}\n) AS q")
+        } else {
+            format!("({query}\n) AS q ({names})")
+        }
+    }
+
+    fn type_of(&self, column: usize) -> Type {
+        self.types.get(column).copied().unwrap_or(Type::Other(0))
+    }
+
+    /// The cell that stands for a group, of what the rows are grouped by: `key` takes each such thing, and names it.
+    fn class(&self, at: usize, classes: &Classes, key: &mut dyn FnMut(String) -> String) -> String {
+        let (cell, of) = (format!("c{at}"), self.type_of(at));
+        match classes {
+            Classes::Texts => key(of.by_text(&cell)),
+            Classes::Numbers { cuts, apart } => {
+                // NaN is the largest number there.
+                let cuts = list(cuts.iter().map(|cut| format!("{cut:e}")));
+                let cuts = format!("('{{-Infinity, {cuts}, Infinity, NaN}}'::float8[])");
+                let cut = format!("{cuts}[{}]", key(format!("width_bucket(x{at}, {cuts})")));
+                if apart.is_empty() {
+                    return cut;
+                }
+                let apart = list(apart.iter().copied().map(float));
+                let own =
+                    format!("CASE WHEN x{at} IN ({apart}) THEN concat({cell}) END COLLATE \"C\"");
+                format!("coalesce({}, {cut}::text)", key(own))
+            }
+            Classes::Moments { offsets, periods } => {
+                let clock = of.clock();
+                let [from, before] = [Classes::YEARS.start, Classes::YEARS.end].map(moment);
+                let within =
+                    format!("{cell} >= '{from}'::{clock} AND {cell} < '{before}'::{clock}");
+                let array = |seconds: &mut dyn Iterator<Item = i64>| {
+                    format!("('{{{}}}'::{clock}[])", list(seconds.map(moment)))
+                };
+                // The node's own table of the zone, and not the database's. The session's clock is UTC.
+                let mut wall = format!("{cell}::{clock}");
+                if !offsets.is_empty() {
+                    let changes = array(&mut offsets.iter().map(|(from, _)| *from));
+                    let ahead = list(offsets.iter().map(|(_, ahead)| format!("{ahead} seconds")));
+                    wall = format!(
+                        "{cell} + ('{{{ahead}}}'::interval[])[width_bucket({cell}, {changes})]"
+                    );
+                }
+                let mut period = |of: String| key(format!("CASE WHEN {within} THEN {of} END"));
+                let beginning = match periods {
+                    Periods::From(seconds) => {
+                        let cuts = array(&mut seconds.iter().copied());
+                        format!("{cuts}[{}]", period(format!("width_bucket({wall}, {cuts})")))
+                    }
+                    Periods::Every(unit) => {
+                        period(format!("date_trunc('{}', {wall})", name(*unit)))
+                    }
+                };
+                let own = key(format!("CASE WHEN NOT ({within}) THEN {cell} END"));
+                format!("coalesce({own}::text, {beginning}::timestamp::text)")
+            }
+        }
+    }
+
+    /// Bare columns beside constants of their own types, as indexes need them.
+    fn condition(&self, selection: &Selection) -> String {
+        let joined = |parts: Vec<String>, word: &str, of_none: &str| match parts.len() {
+            0 => of_none.to_owned(),
+            _ => format!("({})", parts.join(word)),
+        };
+        let each = |parts: &[Selection]| parts.iter().map(|part| self.condition(part)).collect();
+        let range = |ends: [Option<String>; 2]| {
+            joined(ends.into_iter().flatten().collect(), " AND ", "true")
+        };
+        match selection {
+            Selection::All(parts) => joined(each(parts), " AND ", "true"),
+            Selection::Any(parts) => joined(each(parts), " OR ", "false"),
+            Selection::Null(at) => format!("c{at} IS NULL"),
+            Selection::Among(at, values) => {
+                format!("c{at} IN ({})", list(values.iter().map(|value| text(value))))
+            }
+            Selection::Numbers(at, low, high) => {
+                let of = self.type_of(*at);
+                // Numbers of every type are alike on both sides of zero.
+                let high =
+                    of.at_most(-high).map(|bound| format!("c{at} <= {}", of.constant(-bound)));
+                range([
+                    of.at_most(*low).map(|bound| format!("c{at} >= {}", of.constant(bound))),
+                    high,
+                ])
+            }
+            Selection::Moments(at, from, before) => {
+                let clock = self.type_of(*at).clock();
+                let end = |is: &str, end: i64| format!("c{at} {is} '{}'::{clock}", moment(end));
+                range([from.map(|from| end(">=", from)), before.map(|before| end("<", before))])
+            }
+        }
+    }
+}
+
+/// The sum of a product, exact: `sum` of `int8` is a `numeric`.
+fn sum(factors: &[Factor]) -> String {
+    let powers = factors.iter().flat_map(|of| vec![scaled(of); usize::from(of.power)]);
+    let product = powers.collect::<Vec<_>>().join(" * ");
+    format!("sum(ceil({product} * {} - {})::int8)", float(FINE as f64), float(0.5))
+}
+
+/// A number from its bounds to [-1, 1]. `least` and `greatest` also make numbers of NULL and NaN.
+fn scaled(Factor { column, middle, half, .. }: &Factor) -> String {
+    let clamped =
+        |of: String, most: f64| format!("least(greatest({of}, {}), {})", float(-most), float(most));
+    let far = clamped(format!("x{column}"), 4.0 * Factor::LARGEST);
+    let distance = format!("({far} - {})", float(*middle));
+    let scaled = clamped(format!("{distance} / {}", float(*half)), 1.0);
+    // What is less adds 0 to every sum, and its square may underflow. It takes a middle near 0 to be so near to it.
+    let least = half * 1e-30;
+    match middle.abs() < least {
+        true => format!("CASE WHEN abs({distance}) < {} THEN 0 ELSE {scaled} END", float(least)),
+        false => scaled,
+    }
+}
+
+fn name(unit: TimeUnit) -> &'static str {
+    match unit {
+        TimeUnit::Second => "second",
+        TimeUnit::Minute => "minute",
+        TimeUnit::Hour => "hour",
+        // Every longer unit is made of days.
+        _ => "day",
+    }
+}
+
+fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}

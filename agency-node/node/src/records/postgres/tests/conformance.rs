@@ -1,0 +1,77 @@
+//! The database's sums are the node's own, bit for bit, on the finest grid: drawn questions about a drawn table.
+
+use tributary_job::query::{Grid, Person, Tally};
+
+use super::drawn::{Dice, Half};
+use super::server::Server;
+
+/// Questions for each mapping and way to ask; `TRIBUTARY_DRAWN_QUESTIONS` asks for more.
+const QUESTIONS: usize = 40;
+
+/// Mappings, with the columns that they add.
+const MAPPINGS: [(&str, &[&str]); 4] = [
+    ("", &[]),
+    (
+        "missing = ['-99', '9.0', 'lung', 'Infinity', '9999-12-31', '1900-01-01 00:00:00']\n\
+         file.timezone = 'America/New_York'\n\
+         columns.at = { from = 'tz' }\ncolumns.dose = { from = 'n', missing = ['7', '0.1'] }",
+        &["at", "dose"],
+    ),
+    (
+        "rows = \"i > 3 and s != 'lung'\"\nmissing = ['2020-01-01']\nfile.timezone = 'America/St_Johns'\n\
+         written.u = { decimal = ',' }\nwritten.r = { decimal = ',' }",
+        &[],
+    ),
+    (
+        "file.timezone = '+05:45'\ncolumns.kg = { from = 'b', scale = -0.5, offset = 1 }\n\
+         columns.both = { expr = 'i + r' }\ncolumns.twice = { expr = 'i * 2' }\n\
+         columns.organ = { from = 's', values = { 1 = 'heart', yes = 'lung', Heart = '9' }, default = 'x' }",
+        &["kg", "both", "twice", "organ"],
+    ),
+];
+
+#[test]
+fn the_database_sums_what_the_node_does() {
+    let Some(server) = Server::start() else { return };
+    let mut dice = Dice::new(1);
+    dice.table(800).iter().for_each(|statement| server.sql(None, statement));
+    let more = std::env::var("TRIBUTARY_DRAWN_QUESTIONS").ok();
+    let questions = more.map_or(QUESTIONS, |more| more.parse().unwrap());
+    let (grid, query) = (Grid::finest(800), "SELECT * FROM t ORDER BY id");
+    let (mut with_rows, mut selected, mut grouped) = (0, 0, 0);
+    for (mapping, mapped) in MAPPINGS {
+        let own = server.records_with(None, query, mapping, "").snapshot().unwrap();
+        for way in ["sums", "indexed"] {
+            let records =
+                server.records_with(None, query, mapping, &format!("questions = '{way}'"));
+            for _ in 0..questions {
+                let mut spec = dice.question(mapped);
+                if dice.below(6) == 0 {
+                    // Which rows are drawn follows from their numbers among those that travel.
+                    let records = if way == "sums" { 2 } else { 256 };
+                    spec.person = Some(Person { column: "who".into(), records });
+                    spec.tables.push(Tally { rows: true, persons: true, ..Tally::default() });
+                }
+                let expected = own.count(&spec, &[], grid, &mut Half).unwrap();
+                let found = records.count_at_source(&spec, &[], grid, &mut Half).unwrap();
+                let case = format!("{way}\n{mapping}\n{spec:?}");
+                let Some(received) = found.received else { panic!("{case}\n{}", server.errors()) };
+                let pairs = found.sums.sums.iter().zip(&expected.sums).enumerate();
+                let differing: Vec<_> = pairs.filter(|(_, (a, b))| a != b).take(5).collect();
+                assert_eq!(differing, [], "{case}");
+                assert!(found.is_whole || way == "indexed", "{case}");
+                assert!(
+                    !found.is_whole || found.sums == expected,
+                    "the numbers for the log: {case}"
+                );
+                with_rows += usize::from(expected.sums.iter().any(|sum| *sum != 0));
+                selected += usize::from(found.sums.rows < expected.rows);
+                grouped += usize::from(received * 4 < found.sums.rows);
+            }
+        }
+    }
+    assert_eq!(server.errors(), "", "no cell makes a statement fail");
+    // Of eight times as many.
+    let enough = with_rows > 5 * questions && selected > questions && grouped > 3 * questions;
+    assert!(enough, "{with_rows} with rows, {selected} selected, {grouped} grouped");
+}

@@ -1,0 +1,122 @@
+//! PostgreSQL's types as questions need them, and constants in SQL.
+//!
+//! The node reads every cell from its text. What stands here for a type gives in the database what that text gives here.
+
+use tributary_training::query::pushdown::CellType;
+use tributary_value::calendar::Moment;
+use tributary_value::number::EXACT;
+
+/// The type of a column; of a domain the one below it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Type {
+    Integer,
+    Single,
+    Double,
+    Numeric,
+    Date,
+    Timestamp,
+    Instant,
+    /// Has a collation.
+    Text,
+    /// Equal values have equal texts: `boolean`, `uuid`.
+    Plain,
+    /// Any other, by its OID.
+    Other(u32),
+}
+
+impl Type {
+    /// By the OIDs of `pg_type.dat`, which never change.
+    pub(super) fn of(oid: u32) -> Self {
+        match oid {
+            20 | 21 | 23 => Self::Integer,
+            700 => Self::Single,
+            701 => Self::Double,
+            1700 => Self::Numeric,
+            1082 => Self::Date,
+            1114 => Self::Timestamp,
+            1184 => Self::Instant,
+            25 | 1042 | 1043 => Self::Text,
+            16 | 2950 => Self::Plain,
+            other => Self::Other(other),
+        }
+    }
+
+    pub(super) fn cell_type(self) -> CellType {
+        match self {
+            Self::Integer => CellType::Integer,
+            Self::Single | Self::Double | Self::Numeric => CellType::Real,
+            Self::Date | Self::Timestamp => CellType::Moment,
+            Self::Instant => CellType::Instant,
+            Self::Text | Self::Plain | Self::Other(_) => CellType::Other,
+        }
+    }
+
+    /// What is equal where the texts of cells are, and has that text: 1.0 equals 1.00, and `a` may equal `A`.
+    pub(super) fn by_text(self, cell: &str) -> String {
+        match self {
+            Self::Integer | Self::Date | Self::Timestamp | Self::Instant | Self::Plain => {
+                cell.to_owned()
+            }
+            Self::Text => format!("{cell} COLLATE \"C\""),
+            Self::Single | Self::Double | Self::Numeric | Self::Other(_) => {
+                format!("concat({cell}) COLLATE \"C\"")
+            }
+        }
+    }
+
+    /// The `float8` that the text of a number is read as.
+    pub(super) fn number(self, cell: &str) -> String {
+        match self {
+            // 0.1, and not 0.100000001490116.
+            Self::Single => format!("{cell}::text::float8"),
+            // The cast fails where a number is rounded to 0 or to infinity: from halfway on.
+            Self::Numeric => {
+                let tiny = format!("{:.1074} * 0.5", f64::from_bits(1));
+                let huge =
+                    format!("{:.0} + {:.0}", f64::MAX, (f64::MAX - f64::MAX.next_down()) / 2.0);
+                format!(
+                    "CASE WHEN abs({cell}) <= {tiny} THEN 0 WHEN abs({cell}) < {huge} OR {cell} = 'NaN' \
+                     THEN {cell}::float8 WHEN {cell} IS NOT NULL THEN 'Infinity' END"
+                )
+            }
+            _ => format!("{cell}::float8"),
+        }
+    }
+
+    /// A bound that no cell is below whose text is read as `low` or more; `None` if the type has none.
+    pub(super) fn at_most(self, low: f64) -> Option<f64> {
+        match self {
+            Self::Integer => (low > -EXACT).then(|| low.ceil().min(EXACT - 1.0)),
+            // Below every rounding between a cell, its text and a number, and within the range of each type.
+            _ => Some(f64::from((low as f32).next_down())).filter(|bound| bound.is_finite()),
+        }
+    }
+
+    /// Such a bound as a constant that the column's index takes.
+    pub(super) fn constant(self, bound: f64) -> String {
+        match self {
+            Self::Integer => (bound as i64).to_string(),
+            _ => format!("'{bound:e}'"),
+        }
+    }
+
+    /// The type of moments that its cells are compared with.
+    pub(super) fn clock(self) -> &'static str {
+        if self == Self::Instant { "timestamptz" } else { "timestamp" }
+    }
+}
+
+/// A finite number as a constant with these bits.
+pub(super) fn float(number: f64) -> String {
+    format!("'{number:e}'::float8")
+}
+
+/// Seconds since 1970 as the text of a moment.
+pub(super) fn moment(seconds: i64) -> String {
+    Moment::of_seconds(seconds).to_string()
+}
+
+/// A text as a constant of whatever type it is compared with. Reads the same under every setting.
+pub(super) fn text(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
