@@ -105,6 +105,8 @@ impl<'a> Reader<'a> {
 impl Typed {
     fn of(asked: &Column, column: usize, cell_type: CellType, codes: &[String]) -> Option<Self> {
         let codes = match (asked, cell_type) {
+            // `Infinity` stands for every number that is too large.
+            _ if codes.iter().any(|code| code.parse().is_ok_and(f64::is_infinite)) => return None,
             (Column::Number { .. }, CellType::Integer | CellType::Real) => {
                 codes.iter().filter_map(|code| number::parse(code.as_bytes())).collect()
             }

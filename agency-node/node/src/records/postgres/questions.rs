@@ -108,10 +108,11 @@ impl Database for Asked {
         let table = self.source().table();
         let first =
             |is| format!("(SELECT c{column} FROM {table} WHERE c{column} {is} ORDER BY 1 LIMIT 1)");
-        // The sign tells a blank text from the NULL at the end.
+        // A join, as EXPLAIN does not show a subquery there. The sign tells a blank text from the NULL at the end.
         let statement = format!(
-            "WITH RECURSIVE values_so_far (latest) AS (SELECT {} UNION ALL SELECT {} FROM values_so_far AS so_far \
-             WHERE so_far.latest IS NOT NULL) SELECT '=' || left(latest::text, {LONGEST}) FROM values_so_far LIMIT {}",
+            "WITH RECURSIVE values_so_far (latest) AS (SELECT {} UNION ALL SELECT larger.* \
+             FROM values_so_far AS so_far LEFT JOIN LATERAL {} AS larger ON true WHERE so_far.latest IS NOT NULL) \
+             SELECT '=' || left(latest::text, {LONGEST}) FROM values_so_far LIMIT {}",
             first("IS NOT NULL"),
             first("> so_far.latest"),
             VALUES + 1

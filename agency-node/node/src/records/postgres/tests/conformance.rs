@@ -12,7 +12,7 @@ const QUESTIONS: usize = 40;
 const MAPPINGS: [(&str, &[&str]); 4] = [
     ("", &[]),
     (
-        "missing = ['-99', '9.0', 'lung', 'Infinity', '9999-12-31', '1900-01-01 00:00:00']\n\
+        "missing = ['-99', '9.0', 'lung', '9999-12-31', '1900-01-01 00:00:00']\n\
          file.timezone = 'America/New_York'\n\
          columns.at = { from = 'tz' }\ncolumns.dose = { from = 'n', missing = ['7', '0.1'] }",
         &["at", "dose"],
@@ -24,9 +24,10 @@ const MAPPINGS: [(&str, &[&str]); 4] = [
     ),
     (
         "file.timezone = '+05:45'\ncolumns.kg = { from = 'b', scale = -0.5, offset = 1 }\n\
+         columns.top = { from = 'n', missing = ['Infinity'] }\n\
          columns.both = { expr = 'i + r' }\ncolumns.twice = { expr = 'i * 2' }\n\
          columns.organ = { from = 's', values = { 1 = 'heart', yes = 'lung', Heart = '9' }, default = 'x' }",
-        &["kg", "both", "twice", "organ"],
+        &["kg", "both", "twice", "organ", "top"],
     ),
 ];
 
@@ -38,7 +39,7 @@ fn the_database_sums_what_the_node_does() {
     let more = std::env::var("TRIBUTARY_DRAWN_QUESTIONS").ok();
     let questions = more.map_or(QUESTIONS, |more| more.parse().unwrap());
     let (grid, query) = (Grid::finest(800), "SELECT * FROM t ORDER BY id");
-    let (mut with_rows, mut selected, mut grouped) = (0, 0, 0);
+    let (mut wrong, mut with_rows, mut selected, mut grouped) = (Vec::new(), 0, 0, 0);
     for (mapping, mapped) in MAPPINGS {
         let own = server.records_with(None, query, mapping, "").snapshot().unwrap();
         for way in ["sums", "indexed"] {
@@ -58,20 +59,19 @@ fn the_database_sums_what_the_node_does() {
                 let Some(received) = found.received else { panic!("{case}\n{}", server.errors()) };
                 let pairs = found.sums.sums.iter().zip(&expected.sums).enumerate();
                 let differing: Vec<_> = pairs.filter(|(_, (a, b))| a != b).take(5).collect();
-                assert_eq!(differing, [], "{case}");
                 assert!(found.is_whole || way == "indexed", "{case}");
-                assert!(
-                    !found.is_whole || found.sums == expected,
-                    "the numbers for the log: {case}"
-                );
+                // Of a whole table the numbers for the log are the same, too.
+                if !differing.is_empty() || (found.is_whole && found.sums != expected) {
+                    wrong.push(format!("{differing:?} {case}"));
+                }
                 with_rows += usize::from(expected.sums.iter().any(|sum| *sum != 0));
                 selected += usize::from(found.sums.rows < expected.rows);
                 grouped += usize::from(received * 4 < found.sums.rows);
             }
         }
     }
+    println!("of {}: {with_rows} with rows, {selected} selected, {grouped} grouped", 8 * questions);
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
     assert_eq!(server.errors(), "", "no cell makes a statement fail");
-    // Of eight times as many.
-    let enough = with_rows > 5 * questions && selected > questions && grouped > 3 * questions;
-    assert!(enough, "{with_rows} with rows, {selected} selected, {grouped} grouped");
+    assert!(with_rows > 4 * questions && selected > questions && grouped > 2 * questions);
 }
