@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    tributary_node::program::run(std::env::args_os())
+    tributary_node::program::run(std::env::args_os().collect())
 }

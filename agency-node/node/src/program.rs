@@ -11,7 +11,8 @@ use crate::commands::Cli;
 use crate::records::postgres;
 
 /// Runs it with these arguments, the program's name first.
-pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
+// Not generic: all commands would be compiled anew in every program that calls it.
+pub fn run(arguments: Vec<OsString>) -> ExitCode {
     postgres::forget_environment();
     process::exit_on_closed_pipe();
     process::run(Builder::new_multi_thread().worker_threads(2), Cli::parse_from(arguments).run())

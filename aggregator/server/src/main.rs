@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    tributary_server::program::run(std::env::args_os())
+    tributary_server::program::run(std::env::args_os().collect())
 }

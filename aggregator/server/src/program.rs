@@ -10,7 +10,8 @@ use tributary_daemon::process;
 use crate::commands::Cli;
 
 /// Runs it with these arguments, the program's name first.
-pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
+// Not generic: all commands would be compiled anew in every program that calls it.
+pub fn run(arguments: Vec<OsString>) -> ExitCode {
     process::exit_on_closed_pipe();
     process::run(&mut Builder::new_multi_thread(), Cli::parse_from(arguments).run())
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let first = std::env::args_os().nth(1);
-    let others = std::env::args_os().skip(1);
+    let others = std::env::args_os().skip(1).collect();
     match first.as_ref().and_then(|first| first.to_str()) {
         Some("agency-node") => tributary_node::program::run(others),
         Some("aggregator") => tributary_server::program::run(others),
