@@ -10,6 +10,7 @@
 
 use std::path::{Path, PathBuf};
 
+use tributary_files::Flush;
 use tributary_ledger::{Entry, Head};
 
 /// Its name in a node's data directory.
@@ -111,21 +112,21 @@ impl Anchor {
         if !self.path.exists() {
             return Ok(None);
         }
-        let text = tributary_files::read_text(&self.path)?;
+        let text = tributary_files::read_marker(&self.path)?;
         let malformed = || AnchorError::Malformed { path: self.path.clone() };
         parse(&text).map(Some).ok_or_else(malformed)
     }
 
-    /// Moves it forward to a head, durably.
+    /// Moves it forward to a head.
     ///
     /// # Errors
     /// [`AnchorError::Behind`] if it is further already; from the file system.
-    pub fn advance(&self, head: &Head) -> Result<(), AnchorError> {
+    pub fn advance(&self, head: &Head, flush: Flush) -> Result<(), AnchorError> {
         if let Some(newest) = self.read()?.filter(|newest| newest.length > head.length) {
             let path = self.path.clone();
             return Err(AnchorError::Behind { path, head: newest, found: head.length });
         }
-        self.set(head)
+        self.write(head, flush)
     }
 
     /// Sets it to a head, wherever it was: for an operator who has decided.
@@ -133,8 +134,12 @@ impl Anchor {
     /// # Errors
     /// From the file system.
     pub fn set(&self, head: &Head) -> Result<(), AnchorError> {
+        self.write(head, Flush::Now)
+    }
+
+    fn write(&self, head: &Head, flush: Flush) -> Result<(), AnchorError> {
         let text = format!("{TITLE}\n{}:{}\n", head.length, head.hash);
-        Ok(tributary_files::save(&self.path, text.as_bytes(), false)?)
+        Ok(tributary_files::write_marker(&self.path, text.as_bytes(), flush)?)
     }
 
     /// Whether a book is the newest. `head` is what the file says, read before the book was (a
@@ -201,7 +206,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let anchor = Anchor::in_dir(dir.path());
         let entries = book(4, "a");
-        anchor.advance(&head_after(&entries[2])).unwrap();
+        anchor.advance(&head_after(&entries[2]), Flush::Now).unwrap();
         let check = |book: &[Entry]| anchor.check(anchor.read().unwrap(), book, Some(0));
         check(&entries).unwrap();
         check(&entries[..3]).unwrap();
@@ -221,9 +226,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let anchor = Anchor::in_dir(dir.path());
         let entries = book(3, "a");
-        anchor.advance(&head_after(&entries[1])).unwrap();
-        anchor.advance(&head_after(&entries[1])).unwrap();
-        let back = anchor.advance(&head_after(&entries[0])).unwrap_err();
+        anchor.advance(&head_after(&entries[1]), Flush::Now).unwrap();
+        anchor.advance(&head_after(&entries[1]), Flush::Now).unwrap();
+        let back = anchor.advance(&head_after(&entries[0]), Flush::Now).unwrap_err();
         assert!(matches!(back, AnchorError::Behind { found: 1, .. }), "{back}");
         assert_eq!(anchor.read().unwrap(), Some(head_after(&entries[1])));
     }

@@ -4,6 +4,7 @@
 //! wants persisted is durable before what follows it is sent.
 
 mod operator;
+mod outputs;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -15,20 +16,22 @@ use tonic::transport::Channel;
 use tributary_transport::federation_client;
 use tributary_value::calendar::utc;
 use tributary_wire::Text;
-use tributary_wire::session::{FromNode, Refused, Secagg, SessionRefusalCode, ToNode};
+use tributary_wire::session::{FromNode, Refused, SessionRefusalCode, ToNode};
 use tributary_wire::v1::{NodeFrame, ServerFrame};
 
 pub use self::operator::OperatorState;
+pub(crate) use self::outputs::carry_out;
+use self::outputs::send;
 use crate::aside;
-use crate::engine::{Engine, Now, Output, Record};
+use crate::engine::{Engine, Output};
 use crate::gate::Gate;
 use crate::halt::{self, Halt, Marks};
 use crate::hook;
 use crate::metrics::Metrics;
 use crate::stop::{Stop, Stopping, at_once, stop_requested};
-use crate::storage::{Durable, Storage, StorageError};
+use crate::storage::{Storage, StorageError};
 
-/// How often decisions of people and the hour are looked at.
+/// How often decisions of people and the hour are looked at, and what may wait is written at the latest.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// How long the aggregator may take to hear that this node gives up.
@@ -99,9 +102,14 @@ pub async fn run(
         Err(status) => return Ok(ended(&status)),
     };
     let _open = metrics.session();
-    let resources = SessionResources { engine: &mut *engine, storage, operator, gate, metrics };
+    let resources =
+        SessionResources { engine: &mut *engine, storage, operator, gate: &mut *gate, metrics };
     let ended =
-        exchange_frames((&mut incoming, &to_server), resources, heartbeat, fresh, stop).await;
+        match exchange_frames((&mut incoming, &to_server), resources, heartbeat, fresh, stop).await
+        {
+            Ok(ended) => gate.write_all(storage).await.map(|()| ended).map_err(Into::into),
+            failed => failed,
+        };
     if ended.as_ref().is_err_and(|error| error.is::<StorageError>()) {
         report_abandoned_attempt(engine, to_server, &mut incoming).await;
     }
@@ -189,13 +197,14 @@ async fn exchange_frames(
             () = stop_requested(stop), if !draining => continue,
             Ok(()) = fresh.changed() => continue,
             _ = beat.tick() => {
-                let alive = gate.told.news(engine.book()).map_or(FromNode::Heartbeat, FromNode::Book);
+                let alive = gate.book_news(engine, storage).await?.unwrap_or(FromNode::Heartbeat);
                 match send(to_server, alive, stop).await {
                     None => continue,
                     Some(ended) => return Ok(ended),
                 }
             }
             _ = look.tick() => {
+                gate.write_all(storage).await?;
                 is_wanted = aside::is_wanted(storage.dir());
                 let now = operator.refresh(engine, storage).await?;
                 let outputs = tokio::task::block_in_place(|| engine.reconsider(&now));
@@ -229,13 +238,14 @@ async fn exchange_frames(
         let refusal = match &frame {
             ToNode::Refused(refused) => Some(refused.clone()),
             ToNode::KnownBook(known) => {
+                gate.write_all(storage).await?;
                 let (marks, own) = (Marks::of_node(storage).await?, engine.book().head().length);
                 if let Some(why) = halt::check(storage, &marks, *known, own).await? {
                     return Ok(Ended::Halted(why));
                 }
                 gate.told.checked();
-                if let Some(book) = gate.told.news(engine.book())
-                    && let Some(ended) = send(to_server, FromNode::Book(book), stop).await
+                if let Some(book) = gate.book_news(engine, storage).await?
+                    && let Some(ended) = send(to_server, book, stop).await
                 {
                     return Ok(ended);
                 }
@@ -266,82 +276,6 @@ async fn exchange_frames(
         }
         if let Some(refused) = refusal {
             return refused_by(&refused, storage).await;
-        }
-    }
-}
-
-/// Carries outputs out in order; says how the session ended if it did meanwhile. What is to be
-/// made durable is so in any case: a charge that nobody gets to see is lost, never a charge short.
-pub(crate) async fn carry_out(
-    engine: &mut Engine,
-    (outputs, now): (Vec<Output>, &Now),
-    storage: &impl Durable,
-    (gate, to_server, stop): (&mut Gate, &mpsc::Sender<NodeFrame>, &mut Stopping),
-) -> anyhow::Result<Option<Ended>> {
-    let mut ended = None;
-    for output in outputs {
-        match output {
-            Output::Persist(record) => {
-                if let Record::Checkpoint { job, conflict: Some(why), .. } = &record {
-                    tracing::warn!(%job, "{why}");
-                }
-                storage.persist(&record).await?;
-                gate.durable(&record);
-            }
-            Output::Send(frame) if ended.is_none() => ended = send(to_server, frame, stop).await,
-            Output::Send(_) => {}
-            Output::Upload { job, upload } => {
-                gate.check(&upload)?;
-                if let Some(book) = gate.told.news(engine.book()).filter(|_| ended.is_none()) {
-                    ended = send(to_server, FromNode::Book(book), stop).await;
-                }
-                for frame in upload.into_frames() {
-                    if ended.is_some() {
-                        break;
-                    }
-                    let frame = Secagg { job, frame };
-                    ended = send(to_server, FromNode::Secagg(frame), stop).await;
-                }
-                if ended.is_none() {
-                    note_sent(engine, now, job, storage).await?;
-                }
-            }
-            Output::Audit(event) => storage.note(&now.0, &event).await?,
-            Output::Note(text) => tracing::info!("{text}"),
-        }
-    }
-    Ok(ended)
-}
-
-/// Every message of an upload is with the connection: the book says so, too.
-async fn note_sent(
-    engine: &mut Engine,
-    now: &Now,
-    job: [u8; 32],
-    storage: &impl Durable,
-) -> anyhow::Result<()> {
-    for output in engine.uploaded(now, job) {
-        match output {
-            Output::Audit(event) => storage.note(&now.0, &event).await?,
-            Output::Persist(record) => storage.persist(&record).await?,
-            Output::Note(text) => tracing::warn!("{text}"),
-            Output::Send(_) | Output::Upload { .. } => {}
-        }
-    }
-    Ok(())
-}
-
-/// Sends a frame. An aggregator that does not read can hold this up, but not past a stop.
-async fn send(
-    to_server: &mpsc::Sender<NodeFrame>,
-    frame: FromNode,
-    stop: &mut Stopping,
-) -> Option<Ended> {
-    tokio::select! {
-        () = at_once(stop) => Some(Ended::Stopped),
-        sent = to_server.send(frame.into()) => match sent {
-            Ok(()) => None,
-            Err(_) => Some(Ended::Lost("the connection was closed".into())),
         }
     }
 }
@@ -399,8 +333,8 @@ pub fn timestamp() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::Record;
     use crate::fixtures::{Federation, JOB};
-    use crate::storage::Storage;
 
     #[test]
     fn clocks_that_differ_are_named() {

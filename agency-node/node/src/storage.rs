@@ -14,10 +14,12 @@ mod datasets;
 mod halt;
 mod models;
 mod notifications;
+mod record;
 mod retired;
 mod snapshot;
 mod studies;
 mod withdrawn;
+mod write;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,18 +34,17 @@ use tributary_daemon::database::{self, pieces};
 use tributary_secagg::Identity;
 
 use crate::anchor::{Anchor, AnchorError};
-use crate::audit::Event;
 use crate::audit::head::{HeadError, HeadFile};
-use crate::engine::{Record, StoredCheckpoint, StoredJob};
+use crate::engine::StoredJob;
 use crate::schema;
 pub use crate::schema::FILE;
-use book::insert_entry;
 
 pub use consent::Change;
 pub use datasets::{DatasetRow, Source};
 pub use models::ModelRow;
 pub use studies::StudyRow;
 pub use withdrawn::WithdrawnRow;
+pub use write::{Durable, Write};
 
 /// Values in pieces: a certified state, the state that a job begins with, and what this agency keeps for itself.
 const STATE: &str = "state";
@@ -60,25 +61,6 @@ pub struct Storage {
     signer: Option<Arc<Identity>>,
     /// Longest piece of a large value, bytes.
     piece: usize,
-}
-
-/// Where records become durable.
-pub trait Durable {
-    /// Makes a record durable: when this returns `Ok` it survives a crash.
-    ///
-    /// # Errors
-    /// If it cannot; then nothing that depends on it may be sent.
-    fn persist(&self, record: &Record) -> impl Future<Output = Result<(), StorageError>> + Send;
-
-    /// Appends an entry to the audit record, durably.
-    ///
-    /// # Errors
-    /// If it cannot; then nothing that depends on it may be done.
-    fn note(
-        &self,
-        at: &str,
-        event: &Event,
-    ) -> impl Future<Output = Result<(), StorageError>> + Send;
 }
 
 /// The database refused or failed.
@@ -202,149 +184,6 @@ impl Storage {
             });
         }
         Ok(jobs)
-    }
-}
-
-impl Durable for Storage {
-    async fn persist(&self, record: &Record) -> Result<(), StorageError> {
-        match record {
-            Record::Book(entry) => self.append_book(entry).await?,
-            Record::Accepted { entry, job, manifest } => {
-                let mut both = self.pool.begin().await?;
-                if let Some(entry) = entry {
-                    insert_entry(&mut both, entry).await?;
-                }
-                // A job that is known already is an error: one that ended must not come back.
-                sqlx::query("INSERT INTO job (hash, manifest) VALUES (?, ?)")
-                    .bind(job)
-                    .bind(manifest)
-                    .execute(&mut *both)
-                    .await?;
-                both.commit().await?;
-                self.advance(entry.as_ref())?;
-            }
-            Record::Epoch { job, secret } => {
-                sqlx::query("UPDATE job SET epoch = ? WHERE hash = ?")
-                    .bind(secret.0.as_slice())
-                    .bind(job)
-                    .execute(&self.pool)
-                    .await?;
-            }
-            Record::Answered { job, number: (epoch, restart) } => {
-                sqlx::query(
-                    "UPDATE job SET answered_epoch = ?, answered_restart = ? WHERE hash = ?",
-                )
-                .bind(i64::from(*epoch))
-                .bind(i64::from(*restart))
-                .bind(job)
-                .execute(&self.pool)
-                .await?;
-            }
-            Record::State { job, state, certificate, client_state } => {
-                // At once: the state and what the agency keeps for itself are of the same round, or neither
-                // moves.
-                let mut both = self.pool.begin().await?;
-                let state = pieces::write(&mut both, (job, STATE), state, self.piece).await?;
-                let client_state = match client_state {
-                    Some(client_state) => Some(
-                        pieces::write(&mut both, (job, OWN), &client_state.0, self.piece).await?,
-                    ),
-                    None => None,
-                };
-                // Whoever has a certified state needs no other to begin with.
-                pieces::forget(&mut both, (job, START)).await?;
-                sqlx::query(
-                    "UPDATE job SET state = ?, certificate = ?, own = COALESCE(?, own), \
-                     start = NULL WHERE hash = ?",
-                )
-                .bind(state)
-                .bind(certificate)
-                .bind(client_state)
-                .bind(job)
-                .execute(&mut *both)
-                .await?;
-                both.commit().await?;
-            }
-            Record::Start { job, state } => {
-                let mut both = self.pool.begin().await?;
-                let state = pieces::write(&mut both, (job, START), state, self.piece).await?;
-                sqlx::query("UPDATE job SET start = ? WHERE hash = ?")
-                    .bind(state)
-                    .bind(job)
-                    .execute(&mut *both)
-                    .await?;
-                both.commit().await?;
-            }
-            Record::ClientState { job, client_state } => {
-                let mut both = self.pool.begin().await?;
-                let client_state =
-                    pieces::write(&mut both, (job, OWN), &client_state.0, self.piece).await?;
-                sqlx::query("UPDATE job SET own = ? WHERE hash = ?")
-                    .bind(client_state)
-                    .bind(job)
-                    .execute(&mut *both)
-                    .await?;
-                both.commit().await?;
-            }
-            Record::HeldOut { job, table } => {
-                sqlx::query("UPDATE job SET held_out = ? WHERE hash = ?")
-                    .bind(table)
-                    .bind(job)
-                    .execute(&self.pool)
-                    .await?;
-            }
-            Record::Checkpoint { job, length, head, signature, conflict } => {
-                let kept = StoredCheckpoint {
-                    length: *length,
-                    head: *head,
-                    signature: *signature,
-                    conflict: conflict.clone(),
-                };
-                checkpoints::keep(&self.pool, job, &kept).await?;
-            }
-            Record::Ended { entry, job, outcome, keeps } => {
-                let mut both = self.pool.begin().await?;
-                if let Some(entry) = entry {
-                    insert_entry(&mut both, entry).await?;
-                }
-                // The keys of a job that is over are of no further use to anybody honest, nor is what
-                // it derived from records, unless that is this agency's part of the model.
-                let over = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
-                            own = CASE WHEN ? THEN own END WHERE hash = ?";
-                let over = sqlx::query(over).bind(outcome).bind(keeps).bind(job);
-                over.execute(&mut *both).await?;
-                pieces::forget(&mut both, (job, START)).await?;
-                if !keeps {
-                    pieces::forget(&mut both, (job, OWN)).await?;
-                }
-                // No later hello names the job, so nobody would close its request.
-                consent::close_request(&mut both, job, outcome).await?;
-                both.commit().await?;
-                self.advance(entry.as_ref())?;
-            }
-            Record::Requested { job, manifest, at } => {
-                self.open_request((job, manifest), at).await?
-            }
-            Record::RequestClosed { job, outcome } => {
-                let mut connection = self.pool.acquire().await?;
-                consent::close_other_request(&mut connection, job, outcome).await?;
-            }
-            Record::Pinned(row) => self.pin_first_use(row).await?,
-            Record::StudyOffered { study, text, until, at } => {
-                self.keep_study((study, text), until, at).await?;
-            }
-            Record::StudyEnded { study, decision, forgotten } => {
-                let mut both = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-                consent::apply(&mut both, Change::Decide { job: study, decision }).await?;
-                studies::forget(&mut both, forgotten).await?;
-                both.commit().await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn note(&self, at: &str, event: &Event) -> Result<(), StorageError> {
-        self.record(at, event, Change::None).await
     }
 }
 

@@ -4,6 +4,7 @@
 //! A group of files that belong together (a key and its certificate) changes as one: see
 //! [`save_group`]. Knows nothing of what the files contain.
 
+mod marker;
 mod partial;
 mod secret;
 
@@ -12,6 +13,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+pub use marker::{Flush, read_marker, write_marker};
 pub use partial::PartialFile;
 pub use secret::read_secret;
 

@@ -174,7 +174,7 @@ impl BookEntry {
             Self::Reserved { .. } => "budget-reserved",
             Self::Unprotected { .. } => "budget-unprotected",
             Self::Charged { .. } => CHARGED,
-            Self::Sent { .. } => "budget-sent",
+            Self::Sent { .. } => SENT,
             Self::Closed { .. } => "budget-closed",
             Self::WrittenOff { .. } => "budget-written-off",
         }
@@ -196,6 +196,9 @@ impl BookEntry {
 
 /// Kind of a charge in the record.
 pub const CHARGED: &str = "budget-charged";
+
+/// Kind of the entry that an attempt has left in full.
+pub const SENT: &str = "budget-sent";
 
 /// What jobs of one study have committed in another book.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]

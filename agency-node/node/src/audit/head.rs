@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use tributary_files::Flush;
 use tributary_ledger::Head;
 
 /// Name of the file.
@@ -92,6 +93,12 @@ impl HeadFile {
         Ok(file)
     }
 
+    /// The same lock, if it is to be had at once.
+    pub fn try_lock(&self) -> Option<File> {
+        let file = tributary_files::open_private(&self.dir.join(LOCK)).ok()?;
+        file.try_lock().ok().map(|()| file)
+    }
+
     /// What the file says; `None` if there is none.
     ///
     /// # Errors
@@ -101,7 +108,7 @@ impl HeadFile {
         if !path.exists() {
             return Ok(None);
         }
-        let text = tributary_files::read_text(&path)?;
+        let text = tributary_files::read_marker(&path)?;
         let mut lines = text.lines();
         let titled = lines.next() == Some(TITLE);
         let head = lines.next().and_then(Head::parse).filter(|_| titled && lines.next().is_none());
@@ -113,8 +120,16 @@ impl HeadFile {
     /// # Errors
     /// From the file system.
     pub fn set(&self, head: &Head) -> Result<(), HeadError> {
+        self.write(head, Flush::Now)
+    }
+
+    /// Sets it.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn write(&self, head: &Head, flush: Flush) -> Result<(), HeadError> {
         let text = format!("{TITLE}\n{}:{}\n", head.length, head.hash);
-        Ok(tributary_files::save(&self.path(), text.as_bytes(), false)?)
+        Ok(tributary_files::write_marker(&self.path(), text.as_bytes(), flush)?)
     }
 
     /// Whether a record of so many entries may be resumed. `kept` is what the file says, and

@@ -5,7 +5,9 @@
 
 use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
+use tributary_files::Flush;
 use tributary_ledger::{Chain, Entry, Head};
+use tributary_secagg::Identity;
 
 use super::consent::{Change, apply};
 use super::{Storage, StorageError};
@@ -23,19 +25,12 @@ impl Storage {
         event: &Event,
         change: Change<'_>,
     ) -> Result<(), StorageError> {
-        let signer = self.signer.clone().ok_or(StorageError::NoSigner)?;
-        let _lock = locked(&self.audit_head).await?;
+        let mut appender = Appender::lock(self).await?;
         let mut both = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-        let head = newest(&mut both, &self.audit_head).await?;
+        appender.append(&mut both, at, event).await?;
         apply(&mut both, change).await?;
-        let at = later(&mut both, at).await?;
-        let mut chain = Chain::resume(head);
-        let body = event.to_body().map_err(StorageError::Corrupt)?;
-        let entry = chain.append(&at, event.kind(), body, |bytes| signer.sign(bytes));
-        let entry = entry.map_err(|e| StorageError::Corrupt(e.to_string()))?;
-        insert(&mut both, &entry).await?;
         both.commit().await?;
-        Ok(self.audit_head.set(chain.head())?)
+        appender.finish(Flush::Now)
     }
 
     /// The audit record's lines in order.
@@ -96,8 +91,50 @@ impl Storage {
     }
 }
 
+/// Holds the lock while entries are appended in one transaction.
+pub(super) struct Appender<'a> {
+    signer: &'a Identity,
+    file: &'a HeadFile,
+    /// After the newest entry of this transaction.
+    chain: Option<Chain>,
+    _lock: std::fs::File,
+}
+
+impl<'a> Appender<'a> {
+    /// Before the transaction begins.
+    pub(super) async fn lock(storage: &'a Storage) -> Result<Self, StorageError> {
+        let signer = storage.signer.as_deref().ok_or(StorageError::NoSigner)?;
+        let file = &storage.audit_head;
+        Ok(Self { signer, file, chain: None, _lock: locked(file).await? })
+    }
+
+    pub(super) async fn append(
+        &mut self,
+        to: &mut SqliteConnection,
+        at: &str,
+        event: &Event,
+    ) -> Result<(), StorageError> {
+        let chain = match &mut self.chain {
+            Some(chain) => chain,
+            none => none.insert(Chain::resume(newest(to, self.file).await?)),
+        };
+        let at = later(to, at).await?;
+        let body = event.to_body().map_err(StorageError::Corrupt)?;
+        let entry = chain.append(&at, event.kind(), body, |bytes| self.signer.sign(bytes));
+        insert(to, &entry.map_err(|e| StorageError::Corrupt(e.to_string()))?).await
+    }
+
+    /// After the transaction: the head outside follows.
+    pub(super) fn finish(self, flush: Flush) -> Result<(), StorageError> {
+        self.chain.map_or(Ok(()), |chain| Ok(self.file.write(chain.head(), flush)?))
+    }
+}
+
 /// The lock, waited for on another thread: this one may be what its holder waits for.
 async fn locked(head: &HeadFile) -> Result<std::fs::File, StorageError> {
+    if let Some(lock) = head.try_lock() {
+        return Ok(lock);
+    }
     let head = head.clone();
     match tokio::task::spawn_blocking(move || head.lock()).await {
         Ok(lock) => Ok(lock?),

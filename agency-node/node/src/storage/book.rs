@@ -4,8 +4,9 @@ use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
 use tributary_ledger::Entry;
 
-use super::{Storage, StorageError};
+use super::{Durable as _, Storage, StorageError};
 use crate::anchor::{self, Anchor};
+use crate::engine::Record;
 
 impl Storage {
     /// Appends an entry of the budget book; an existing sequence number is an error.
@@ -13,10 +14,7 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn append_book(&self, entry: &Entry) -> Result<(), StorageError> {
-        let mut both = self.pool.begin().await?;
-        insert_entry(&mut both, entry).await?;
-        both.commit().await?;
-        self.advance(Some(entry))
+        self.persist(&Record::Book(entry.clone())).await
     }
 
     /// Whether the budget book is the newest, as far as its head outside the database can tell.
@@ -35,14 +33,6 @@ impl Storage {
     /// The book's head outside the database.
     pub fn anchor(&self) -> &Anchor {
         &self.anchor
-    }
-
-    /// After the database, before anything that depends on the entry.
-    pub(super) fn advance(&self, entry: Option<&Entry>) -> Result<(), StorageError> {
-        match entry {
-            Some(entry) => Ok(self.anchor.advance(&anchor::head_after(entry))?),
-            None => Ok(()),
-        }
     }
 
     /// Appends entries, all or none, and sets the book's head outside the database to the last one:
@@ -86,7 +76,7 @@ impl Storage {
     }
 }
 
-/// Adds an entry in a transaction; [`Storage::advance`] comes after it.
+/// Adds an entry in a transaction; the book's head comes after it.
 pub(super) async fn insert_entry(
     to: &mut SqliteConnection,
     entry: &Entry,

@@ -2,14 +2,14 @@
 //! those of jobs that are over.
 
 use sqlx::Row;
-use sqlx::sqlite::{SqlitePool, SqliteRow};
+use sqlx::sqlite::{SqliteConnection, SqliteRow};
 
 use super::{Storage, StorageError};
 use crate::engine::StoredCheckpoint;
 
 /// Keeps one. The same one again changes nothing.
 pub(super) async fn keep(
-    pool: &SqlitePool,
+    to: &mut SqliteConnection,
     job: &str,
     kept: &StoredCheckpoint,
 ) -> Result<(), StorageError> {
@@ -24,7 +24,7 @@ pub(super) async fn keep(
     .bind(kept.head.as_slice())
     .bind(kept.signature.as_slice())
     .bind(&kept.conflict)
-    .execute(pool)
+    .execute(to)
     .await?;
     Ok(())
 }

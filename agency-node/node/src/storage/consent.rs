@@ -117,6 +117,25 @@ pub(super) async fn saw(to: &mut SqliteConnection, at: &str) -> Result<(), Stora
     Ok(())
 }
 
+/// Stores a request; one that is known changes nothing. Where there are too many, the oldest goes: first of those
+/// that are over, then of those that wait, which come back if they are offered again.
+pub(super) async fn open_request(
+    to: &mut SqliteConnection,
+    (job, manifest): (&str, &str),
+    at: &str,
+) -> Result<(), StorageError> {
+    let insert = "INSERT INTO request (job, manifest, first_seen) VALUES (?, ?, ?) \
+                  ON CONFLICT (job) DO UPDATE SET outcome = NULL";
+    sqlx::query(insert).bind(job).bind(manifest).bind(at).execute(&mut *to).await?;
+    // Without a decision nothing depends on it.
+    let delete = "DELETE FROM request WHERE job IN (SELECT job FROM request WHERE job <> ? AND \
+                  job NOT IN (SELECT job FROM decision) \
+                  ORDER BY outcome IS NOT NULL, first_seen DESC, job LIMIT -1 OFFSET ?)";
+    let keep = i64::try_from(MAX_WAITING - 1).unwrap_or(i64::MAX);
+    sqlx::query(delete).bind(job).bind(keep).execute(to).await?;
+    Ok(())
+}
+
 /// Notes how a job ended that somebody may have been asked about.
 pub(super) async fn close_request(
     to: &mut SqliteConnection,
@@ -262,41 +281,6 @@ impl Storage {
             Ok(RequestRow { job, manifest, first_seen: String::new(), outcome })
         };
         rows.iter().map(job).collect()
-    }
-
-    /// Stores a request; one that is known changes nothing. Where there are too many, the oldest goes: first of those
-    /// that are over, then of those that wait, which come back if they are offered again.
-    pub(super) async fn open_request(
-        &self,
-        (job, manifest): (&str, &str),
-        at: &str,
-    ) -> Result<(), StorageError> {
-        let mut both = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-        let insert = "INSERT INTO request (job, manifest, first_seen) VALUES (?, ?, ?) \
-                      ON CONFLICT (job) DO UPDATE SET outcome = NULL";
-        sqlx::query(insert).bind(job).bind(manifest).bind(at).execute(&mut *both).await?;
-        // Without a decision nothing depends on it.
-        let delete = "DELETE FROM request WHERE job IN (SELECT job FROM request WHERE job <> ? AND \
-                      job NOT IN (SELECT job FROM decision) \
-                      ORDER BY outcome IS NOT NULL, first_seen DESC, job LIMIT -1 OFFSET ?)";
-        let keep = i64::try_from(MAX_WAITING - 1).unwrap_or(i64::MAX);
-        sqlx::query(delete).bind(job).bind(keep).execute(&mut *both).await?;
-        both.commit().await?;
-        Ok(())
-    }
-
-    pub(super) async fn pin_first_use(&self, row: &PeerRow) -> Result<(), StorageError> {
-        // What the operator pinned meanwhile stays.
-        let insert =
-            "INSERT OR IGNORE INTO peer (agency, fingerprint, how, added) VALUES (?, ?, ?, ?)";
-        sqlx::query(insert)
-            .bind(&row.agency)
-            .bind(&row.fingerprint)
-            .bind(&row.how)
-            .bind(&row.added)
-            .execute(&self.pool)
-            .await?;
-        Ok(())
     }
 
     /// The highest time that this node has seen, RFC 3339.

@@ -47,6 +47,21 @@ pub(super) async fn forget(
     Ok(())
 }
 
+/// Keeps a study; one that is known changes nothing. Those go about which nobody has decided and whose last day is over.
+pub(super) async fn keep(
+    to: &mut SqliteConnection,
+    (hash, text): (&str, &str),
+    until: &str,
+    at: &str,
+) -> Result<(), StorageError> {
+    let delete = "DELETE FROM study WHERE until < substr(?, 1, 10) AND \
+                  hash NOT IN (SELECT job FROM decision)";
+    sqlx::query(delete).bind(at).execute(&mut *to).await?;
+    let insert = "INSERT OR IGNORE INTO study (hash, text, until, first_seen) VALUES (?, ?, ?, ?)";
+    sqlx::query(insert).bind(hash).bind(text).bind(until).bind(at).execute(to).await?;
+    Ok(())
+}
+
 impl Storage {
     /// All studies, the oldest first.
     ///
@@ -66,26 +81,6 @@ impl Storage {
     pub(super) async fn known_studies(&self) -> Result<BTreeMap<String, Study>, StorageError> {
         let known = |row: StudyRow| row.read().map(|study| (row.hash, study));
         Ok(self.studies().await?.into_iter().filter_map(known).collect())
-    }
-
-    /// Keeps a study; one that is known changes nothing. Those go about which nobody has decided and whose last day is
-    /// over.
-    pub(super) async fn keep_study(
-        &self,
-        (hash, text): (&str, &str),
-        until: &str,
-        at: &str,
-    ) -> Result<(), StorageError> {
-        let mut both = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-        let delete = "DELETE FROM study WHERE until < substr(?, 1, 10) AND \
-                      hash NOT IN (SELECT job FROM decision)";
-        sqlx::query(delete).bind(at).execute(&mut *both).await?;
-        let insert =
-            "INSERT OR IGNORE INTO study (hash, text, until, first_seen) VALUES (?, ?, ?, ?)";
-        let insert = sqlx::query(insert).bind(hash).bind(text).bind(until).bind(at);
-        insert.execute(&mut *both).await?;
-        both.commit().await?;
-        Ok(())
     }
 
     /// Studies that wait for a data steward and of which the operator's program has yet to hear, the oldest first: hash

@@ -104,6 +104,23 @@ fn a_machine_that_dies_at_any_step_has_paid_for_what_left_it() {
     assert!(lost > 0, "no crash came between a charge and its end");
 }
 
+#[test]
+fn an_attempt_takes_two_transactions_and_its_note_goes_with_the_next() {
+    let mut machine = Machine::new(None);
+    machine.offer();
+    let facts = machine.federation.agree(1);
+    let before = machine.disk.0.lock().unwrap().transactions;
+    for attempt in 0..3 {
+        machine.attempt(attempt, Some(&facts));
+        let (disk, done) = (machine.disk.0.lock().unwrap(), usize::from(attempt) + 1);
+        assert_eq!(disk.transactions - before, 2 * done);
+        assert_eq!(
+            (charges(&disk.book()).len(), noted_as_sent(&disk.book()).len()),
+            (done, done - 1)
+        );
+    }
+}
+
 /// A question beside a job that trains, with the machine's death at a step of it; the steps that it has. What it has
 /// charged stays, the rest is free again, and the training has what it had.
 fn question(dies_at: Option<usize>) -> usize {

@@ -14,7 +14,7 @@ use crate::engine::{Engine, Output, Record, Secret};
 use crate::fixtures::{Federation, JOB, book_of, now, stored_jobs, wire};
 use crate::gate::Gate;
 use crate::session::{Ended, carry_out};
-use crate::storage::{Durable, StorageError};
+use crate::storage::{Durable, StorageError, Write};
 
 /// What survives, and when the machine dies.
 #[derive(Default)]
@@ -23,12 +23,16 @@ pub(super) struct Disk {
     pub(super) durable: Vec<Record>,
     /// The book's head in its own file.
     pub(super) head: Option<Head>,
+    /// Transactions that became durable.
+    pub(super) transactions: usize,
     /// Steps that were taken.
     pub(super) steps: usize,
     /// The step at which the machine dies.
     pub(super) dies_at: Option<usize>,
     /// Whether the machine is down.
     pub(super) dead: bool,
+    /// Whether the process is a new one, which has lost what was not written.
+    is_revived: bool,
     /// What left the machine and is not covered by what was durable then.
     pub(super) unpaid: Vec<String>,
     /// Contexts of vectors of which anything left, with the hash if all of it did.
@@ -62,14 +66,26 @@ impl Disk {
         Ok(())
     }
 
-    /// A record on its way: into a cache, from there to the disk, then the head's own file.
-    fn write(&mut self, record: &Record) -> Result<(), StorageError> {
+    /// A transaction on its way: into a cache, from there to the disk, then the head's own file. That one is lost with
+    /// the power unless something waits for it.
+    fn write(&mut self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         self.step()?;
-        let cached = copy(record);
+        let cached = writes.iter().filter_map(|write| match write {
+            Write::Record(record) => Some(copy(record)),
+            Write::Audit(..) => None,
+        });
+        let cached: Vec<_> = cached.collect();
         self.step()?;
-        self.durable.push(cached);
+        let waits_for_head = |record: &Record| {
+            !Write::Record(record).may_wait() && !book_of(std::slice::from_ref(record)).is_empty()
+        };
+        let is_flushed = cached.iter().any(waits_for_head);
+        self.durable.extend(cached);
+        self.transactions += 1;
         self.step()?;
-        self.head = self.book().last().map(head_after).or(self.head.take());
+        if is_flushed {
+            self.head = self.book().last().map(head_after);
+        }
         // And before anything else happens.
         self.step()
     }
@@ -81,12 +97,8 @@ impl Disk {
 }
 
 impl Durable for Shared {
-    async fn persist(&self, record: &Record) -> Result<(), StorageError> {
-        self.0.lock().unwrap().write(record)
-    }
-
-    async fn note(&self, _: &str, _: &crate::audit::Event) -> Result<(), StorageError> {
-        self.0.lock().unwrap().step()
+    async fn write(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
+        self.0.lock().unwrap().write(writes)
     }
 }
 
@@ -122,13 +134,13 @@ impl Machine {
         if !disk.dead {
             return false;
         }
-        (disk.dead, disk.dies_at) = (false, None);
+        (disk.dead, disk.dies_at, disk.is_revived) = (false, None, true);
         disk.check(&disk.book()).unwrap();
         let mut engine = self.federation.revived(0, &disk.durable);
         for question in stored_jobs(&disk.durable).iter().filter(|job| job.is_question()) {
             for output in engine.end_interrupted(&now(), question) {
                 if let Output::Persist(record) = output {
-                    disk.write(&record).unwrap();
+                    disk.write(&[Write::Record(&record)]).unwrap();
                 }
             }
         }
@@ -150,6 +162,9 @@ pub(super) fn daemon(disk: Shared, limits: Limits) -> Boxed {
         let _told = &told;
         if disk.0.lock().unwrap().dead {
             return Vec::new();
+        }
+        if std::mem::take(&mut disk.0.lock().unwrap().is_revived) {
+            gate = Gate::default();
         }
         let outputs = engine.handle(&now(), frame);
         let (to_server, mut outgoing) = mpsc::channel::<NodeFrame>(4096);
@@ -199,7 +214,7 @@ pub(super) fn hasty(disk: Shared, limits: Limits) -> Boxed {
         }
         let mut disk = disk.0.lock().unwrap();
         sent.iter().for_each(|frame| disk.leaves(frame, &limits));
-        let _ = later.iter().try_for_each(|record| disk.write(record));
+        let _ = later.iter().try_for_each(|record| disk.write(&[Write::Record(record)]));
         sent
     })
 }

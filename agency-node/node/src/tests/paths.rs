@@ -74,8 +74,8 @@ fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
     assert!(charge < persist && persist < release, "charge, persist, release: in this order");
     // Only the driver carries uploads out, behind the gate.
     let carried: Vec<_> = places("Output::Upload { job, upload } =>");
-    assert_eq!(carried, once("session.rs"));
-    assert_eq!(places("gate.check(&upload)"), once("session.rs"));
+    assert_eq!(carried, once("outputs.rs"));
+    assert_eq!(places("gate.check(&upload)"), once("outputs.rs"));
 }
 
 #[test]

@@ -1,0 +1,83 @@
+//! Carrying out what the engine wants, in its order: durable first, then sent.
+//!
+//! All that is to be kept before a frame leaves is one transaction, and what [may wait](Write::may_wait) goes with the next
+//! one. So a round takes two: the keys' step with the round before, and the charge.
+
+use tokio::sync::mpsc;
+use tributary_wire::session::{FromNode, Secagg};
+use tributary_wire::v1::NodeFrame;
+
+use super::Ended;
+use crate::engine::{Engine, Now, Output, Record};
+use crate::gate::Gate;
+use crate::stop::{Stopping, at_once};
+use crate::storage::Durable;
+#[cfg(doc)]
+use crate::storage::Write;
+
+/// Carries outputs out in order; says how the session ended if it did meanwhile. What is to be
+/// made durable is so in any case: a charge that nobody gets to see is lost, never a charge short.
+pub(crate) async fn carry_out(
+    engine: &mut Engine,
+    (outputs, now): (Vec<Output>, &Now),
+    storage: &impl Durable,
+    (gate, to_server, stop): (&mut Gate, &mpsc::Sender<NodeFrame>, &mut Stopping),
+) -> anyhow::Result<Option<Ended>> {
+    let mut ended = None;
+    for output in outputs {
+        match output {
+            Output::Send(frame) => {
+                gate.write_due(storage).await?;
+                if ended.is_none() {
+                    ended = send(to_server, frame, stop).await;
+                }
+            }
+            Output::Upload { job, upload } => {
+                let book = gate.book_news(engine, storage).await?;
+                gate.check(&upload)?;
+                let chunks = upload.into_frames().map(|frame| Secagg { job, frame });
+                let mut frames = book.into_iter().chain(chunks.map(FromNode::Secagg));
+                while let (None, Some(frame)) = (&ended, frames.next()) {
+                    ended = send(to_server, frame, stop).await;
+                }
+                if ended.is_none() {
+                    // Every message of the upload is with the connection: the book says so, too.
+                    engine.uploaded(now, job).into_iter().for_each(|noted| keep(gate, now, noted));
+                }
+            }
+            other => keep(gate, now, other),
+        }
+    }
+    gate.write_due(storage).await?;
+    Ok(ended)
+}
+
+/// Takes what stays at this node.
+fn keep(gate: &mut Gate, now: &Now, output: Output) {
+    match output {
+        Output::Persist(record) => {
+            if let Record::Checkpoint { job, conflict: Some(why), .. } = &record {
+                tracing::warn!(%job, "{why}");
+            }
+            gate.keep(record);
+        }
+        Output::Audit(event) => gate.note(now, event),
+        Output::Note(text) => tracing::info!("{text}"),
+        Output::Send(_) | Output::Upload { .. } => {}
+    }
+}
+
+/// Sends a frame. An aggregator that does not read can hold this up, but not past a stop.
+pub(super) async fn send(
+    to_server: &mpsc::Sender<NodeFrame>,
+    frame: FromNode,
+    stop: &mut Stopping,
+) -> Option<Ended> {
+    tokio::select! {
+        () = at_once(stop) => Some(Ended::Stopped),
+        sent = to_server.send(frame.into()) => match sent {
+            Ok(()) => None,
+            Err(_) => Some(Ended::Lost("the connection was closed".into())),
+        }
+    }
+}

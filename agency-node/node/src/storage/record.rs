@@ -1,0 +1,100 @@
+//! The rows that each of the engine's records changes, within its caller's transaction.
+
+use sqlx::sqlite::SqliteConnection;
+use tributary_daemon::database::pieces;
+
+use super::book::insert_entry;
+use super::{Change, OWN, START, STATE, StorageError, checkpoints, consent, studies};
+use crate::engine::{Record, StoredCheckpoint};
+
+/// `piece`: bytes of the longest piece of a large value.
+pub(super) async fn apply(
+    to: &mut SqliteConnection,
+    record: &Record,
+    piece: usize,
+) -> Result<(), StorageError> {
+    let query = match record {
+        Record::Book(entry) => return insert_entry(to, entry).await,
+        Record::Accepted { entry, job, manifest } => {
+            if let Some(entry) = entry {
+                insert_entry(to, entry).await?;
+            }
+            // A job that is known already is an error: one that ended must not come back.
+            sqlx::query("INSERT INTO job (hash, manifest) VALUES (?, ?)").bind(job).bind(manifest)
+        }
+        Record::Epoch { job, secret } => {
+            let update = "UPDATE job SET epoch = ? WHERE hash = ?";
+            sqlx::query(update).bind(secret.0.as_slice()).bind(job)
+        }
+        Record::Answered { job, number: (epoch, restart) } => {
+            let update = "UPDATE job SET answered_epoch = ?, answered_restart = ? WHERE hash = ?";
+            sqlx::query(update).bind(i64::from(*epoch)).bind(i64::from(*restart)).bind(job)
+        }
+        Record::State { job, state, certificate, client_state } => {
+            let state = pieces::write(to, (job, STATE), state, piece).await?;
+            let own = match client_state {
+                Some(own) => Some(pieces::write(to, (job, OWN), &own.0, piece).await?),
+                None => None,
+            };
+            // Whoever has a certified state needs no other to begin with.
+            pieces::forget(to, (job, START)).await?;
+            let update = "UPDATE job SET state = ?, certificate = ?, own = COALESCE(?, own), \
+                          start = NULL WHERE hash = ?";
+            sqlx::query(update).bind(state).bind(certificate).bind(own).bind(job)
+        }
+        Record::Start { job, state } => {
+            let state = pieces::write(to, (job, START), state, piece).await?;
+            sqlx::query("UPDATE job SET start = ? WHERE hash = ?").bind(state).bind(job)
+        }
+        Record::ClientState { job, client_state } => {
+            let own = pieces::write(to, (job, OWN), &client_state.0, piece).await?;
+            sqlx::query("UPDATE job SET own = ? WHERE hash = ?").bind(own).bind(job)
+        }
+        Record::HeldOut { job, table } => {
+            sqlx::query("UPDATE job SET held_out = ? WHERE hash = ?").bind(table).bind(job)
+        }
+        Record::Checkpoint { job, length, head, signature, conflict } => {
+            let (length, head, signature) = (*length, *head, *signature);
+            let kept = StoredCheckpoint { length, head, signature, conflict: conflict.clone() };
+            return checkpoints::keep(to, job, &kept).await;
+        }
+        Record::Ended { entry, job, outcome, keeps } => {
+            if let Some(entry) = entry {
+                insert_entry(to, entry).await?;
+            }
+            pieces::forget(to, (job, START)).await?;
+            if !keeps {
+                pieces::forget(to, (job, OWN)).await?;
+            }
+            // No later hello names the job, so nobody would close its request.
+            consent::close_request(to, job, outcome).await?;
+            // The keys of a job that is over are of no further use to anybody honest, nor is what
+            // it derived from records, unless that is this agency's part of the model.
+            let over = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
+                        own = CASE WHEN ? THEN own END WHERE hash = ?";
+            sqlx::query(over).bind(outcome).bind(keeps).bind(job)
+        }
+        Record::Requested { job, manifest, at } => {
+            return consent::open_request(to, (job, manifest), at).await;
+        }
+        Record::RequestClosed { job, outcome } => {
+            return consent::close_other_request(to, job, outcome).await;
+        }
+        Record::Pinned(row) => {
+            // What the operator pinned meanwhile stays.
+            let insert =
+                "INSERT OR IGNORE INTO peer (agency, fingerprint, how, added) VALUES (?, ?, ?, ?)";
+            let insert = sqlx::query(insert).bind(&row.agency).bind(&row.fingerprint);
+            insert.bind(&row.how).bind(&row.added)
+        }
+        Record::StudyOffered { study, text, until, at } => {
+            return studies::keep(to, (study, text), until, at).await;
+        }
+        Record::StudyEnded { study, decision, forgotten } => {
+            consent::apply(to, Change::Decide { job: study, decision }).await?;
+            return studies::forget(to, forgotten).await;
+        }
+    };
+    query.execute(to).await?;
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! Writing what the engine wants kept: any number of records and audit entries in one transaction, then the heads of
+//! the budget book and of the audit record in their files.
+
+use sqlx::sqlite::SqliteConnection;
+use tributary_files::Flush;
+use tributary_ledger::Entry;
+
+use super::{Storage, StorageError, audit, record};
+use crate::anchor::head_after;
+use crate::audit::Event;
+use crate::book::entry::SENT;
+use crate::engine::Record;
+
+/// Something to keep.
+#[derive(Debug, Clone, Copy)]
+pub enum Write<'a> {
+    /// State.
+    Record(&'a Record),
+    /// An entry of the audit record, with its time in RFC 3339.
+    Audit(&'a str, &'a Event),
+}
+
+impl Write<'_> {
+    /// Whether nothing that leaves depends on it, so that it may be written with the next thing on which something does.
+    ///
+    /// A crash in between is one that came a moment sooner: an attempt is paid for whether it is noted as sent or not,
+    /// and the aggregator hands out state and checkpoint again. A round on the new state begins with its keys' step,
+    /// which may not wait.
+    pub fn may_wait(&self) -> bool {
+        match self {
+            Self::Record(Record::Book(entry)) => entry.kind == SENT,
+            Self::Record(Record::Checkpoint { conflict, .. }) => conflict.is_none(),
+            // What an agency keeps for itself cannot be handed out again.
+            Self::Record(Record::State { client_state, .. }) => client_state.is_none(),
+            Self::Audit(_, Event::RoundCertified { .. }) => true,
+            _ => false,
+        }
+    }
+
+    fn book_entry(&self) -> Option<&Entry> {
+        match self {
+            Self::Record(Record::Book(entry)) => Some(entry),
+            Self::Record(Record::Accepted { entry, .. } | Record::Ended { entry, .. }) => {
+                entry.as_ref()
+            }
+            _ => None,
+        }
+    }
+
+    fn is_audit(&self) -> bool {
+        matches!(self, Self::Audit(..))
+    }
+}
+
+/// Where records become durable.
+pub trait Durable: Sync {
+    /// Makes all of them durable, in this order, or none: when this returns `Ok` they survive a crash.
+    ///
+    /// # Errors
+    /// If it cannot; then nothing that depends on them may be sent or done.
+    fn write(&self, writes: &[Write<'_>]) -> impl Future<Output = Result<(), StorageError>> + Send;
+
+    /// Makes a record durable.
+    ///
+    /// # Errors
+    /// As [`Durable::write`].
+    fn persist(&self, record: &Record) -> impl Future<Output = Result<(), StorageError>> + Send {
+        async move { self.write(&[Write::Record(record)]).await }
+    }
+
+    /// Appends an entry to the audit record, durably.
+    ///
+    /// # Errors
+    /// As [`Durable::write`].
+    fn note(
+        &self,
+        at: &str,
+        event: &Event,
+    ) -> impl Future<Output = Result<(), StorageError>> + Send {
+        async move { self.write(&[Write::Audit(at, event)]).await }
+    }
+}
+
+impl Durable for Storage {
+    async fn write(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
+        let mut appender = match writes.iter().any(Write::is_audit) {
+            true => Some(audit::Appender::lock(self).await?),
+            false => None,
+        };
+        let mut all = self.pool.begin_with("BEGIN IMMEDIATE").await?;
+        for write in writes {
+            let to: &mut SqliteConnection = &mut all;
+            match (write, &mut appender) {
+                (Write::Record(kept), _) => record::apply(to, kept, self.piece).await?,
+                (Write::Audit(at, event), Some(appender)) => appender.append(to, at, event).await?,
+                (Write::Audit(..), None) => {}
+            }
+        }
+        all.commit().await?;
+        // A head may lag behind its record, never behind an entry on which something depends.
+        let flush = |is_of: fn(&Write<'_>) -> bool| {
+            let is_due = writes.iter().any(|write| is_of(write) && !write.may_wait());
+            if is_due { Flush::Now } else { Flush::Later }
+        };
+        if let Some(entry) = writes.iter().rev().find_map(Write::book_entry) {
+            self.anchor.advance(&head_after(entry), flush(|write| write.book_entry().is_some()))?;
+        }
+        appender.map_or(Ok(()), |appender| appender.finish(flush(|write| write.is_audit())))
+    }
+}

@@ -1,0 +1,113 @@
+//! Files of a few bytes that change often, such as the head of a record: written over in place, which takes one sync of
+//! data where a new file and its folder take two of the file system's journal.
+//!
+//! A disk writes one sector whole or not at all; PostgreSQL keeps its control file so. Knows nothing of the content.
+
+use std::fs::{File, OpenOptions};
+use std::io::{Read, Write};
+use std::path::Path;
+
+use crate::{FileError, io_error, save};
+
+/// Bytes of the smallest sector.
+const SECTOR: usize = 512;
+
+/// When a change has to be on the disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flush {
+    /// Before the call returns.
+    Now,
+    /// When the system gets to it: after a power cut the file may have an earlier content.
+    Later,
+}
+
+/// Replaces a small file's content: after a crash it holds an old content or the new one, and [`read_marker`] never sees
+/// a mixture.
+///
+/// # Errors
+/// [`FileError::Io`].
+pub fn write_marker(path: &Path, content: &[u8], flush: Flush) -> Result<(), FileError> {
+    let Some(mut file) = open_in_place(path, content.len()) else {
+        return save(path, content, false);
+    };
+    let written = file.write_all(content).and_then(|()| file.unlock());
+    let flushed =
+        written.and_then(|()| if flush == Flush::Now { file.sync_data() } else { Ok(()) });
+    flushed.map_err(|error| io_error(path, &error))
+}
+
+/// The text of a file that [`write_marker`] may be changing.
+///
+/// # Errors
+/// Any [`FileError`] but `Exposed`.
+pub fn read_marker(path: &Path) -> Result<String, FileError> {
+    let mut file = File::open(path).map_err(|error| io_error(path, &error))?;
+    // Where there are no locks, nobody writes in place.
+    let _ = file.lock_shared();
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).map_err(|error| io_error(path, &error))?;
+    String::from_utf8(bytes).map_err(|_| FileError::NotText { path: path.to_owned() })
+}
+
+/// The file, locked, if so many bytes replace all of it within one sector and nobody reads it.
+fn open_in_place(path: &Path, length: usize) -> Option<File> {
+    let found = std::fs::symlink_metadata(path).ok()?;
+    // A copy that was made by a link has to stay as it is.
+    #[cfg(unix)]
+    if std::os::unix::fs::MetadataExt::nlink(&found) != 1 {
+        return None;
+    }
+    if !found.is_file() || length > SECTOR || found.len() != length as u64 {
+        return None;
+    }
+    let file = OpenOptions::new().write(true).open(path).ok()?;
+    file.try_lock().ok().map(|()| file)
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn only_what_is_as_long_and_nobody_else_s_is_written_in_place() {
+        let root = tempfile::tempdir().unwrap();
+        let (path, copy) = (root.path().join("head"), root.path().join("copy"));
+        let write = |text: &str| {
+            // Kept open, so that a new file cannot get its number.
+            let before = File::open(&path).unwrap();
+            write_marker(&path, text.as_bytes(), Flush::Now).unwrap();
+            assert_eq!(read_marker(&path).unwrap(), text);
+            before.metadata().unwrap().ino() == path.metadata().unwrap().ino()
+        };
+        write_marker(&path, b"8:a", Flush::Later).unwrap();
+        assert!(write("9:b"));
+        assert!(!write("10:c") && !write("9:d"), "another length");
+        std::fs::hard_link(&path, &copy).unwrap();
+        assert!(!write("9:e"));
+        assert_eq!(read_marker(&copy).unwrap(), "9:d");
+        let reader = File::open(&path).unwrap();
+        reader.lock_shared().unwrap();
+        assert!(!write("9:f"), "a reader holds nobody up");
+        assert!(!write(&"g".repeat(SECTOR + 1)) && !write(&"h".repeat(SECTOR + 1)));
+    }
+
+    #[test]
+    fn a_reader_sees_one_content_or_the_other() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("head");
+        write_marker(&path, &[b'a'; SECTOR], Flush::Later).unwrap();
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for letter in (b'a'..=b'z').cycle().take(300) {
+                    write_marker(&path, &[letter; SECTOR], Flush::Later).unwrap();
+                }
+            });
+            while !writer.is_finished() {
+                let text = read_marker(&path).unwrap().into_bytes();
+                assert!(text.len() == SECTOR && text.iter().all(|byte| *byte == text[0]));
+            }
+        });
+    }
+}
