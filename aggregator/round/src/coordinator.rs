@@ -241,7 +241,7 @@ impl Coordinator {
     pub fn set_capacity(&mut self, capacity: Capacity) {
         let config = self.config.clone();
         self.capacity = capacity;
-        self.config = config.with_threads(capacity.threads).with_uploads(capacity.uploads);
+        self.config = config.with_threads(capacity.threads);
     }
 
     /// The job.
@@ -455,8 +455,13 @@ impl Coordinator {
         }
     }
 
-    /// Completes a step with snapshot and progress.
     fn persist(&self, mut update: DurableUpdate) -> Effect {
+        self.complete(&mut update);
+        Effect::Persist(Box::new(update))
+    }
+
+    /// Completes a step with snapshot and progress.
+    fn complete(&self, update: &mut DurableUpdate) {
         if update.certified.is_some() || update.finished.is_some() {
             update.checkpoint.clone_from(&self.checkpoint);
         }
@@ -478,6 +483,5 @@ impl Coordinator {
         };
         update.snapshot = serde_json::to_vec(&snapshot).ok();
         update.progress = Some(self.progress());
-        Effect::Persist(Box::new(update))
     }
 }

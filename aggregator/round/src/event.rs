@@ -38,11 +38,22 @@ pub struct Capacity {
     /// Nodes that upload at a time: every unfinished upload is kept in memory. Where uploads stall,
     /// up to three times as many have a turn in the end.
     pub uploads: NonZeroUsize,
+    /// More nodes than that upload at a time as long as their vectors together have at most so many bytes: every batch of
+    /// turns costs a round trip.
+    pub short_bytes: u64,
+}
+
+impl Capacity {
+    /// Nodes that upload a vector of so many bytes at a time.
+    pub fn uploads_of(&self, bytes: u64) -> NonZeroUsize {
+        let fit = usize::try_from(self.short_bytes / bytes.max(1)).unwrap_or(usize::MAX);
+        NonZeroUsize::new(fit).map_or(self.uploads, |fit| fit.max(self.uploads))
+    }
 }
 
 impl Default for Capacity {
     fn default() -> Self {
-        Self { threads: NonZeroUsize::MIN, uploads: DEFAULT_UPLOADS }
+        Self { threads: NonZeroUsize::MIN, uploads: DEFAULT_UPLOADS, short_bytes: 4 << 20 }
     }
 }
 

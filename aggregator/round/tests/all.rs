@@ -8,5 +8,6 @@ mod going_on;
 mod hold;
 mod keying;
 mod pauses;
+mod short_rounds;
 mod stalling;
 mod stopping;

@@ -76,7 +76,7 @@ pub struct CapacityConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
     /// Nodes that upload at a time; 4 if it is left out. Each unfinished upload is kept in memory;
-    /// where uploads stall, up to three times as many.
+    /// where uploads stall, up to three times as many. Short vectors go at once, up to 4 MiB in all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads: Option<NonZeroUsize>,
 }
@@ -88,6 +88,7 @@ impl CapacityConfig {
         Capacity {
             threads: self.threads.unwrap_or_else(cores),
             uploads: self.uploads.unwrap_or(Capacity::default().uploads),
+            ..Capacity::default()
         }
     }
 }

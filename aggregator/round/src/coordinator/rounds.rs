@@ -68,7 +68,10 @@ impl Coordinator {
             params_hash,
             previous: self.certificate.as_ref().map_or(Digest::ZERO, ResultQc::digest),
         };
-        let opened = ServerRound::open(&self.config, &facts, view, cohort.clone());
+        let bytes = u64::from(view.vector_len) * u64::from(view.lane_bits.bits()) / 8;
+        let uploads = self.capacity.uploads_of(bytes);
+        let config = self.config.clone().with_uploads(uploads);
+        let opened = ServerRound::open(&config, &facts, view, cohort.clone());
         let (machine, outputs) = match opened {
             Ok(opened) => opened,
             Err(fault) => return self.end(now, false, fault.to_string(), effects),
@@ -92,13 +95,25 @@ impl Coordinator {
             gone: NodeSet::new(roster),
             left: NodeSet::new(roster),
             late: NodeSet::new(roster),
-            turns: Turns::new(roster, self.capacity.uploads.get()),
+            turns: Turns::new(roster, uploads.get()),
             paused: BTreeMap::new(),
             opened: None,
         }));
-        effects.push(self.persist(DurableUpdate::default()));
+        self.persist_with_round(effects);
         self.bring_up_to_date(&cohort, effects);
         self.round_outputs(now, outputs, effects);
+    }
+
+    /// Makes an attempt's number durable: in one step with the round before it, if that has just been certified.
+    fn persist_with_round(&self, effects: &mut Vec<Effect>) {
+        let newest = effects.iter_mut().rev().find_map(|effect| match effect {
+            Effect::Persist(update) => Some(update),
+            _ => None,
+        });
+        match newest.filter(|update| update.certified.is_some()) {
+            Some(update) => self.complete(update),
+            None => effects.push(self.persist(DurableUpdate::default())),
+        }
     }
 
     /// Why no round follows.

@@ -269,7 +269,7 @@ impl Federation {
     /// So many nodes upload at a time.
     pub fn set_uploads(&mut self, uploads: usize) {
         let uploads = uploads.try_into().unwrap();
-        self.coordinator.set_capacity(Capacity { uploads, ..Capacity::default() });
+        self.coordinator.set_capacity(Capacity { uploads, short_bytes: 0, ..Capacity::default() });
     }
 
     /// Runs until so many rounds are certified.
@@ -314,6 +314,11 @@ impl Federation {
             self.carry_out(effects);
         }
         limit
+    }
+
+    /// Handles all that is on its way, and nothing that follows from it: one round trip.
+    pub fn exchange(&mut self) {
+        assert!(self.run(self.queue.len()) > 0);
     }
 
     /// Lets time pass and everything that follows from it happen.

@@ -1,0 +1,38 @@
+//! What a round of a short vector waits for, counted: round trips and durable steps.
+
+#![allow(clippy::unwrap_used)]
+
+use crate::common::Federation;
+
+/// Round trips and durable steps from one certificate to the next.
+fn cost(mut federation: Federation) -> (usize, usize) {
+    federation.connect_all();
+    federation.run_to_round(1);
+    let (mut trips, before) = (0, federation.steps.len());
+    while federation.coordinator.state().completed < 2 {
+        federation.exchange();
+        trips += 1;
+    }
+    (trips, federation.steps.len() - before)
+}
+
+#[test]
+fn a_short_round_takes_six_round_trips_and_one_durable_step() {
+    assert_eq!(cost(Federation::new()), (6, 1));
+    let mut in_turns = Federation::new();
+    in_turns.set_uploads(2);
+    assert_eq!(cost(in_turns), (8, 1), "five uploads, two at a time");
+}
+
+#[test]
+fn the_attempt_that_began_with_a_certificate_is_used_up_after_a_restart() {
+    let mut federation = Federation::new();
+    federation.connect_all();
+    federation.run_to_round(1);
+    federation.restart();
+    federation.connect_all();
+    federation.run(100_000);
+    federation.pass(1000);
+    let rounds = federation.entries(tributary_round::record::KIND_ROUND);
+    assert_eq!((&rounds[0]["attempt"], &rounds[1]["attempt"]), (&0.into(), &1.into()));
+}
