@@ -7,11 +7,13 @@
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 /// Bytes that are passed on at a time.
 const PIECE: usize = 8 * 1024;
+/// Pieces on their way in one direction.
+const IN_FLIGHT: usize = 16;
 /// How often a silent line is looked at again.
 const NAP: Duration = Duration::from_millis(10);
 
@@ -92,7 +94,7 @@ impl LossyLine {
         format!("https://{}", self.address)
     }
 
-    /// Every piece comes so much later.
+    /// Every piece comes so much later, in each direction; it holds up none behind it.
     pub fn delay(&self, delay: Duration) {
         self.state.delay_millis.store(delay.as_millis() as u64, Ordering::Relaxed);
     }
@@ -171,10 +173,30 @@ impl State {
         let _ = back.join();
     }
 
-    fn pass(&self, mut from: TcpStream, mut to: TcpStream, upwards: bool) {
-        let mut piece = vec![0; PIECE];
-        while let Ok(length @ 1..) = from.read(&mut piece) {
-            std::thread::sleep(Duration::from_millis(self.delay_millis.load(Ordering::Relaxed)));
+    fn pass(&self, mut from: TcpStream, to: TcpStream, upwards: bool) {
+        let (line, arriving) = mpsc::sync_channel(IN_FLIGHT);
+        let Ok(again) = from.try_clone() else { return };
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                self.deliver(arriving, to, upwards);
+                let _ = again.shutdown(Shutdown::Both);
+            });
+            let mut piece = vec![0; PIECE];
+            while let Ok(length @ 1..) = from.read(&mut piece) {
+                let delay = Duration::from_millis(self.delay_millis.load(Ordering::Relaxed));
+                if line.send((Instant::now() + delay, piece[..length].to_vec())).is_err() {
+                    break;
+                }
+            }
+            drop(line);
+        });
+    }
+
+    /// Hands each piece on when it is due.
+    fn deliver(&self, line: mpsc::Receiver<(Instant, Vec<u8>)>, mut to: TcpStream, upwards: bool) {
+        for (due, piece) in line {
+            std::thread::sleep(due.saturating_duration_since(Instant::now()));
+            let length = piece.len();
             let rate = self.rate.load(Ordering::Relaxed);
             if rate > 0 {
                 std::thread::sleep(Duration::from_secs_f64(length as f64 / rate as f64));
@@ -182,7 +204,7 @@ impl State {
             while self.silent.load(Ordering::Relaxed) {
                 std::thread::sleep(NAP);
             }
-            let mut data = &piece[..length];
+            let mut data = piece.as_slice();
             if upwards {
                 self.up.fetch_add(length as u64, Ordering::Relaxed);
                 let fuse = self.fuse.load(Ordering::SeqCst);
@@ -204,7 +226,6 @@ impl State {
             }
         }
         let _ = to.shutdown(Shutdown::Both);
-        let _ = from.shutdown(Shutdown::Both);
     }
 
     /// Reads a `CONNECT`; says where to, if it is let through.

@@ -20,6 +20,7 @@ mod going_on;
 mod guide;
 mod identity;
 mod kubernetes;
+mod latency;
 mod lost_node;
 mod network;
 mod notebook;

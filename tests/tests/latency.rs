@@ -1,0 +1,59 @@
+//! How long a secure round of a short vector takes between real daemons, side by side and far apart. A measurement, which
+//! asserts no time: see "Short rounds" in `deploy/docs/reference/results.md`.
+
+#![allow(clippy::unwrap_used)]
+
+use std::time::{Duration, Instant};
+
+use tributary_tests::Federation;
+use tributary_tests::lossy::LossyLine;
+
+const AGENCIES: [&str; 10] = ["a0", "a1", "a2", "a3", "a4", "a5", "a6", "a7", "a8", "a9"];
+
+/// For how long rounds run while nobody looks at them.
+const WATCHED: Duration = Duration::from_secs(5);
+
+/// Milliseconds of a round: the mean by the clock, and the median in the job's record, which leaves out the aggregator's
+/// own writing.
+fn measure(round_trip: Option<Duration>) -> (f64, u64) {
+    let mut federation = Federation::enrolled(&AGENCIES);
+    let (url, to) = (federation.aggregator.url(), federation.aggregator.address());
+    let _line = round_trip.map(|round_trip| {
+        let line = LossyLine::to(to);
+        line.delay(round_trip / 2);
+        for node in &federation.nodes {
+            node.edit("node.toml", |text| text.replace(&url, &line.url()));
+        }
+        line
+    });
+    federation.serve_nodes();
+    let mut job = federation.job(900);
+    // About 300 parameters.
+    job.hidden = "[42]".into();
+    let job = federation.aggregator.submit(&job);
+    federation.aggregator.wait_for_round(&job, 2);
+    let look = || (federation.aggregator.status(&job)["round"].as_f64().unwrap(), Instant::now());
+    let (first, begun) = look();
+    std::thread::sleep(WATCHED);
+    let (last, ended) = look();
+    federation.aggregator.call(&["job", "cancel", &job]).ok();
+    federation.aggregator.wait_until_over(&job);
+    let rounds = federation.evidence(&job).rounds;
+    assert!(rounds.iter().all(|round| round.attempt == 0 && round.dropped.is_empty()));
+    let mut millis: Vec<_> = rounds.iter().skip(2).map(|round| round.millis).collect();
+    millis.sort_unstable();
+    ((ended - begun).as_secs_f64() * 1000.0 / (last - first), millis[millis.len() / 2])
+}
+
+#[test]
+#[ignore = "a measurement, for optimised programs on an idle machine"]
+fn short_rounds() {
+    let (mean, median) = measure(None);
+    println!("loopback: {mean:.1} ms a round by the clock, median {median} ms");
+    let [near, far] = [50, 100].map(|millis| {
+        let (_, median) = measure(Some(Duration::from_millis(millis)));
+        println!("round trips of {millis} ms: median {median} ms");
+        median as f64
+    });
+    println!("round trips a round: {:.1}", (far - near) / 50.0);
+}
