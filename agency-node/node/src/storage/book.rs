@@ -2,6 +2,7 @@
 
 use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
+use tributary_files::Flush;
 use tributary_ledger::Entry;
 
 use super::{Durable as _, Storage, StorageError};
@@ -33,6 +34,14 @@ impl Storage {
     /// The book's head outside the database.
     pub fn anchor(&self) -> &Anchor {
         &self.anchor
+    }
+
+    /// After the database, before anything that depends on the entry.
+    pub(super) fn advance(&self, entry: Option<&Entry>, flush: Flush) -> Result<(), StorageError> {
+        match entry {
+            Some(entry) => Ok(self.anchor.advance(&anchor::head_after(entry), flush)?),
+            None => Ok(()),
+        }
     }
 
     /// Appends entries, all or none, and sets the book's head outside the database to the last one:
@@ -76,7 +85,7 @@ impl Storage {
     }
 }
 
-/// Adds an entry in a transaction; the book's head comes after it.
+/// Adds an entry in a transaction; [`Storage::advance`] comes after it.
 pub(super) async fn insert_entry(
     to: &mut SqliteConnection,
     entry: &Entry,

@@ -1,6 +1,7 @@
 //! Registered datasets: which file, and how its records are read, as text that only `records` understands.
 
 use sqlx::Row;
+use tributary_files::Flush;
 use tributary_ledger::Entry;
 
 use super::book::insert_entry;
@@ -60,7 +61,7 @@ impl Storage {
             insert_entry(&mut both, entry).await?;
         }
         both.commit().await?;
-        self.advance(entry)
+        self.advance(entry, Flush::Now)
     }
 
     /// Registered datasets by name.

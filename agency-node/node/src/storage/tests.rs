@@ -3,7 +3,7 @@
 use tributary_ledger::Entry;
 
 use super::*;
-use crate::engine::Secret;
+use crate::engine::{Record, Secret};
 
 fn entry(sequence: u64) -> Entry {
     Entry {

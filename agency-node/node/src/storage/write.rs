@@ -6,7 +6,6 @@ use tributary_files::Flush;
 use tributary_ledger::Entry;
 
 use super::{Storage, StorageError, audit, record};
-use crate::anchor::head_after;
 use crate::audit::Event;
 use crate::book::entry::SENT;
 use crate::engine::Record;
@@ -102,9 +101,45 @@ impl Durable for Storage {
             let is_due = writes.iter().any(|write| is_of(write) && !write.may_wait());
             if is_due { Flush::Now } else { Flush::Later }
         };
-        if let Some(entry) = writes.iter().rev().find_map(Write::book_entry) {
-            self.anchor.advance(&head_after(entry), flush(|write| write.book_entry().is_some()))?;
-        }
+        let newest = writes.iter().rev().find_map(Write::book_entry);
+        self.advance(newest, flush(|write| write.book_entry().is_some()))?;
         appender.map_or(Ok(()), |appender| appender.finish(flush(|write| write.is_audit())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::enrolled;
+
+    const AT: &str = "2026-01-01T00:00:00Z";
+
+    #[tokio::test]
+    async fn one_write_keeps_all_or_nothing_and_both_heads_follow() {
+        let (_root, dir) = enrolled();
+        let storage = dir.storage().await.unwrap();
+        let mut chain = tributary_ledger::Chain::new();
+        let [first, second, third] = [0, 1, 2].map(|n| {
+            Record::Book(chain.append(AT, SENT, serde_json::json!(n), |_| [0; 64]).unwrap())
+        });
+        let event =
+            Event::RoundCertified { job: "ab".into(), round: 0, attempt: 0, survivors: Vec::new() };
+        let note = Write::Audit(AT, &event);
+        let lengths = async || {
+            let (book, audit) =
+                (storage.book().await.unwrap(), storage.audit_lines().await.unwrap());
+            let heads = (storage.anchor().read().unwrap(), storage.audit_head().read().unwrap());
+            let key = dir.identity().unwrap().verifying_key();
+            crate::audit::check(&audit, &key, heads.1.as_ref()).unwrap();
+            (book.len(), heads.0.unwrap().length, audit.len(), heads.1.unwrap().length)
+        };
+        storage.write(&[Write::Record(&first), note, Write::Record(&second), note]).await.unwrap();
+        assert_eq!(lengths().await, (2, 2, 2, 2));
+        // The last one is in the book already.
+        let twice = [note, Write::Record(&third), Write::Record(&second)];
+        assert!(storage.write(&twice).await.is_err());
+        assert_eq!(lengths().await, (2, 2, 2, 2));
+        storage.write(&twice[..2]).await.unwrap();
+        assert_eq!(lengths().await, (3, 3, 3, 3));
     }
 }
