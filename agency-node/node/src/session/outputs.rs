@@ -27,7 +27,11 @@ pub(crate) async fn carry_out(
     for output in outputs {
         match output {
             Output::Send(frame) => {
-                gate.write_due(storage).await?;
+                // An aggregator that does not read may hold this frame up for long, and with it what waits.
+                match to_server.capacity() {
+                    0 => gate.write_all(storage).await?,
+                    _ => gate.write_due(storage).await?,
+                }
                 if ended.is_none() {
                     ended = send(to_server, frame, stop).await;
                 }
@@ -42,7 +46,12 @@ pub(crate) async fn carry_out(
                 }
                 if ended.is_none() {
                     // Every message of the upload is with the connection: the book says so, too.
-                    engine.uploaded(now, job).into_iter().for_each(|noted| keep(gate, now, noted));
+                    for noted in engine.uploaded(now, job) {
+                        match noted {
+                            Output::Note(problem) => tracing::warn!("{problem}"),
+                            noted => keep(gate, now, noted),
+                        }
+                    }
                 }
             }
             other => keep(gate, now, other),

@@ -23,7 +23,8 @@ impl Write<'_> {
     /// Whether nothing that leaves depends on it, so that it may be written with the next thing on which something does.
     ///
     /// A crash in between is one that came a moment sooner: an attempt is paid for whether it is noted as sent or not,
-    /// and the aggregator hands out state and checkpoint again. A round on the new state begins with its keys' step,
+    /// and the aggregator hands out state and checkpoint again; the audit record then has the round's release and not its
+    /// certificate. A round on the new state begins with its keys' step,
     /// which may not wait.
     pub fn may_wait(&self) -> bool {
         match self {

@@ -187,6 +187,7 @@ fn an_upload_that_is_cut_is_paid_for_and_not_noted_as_sent() {
     // The next attempt is a new vector and a new charge; the lost one is not given back.
     machine.federation.engines[0].hello("again");
     machine.attempt(1, Some(&facts));
+    machine.end();
     let disk = machine.disk.0.lock().unwrap();
     assert_eq!(charges(&disk.book()).len(), 2);
     assert_eq!(noted_as_sent(&disk.book()), [(0, 1)]);
