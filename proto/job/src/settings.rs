@@ -78,7 +78,7 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
     };
     // TOML has days of its own, and people leave their quotation marks out.
     rest.iter_mut().for_each(|(_, value)| as_texts(value));
-    if let Ok(value) = rest.clone().try_into::<T>() {
+    if let Ok(value) = from_table::<T>(&rest) {
         return Ok(value);
     }
     let schema = schemars::schema_for!(T);
@@ -87,12 +87,22 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
         mistakes.push(said(text, &error));
     } else if whole {
         // With every slip put right the type may still say no, for a reason that no schema holds.
-        if let Err(error) = rest.clone().try_into::<T>() {
+        if let Err(error) = from_table::<T>(&rest) {
             let problem = one_line(&error.to_string());
             mistakes.push(Mistake { field: "the file".to_owned(), problem });
         }
     }
     Err(SettingsError { mistakes, rest })
+}
+
+/// Reads a table by way of its text: a second reader of TOML for every type of a job is a tenth of this crate's code.
+pub(crate) fn from_table<T: DeserializeOwned>(table: &toml::Table) -> Result<T, toml::de::Error> {
+    let text = toml::to_string(table).map_err(serde::de::Error::custom)?;
+    toml::from_str(&text).map_err(|mut error: toml::de::Error| {
+        // Its lines are none of the file: the path of the field is told instead.
+        error.set_input(None);
+        error
+    })
 }
 
 /// Writes every day and time as the text that it is.

@@ -39,8 +39,8 @@ impl JobSpec {
 fn further_mistakes(unread: settings::SettingsError) -> SpecError {
     let settings::SettingsError { mistakes, rest } = unread;
     let mut found = Mistakes::of(mistakes);
-    let given: defaults::GivenFields = rest.clone().try_into().unwrap_or_default();
-    if let Ok(spec) = rest.clone().try_into::<JobSpec>() {
+    let given: defaults::GivenFields = settings::from_table(&rest).unwrap_or_default();
+    if let Ok(spec) = settings::from_table::<JobSpec>(&rest) {
         found.check(spec.filled(&given).map(drop));
     } else {
         for result in [
@@ -79,7 +79,12 @@ fn further_mistakes(unread: settings::SettingsError) -> SpecError {
 
 /// A part of a file, if it can be read by itself.
 fn part<T: DeserializeOwned>(file: &toml::Table, name: &str) -> Option<T> {
-    file.get(name)?.clone().try_into().ok()
+    #[derive(serde::Deserialize)]
+    struct Only<T> {
+        part: T,
+    }
+    let only = toml::Table::from_iter([("part".to_owned(), file.get(name)?.clone())]);
+    settings::from_table::<Only<T>>(&only).ok().map(|only| only.part)
 }
 
 #[cfg(test)]
