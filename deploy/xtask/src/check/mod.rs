@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::Args;
 
 use crate::setup::{self, Plan};
@@ -44,15 +44,15 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
         }
     }
     setup::run(repo, &Plan { libtorch: !args.no_torch, data: true })?;
-    let has_databases = setup::apt::bring_databases();
-    if args.all {
-        setup::apt::bring_browser();
-    }
-    interrupt::check()?;
     let mut took = Vec::new();
-    for mut step in before(repo, args.no_torch) {
-        took.push((step.title, timed(&mut step)?));
-    }
+    // Only tests need what is installed, and installing mostly waits.
+    let has_databases = std::thread::scope(|scope| {
+        let installed = scope.spawn(|| install(args));
+        for mut step in before(repo, args.no_torch) {
+            took.push((step.title, timed(&mut step)?));
+        }
+        installed.join().map_err(|_| anyhow!("installing what tests need has failed"))
+    })?;
     let start = Instant::now();
     let messages = build(&mut test_programs(repo, args.no_torch))?;
     let programs = programs::in_messages(&messages)?;
@@ -81,6 +81,15 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     );
     println!("tests: {passed} passed, 0 failed");
     Ok(())
+}
+
+/// Brings the programs that tests start; whether the databases are there.
+fn install(args: &TestArgs) -> bool {
+    let has_databases = setup::apt::bring_databases();
+    if args.all {
+        setup::apt::bring_browser();
+    }
+    has_databases
 }
 
 /// A cargo command over the workspace.
