@@ -2,10 +2,12 @@
 
 use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
+use tributary_files::Flush;
 use tributary_ledger::Entry;
 
-use super::{Storage, StorageError};
+use super::{Durable as _, Storage, StorageError};
 use crate::anchor::{self, Anchor};
+use crate::engine::Record;
 
 impl Storage {
     /// Appends an entry of the budget book; an existing sequence number is an error.
@@ -13,10 +15,7 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn append_book(&self, entry: &Entry) -> Result<(), StorageError> {
-        let mut both = self.pool.begin().await?;
-        insert_entry(&mut both, entry).await?;
-        both.commit().await?;
-        self.advance(Some(entry))
+        self.persist(&Record::Book(entry.clone())).await
     }
 
     /// Whether the budget book is the newest, as far as its head outside the database can tell.
@@ -38,9 +37,9 @@ impl Storage {
     }
 
     /// After the database, before anything that depends on the entry.
-    pub(super) fn advance(&self, entry: Option<&Entry>) -> Result<(), StorageError> {
+    pub(super) fn advance(&self, entry: Option<&Entry>, flush: Flush) -> Result<(), StorageError> {
         match entry {
-            Some(entry) => Ok(self.anchor.advance(&anchor::head_after(entry))?),
+            Some(entry) => Ok(self.anchor.advance(&anchor::head_after(entry), flush)?),
             None => Ok(()),
         }
     }
