@@ -5,6 +5,7 @@
 
 mod columns;
 mod inspection;
+mod pushdown;
 mod unsettled;
 
 use std::fmt;
@@ -18,6 +19,7 @@ use tributary_job::spec::DataSpec;
 pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
 use crate::mapping::{Mapped, Mapping};
+use crate::query::pushdown::Database;
 use crate::query::{QuerySums, check_hidden, count};
 use crate::report::Report;
 use crate::source::survey::{Findings, bad_files, select_all, survey};
@@ -52,6 +54,14 @@ pub trait Origin: fmt::Debug + Send + Sync {
     /// # Errors
     /// If they cannot be read to the end, or there is no room for them.
     fn fetch(&self, path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError>;
+
+    /// The same rows in a database that works on questions, if they are in one.
+    ///
+    /// # Errors
+    /// If it cannot be reached.
+    fn database(&self, _path: &Path) -> Result<Option<Box<dyn Database>>, DataError> {
+        Ok(None)
+    }
 }
 
 /// A dataset's records.
