@@ -9,5 +9,6 @@ mod hold;
 mod keying;
 mod memory;
 mod pauses;
+mod short_rounds;
 mod stalling;
 mod stopping;
