@@ -21,6 +21,7 @@ mod going_on;
 mod guide;
 mod identity;
 mod kubernetes;
+mod latency;
 mod lost_node;
 mod monitoring;
 mod network;

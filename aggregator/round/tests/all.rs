@@ -7,6 +7,8 @@ mod exclusion;
 mod going_on;
 mod hold;
 mod keying;
+mod memory;
 mod pauses;
+mod short_rounds;
 mod stalling;
 mod stopping;
