@@ -44,7 +44,9 @@ pub fn run(
     let mut federation = Federation::new(setup)?;
     federation.open(doing)?;
     while !federation.step(observe, doing)? {
-        show(federation.coordinator.job().plan(), federation.coordinator.state());
+        let state = federation.coordinator.state().whole();
+        let state = state.map_err(|e| SimulationError::Federation(e.to_string()))?;
+        show(federation.coordinator.job().plan(), &state);
     }
     Ok(Outcome { evidence: federation.evidence, round_millis: federation.round_millis })
 }
