@@ -5,6 +5,7 @@
 
 pub mod books;
 pub mod catalogue;
+mod excerpts;
 mod failure_cause;
 pub mod former;
 mod identity;
@@ -12,6 +13,7 @@ pub mod links;
 pub mod model;
 pub mod origins;
 pub mod parts;
+mod piecewise;
 pub mod presence;
 pub mod queue;
 mod rows;
@@ -31,6 +33,7 @@ pub use model::{
 };
 pub use origins::{Released, StoredWithdrawal};
 pub use parts::LargeValue;
+pub use piecewise::PiecewiseValue;
 pub use presence::Connected;
 pub use queue::Queued;
 pub use sqlite::Store;

@@ -4,7 +4,9 @@
 //! A group of files that belong together (a key and its certificate) changes as one: see
 //! [`save_group`]. Knows nothing of what the files contain.
 
+mod marker;
 mod partial;
+mod scratch;
 mod secret;
 
 use std::fs::{self, File, OpenOptions};
@@ -12,7 +14,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+pub use marker::{Flush, read_marker, write_marker};
 pub use partial::PartialFile;
+pub use scratch::{ScratchFile, ScratchFolder};
 pub use secret::read_secret;
 
 /// One file of a group.
