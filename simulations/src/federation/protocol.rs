@@ -43,10 +43,13 @@ pub fn run(
 ) -> Result<Outcome, SimulationError> {
     let mut federation = Federation::new(setup)?;
     federation.open(doing)?;
+    let mut shown = None;
     while !federation.step(observe, doing)? {
-        let state = federation.coordinator.state().whole();
-        let state = state.map_err(|e| SimulationError::Federation(e.to_string()))?;
-        show(federation.coordinator.job().plan(), &state);
+        let state = federation.coordinator.state();
+        if shown.replace(state.completed) != Some(state.completed) {
+            let state = state.whole().map_err(|e| SimulationError::Federation(e.to_string()))?;
+            show(federation.coordinator.job().plan(), &state);
+        }
     }
     Ok(Outcome { evidence: federation.evidence, round_millis: federation.round_millis })
 }
