@@ -369,7 +369,7 @@ mod tests {
             );
             assert_eq!((checked.head.length, known.signatures), (length, length));
         }
-        let other = tributary_secagg::Identity::generate().unwrap().verifying_key();
+        let other = Identity::generate().unwrap().verifying_key();
         assert!(known.update(&storage, &other).await.is_err());
         known.update(&storage, &key).await.unwrap();
         delete(&storage, 8).await;
