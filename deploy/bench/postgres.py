@@ -106,7 +106,7 @@ def measure(programs: Path, server: Server, rows: int, way: str) -> list[tuple[f
         folder = Path(after.enter_context(tempfile.TemporaryDirectory(prefix="tributary-nodes-")))
         file = folder / "stays.toml"
         lines = [f'socket = "{server.folder}"', 'database = "postgres"', 'user = "owner"']
-        lines += ['query = "SELECT * FROM stays"', "" if way == "sums" else f'questions = "{way}"']
+        lines += ['query = "SELECT * FROM stays"', "" if way == "rows" else f'questions = "{way}"']
         file.write_text("\n".join(lines))
         federation = OfDatabase(programs, folder, rows)
         after.callback(federation.stop)

@@ -26,6 +26,9 @@ use crate::error::DataError;
 use crate::mapping::{Mapped, Mapping};
 use crate::source::{Row, Table};
 
+/// Most products that a database sums. It works each out from the cells anew, so that more take longer than sending rows.
+const PRODUCTS: usize = 32;
+
 /// What a table adds to a question, and how that was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counted {
@@ -33,7 +36,7 @@ pub struct Counted {
     pub sums: QuerySums,
     /// Whether the numbers of rows and cells beside the sums are those of the whole table: no row was skipped.
     pub is_whole: bool,
-    /// Rows that came from a database for the question, each a group unless persons are protected; `None` if the table was
+    /// Rows that came from a database for the question, groups or single ones; `None` if the table was
     /// read as for any job.
     pub received: Option<u64>,
 }
@@ -56,18 +59,20 @@ pub fn count_in<R: RngCore + CryptoRng + ?Sized>(
         false => Selection::EVERY,
     };
     let is_whole = selection == Selection::EVERY;
-    if let Some(person) = &spec.person {
+    let classes = classes::of(&reader, spec);
+    let mut totals = Totals::new(spec, grid, classes::summed(&reader, &classes))?;
+    let person = spec.person.as_ref().map(|person| person.column.as_str());
+    if person.is_some() || totals.products.len() > PRODUCTS {
         database.begin(&selection, &Wanted::Rows(reader.chosen.clone()))?;
         let names = columns.into_iter().map(|(name, _)| name).collect();
         let rows = Box::new(Begun { database, names });
-        let mut table = Mapped::new(rows, mapping).of_persons(Some(&person.column));
+        let mut table = Mapped::new(rows, mapping).of_persons(person);
         let sums = count(&mut table, spec, grid, rng)?;
         let received = Some(sums.rows + table.notes().filtered);
         return Ok(Counted { sums, is_whole, received });
     }
-    let columns = classes::of(&reader, spec);
-    let mut totals = Totals::new(spec, grid, classes::summed(&reader, &columns))?;
-    database.begin(&selection, &Wanted::Groups { columns, products: totals.products.clone() })?;
+    let products = totals.products.clone();
+    database.begin(&selection, &Wanted::Groups { columns: classes, products })?;
     let (mut group, mut received, width) = (Row::default(), 0, reader.chosen.len());
     while database.next(&mut group)? {
         received += 1;

@@ -42,7 +42,7 @@ pub struct Config {
     /// Longest that the database may work on one fetch, or on the sums of a question, seconds.
     #[serde(default = "timeout")]
     pub statement_timeout_seconds: u32,
-    /// What the database does for a question; `sums` if left out.
+    /// What the database does for a question; `rows` if left out.
     pub questions: Option<Questions>,
 }
 
@@ -52,7 +52,8 @@ pub struct Config {
 pub enum Questions {
     /// Sends every row.
     Rows,
-    /// Groups and sums all rows, whether they match or not.
+    /// Groups and sums all rows. Others can tell from the time roughly how many groups there are, and so something about
+    /// which rows match.
     Sums,
     /// Groups and sums the rows that may match, which indexes find. Others can tell from the time roughly how many these are.
     Indexed,

@@ -1,5 +1,5 @@
 //! A query of a PostgreSQL database as a table: read only, through a cursor, some thousand rows in
-//! memory. For a question the database groups and sums them (`questions.rs`).
+//! memory. For a question the database may group and sum them (`questions.rs`).
 //!
 //! The query is the agency's own and is in a file beside the password's; no job can change it, so
 //! what it fails over is not an answer to anybody. A thread of its own drives the connection, because
@@ -127,7 +127,7 @@ impl Origin for Database {
 
     fn database(&self, path: &Path) -> Result<Option<Box<dyn pushdown::Database>>, DataError> {
         let config = Config::load(path).map_err(DataError::Database)?;
-        if config.questions == Some(Questions::Rows) {
+        if matches!(config.questions, None | Some(Questions::Rows)) {
             return Ok(None);
         }
         Ok(Some(Box::new(Asked::open(config)?)))

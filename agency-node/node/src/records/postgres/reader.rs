@@ -16,6 +16,9 @@ use super::types::Type;
 /// Longest that a goodbye may take.
 const CLOSE: Duration = Duration::from_secs(5);
 
+/// Cells from which a batch is passed on, where a question decides how many a row has.
+const CELLS: usize = 1 << 18;
+
 /// The planner takes a class of numbers for as many groups as there are numbers, and would sort all rows. Compiling a
 /// thousand sums takes longer than they do, and no time limit ends it.
 const PLANNING: &str = "SAVEPOINT asked; SET LOCAL enable_sort = off; SET LOCAL jit = off";
@@ -115,16 +118,17 @@ impl Reader<'_> {
         places: Option<&[usize]>,
         count: &mut u64,
     ) -> Result<bool, Failure> {
-        let (begun, before, mut batch) = (Instant::now(), *count, Vec::new());
+        let (begun, before, mut batch) = (Instant::now(), *count, Vec::<Row>::new());
         let limit = Duration::from_secs(self.config.statement_timeout_seconds.into());
         let failure = |error| Failure::of(&error, begun.elapsed() >= limit);
         // The simple protocol: every value comes as text, whatever its type.
         let mut fetched = sqlx::raw_sql(AssertSqlSafe(commands)).fetch(&mut self.connection);
         while let Some(row) = fetched.next().await {
             // Only with a further row in hand: the time limit of a fetch does not run while its batch waits.
-            if batch.len() >= self.config.fetch_rows as usize
-                && self.rows.send(Ok(std::mem::take(&mut batch))).is_err()
-            {
+            let held = batch.len() * batch.first().map_or(0, Row::len);
+            let is_full = batch.len() >= self.config.fetch_rows as usize
+                || (places.is_none() && held >= CELLS);
+            if is_full && self.rows.send(Ok(std::mem::take(&mut batch))).is_err() {
                 return Ok(false);
             }
             *count += 1;

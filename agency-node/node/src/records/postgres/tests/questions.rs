@@ -17,6 +17,7 @@ const STAYS: &str = "CREATE TABLE stays AS SELECT i AS id, i % 1000 AS age, i / 
                      CASE i WHEN 1 THEN ' Heart' WHEN 2 THEN 'heart' ELSE 'ward ' || i % 50 END AS ward \
                      FROM generate_series(1, 10000) AS i";
 const QUERY: &str = "SELECT * FROM stays ORDER BY id";
+const SUMS: &str = "questions = 'sums'";
 const INDEXED: &str = "questions = 'indexed'";
 const HOSTILE: &str = "x'); DROP TABLE stays; --";
 
@@ -52,10 +53,12 @@ fn conditions_reach_indexes_where_the_agency_says_so_and_texts_of_a_question_nev
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
     let own = server.records_with(None, QUERY, "", "").snapshot().unwrap();
-    let all = count(&server.records_with(None, QUERY, "", ""), &own, &cost(Some(heart())));
+    let all = count(&server.records_with(None, QUERY, "", SUMS), &own, &cost(Some(heart())));
     assert_eq!((all.sums.rows, all.is_whole, all.received), (10_000, true, Some(52)));
-    let rows = server.records_with(None, QUERY, "", "questions = 'rows'");
-    assert_eq!(count(&rows, &own, &cost(None)).received, None);
+    for unchosen in ["", "questions = 'rows'"] {
+        let rows = server.records_with(None, QUERY, "", unchosen);
+        assert_eq!(count(&rows, &own, &cost(None)).received, None);
+    }
     let _pool = server.pool("transaction");
     let records = server.records_with(Some("transaction"), QUERY, "", INDEXED);
     // Without an index each value would take a pass over the table.
@@ -94,7 +97,7 @@ fn conditions_reach_indexes_where_the_agency_says_so_and_texts_of_a_question_nev
 fn on_a_coarse_grid_counts_are_exact_and_a_sum_is_one_of_the_steps_around_it() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
-    let (records, spec) = (server.records_with(None, QUERY, "", ""), cost(None));
+    let (records, spec) = (server.records_with(None, QUERY, "", SUMS), cost(None));
     let (grid, mut rng) = (Grid::finest(1 << 61), SecretRng::danger_deterministic([1; 32]));
     // Two steps for each 1000 from the middle: 2 * (50,005,000 / 7000 - 10,000) = -5712.86.
     let mut sums = |_| records.count_at_source(&spec, &[], grid, &mut rng).unwrap().sums.sums;
@@ -102,6 +105,24 @@ fn on_a_coarse_grid_counts_are_exact_and_a_sum_is_one_of_the_steps_around_it() {
     assert_eq!(found, [vec![20_000, 0, -5713], vec![20_000, 0, -5712]].into());
     let hidden = records.count_at_source(&spec, &["Cost".into()], grid, &mut Half);
     assert!(hidden.unwrap_err().to_string().contains("cost"));
+}
+
+#[test]
+fn the_database_is_not_asked_for_many_products() {
+    let Some(server) = Server::start() else { return };
+    let names: Vec<String> = (0..17).map(|at| format!("x{at}")).collect();
+    let cells: Vec<String> = names.iter().map(|name| format!("i / 3.0 AS {name}")).collect();
+    let query = format!("SELECT {} FROM generate_series(1, 20) AS i", cells.join(", "));
+    let records = server.records_with(None, &query, "", SUMS);
+    for (summed, received) in [(16, 1), (17, 20)] {
+        let number = |name: &String| (name.clone(), Column::Number { min: 0.0, max: 9.0 });
+        let of =
+            |name: &String| Moments { columns: vec![name.clone()], products: vec![[1, 0], [2, 0]] };
+        let moments = names[..summed].iter().map(of).collect();
+        let tables = vec![Tally { rows: true, moments, ..Tally::default() }];
+        let spec = question(names.iter().map(number).collect(), None, Vec::new(), tables);
+        assert_eq!(count(&records, &records, &spec).received, Some(received));
+    }
 }
 
 #[test]
@@ -121,7 +142,7 @@ fn rows_are_read_where_the_database_gives_up_and_not_where_somebody_cancels() {
     let _pool = server.pool("transaction");
     let records = |how: &str, seconds: u32| {
         let query = format!("SELECT * FROM stays WHERE ends('{how}')");
-        let limit = format!("statement_timeout_seconds = {seconds}");
+        let limit = format!("{SUMS}\nstatement_timeout_seconds = {seconds}");
         server.records_with(Some("transaction"), &query, "", &limit)
     };
     assert_eq!(count(&records("room", 600), &own, &cost(None)).received, None);
