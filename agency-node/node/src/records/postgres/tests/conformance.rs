@@ -39,7 +39,7 @@ fn the_database_sums_what_the_node_does() {
     let more = std::env::var("TRIBUTARY_DRAWN_QUESTIONS").ok();
     let questions = more.map_or(QUESTIONS, |more| more.parse().unwrap());
     let (grid, query) = (Grid::finest(800), "SELECT * FROM t ORDER BY id");
-    let (mut wrong, mut with_rows, mut selected, mut grouped) = (Vec::new(), 0, 0, 0);
+    let (mut wrong, mut with_rows, mut selected) = (Vec::new(), 0, 0);
     for (mapping, mapped) in MAPPINGS {
         let own = server.records_with(None, query, mapping, "").snapshot().unwrap();
         for way in ["sums", "indexed"] {
@@ -56,7 +56,7 @@ fn the_database_sums_what_the_node_does() {
                 let expected = own.count(&spec, &[], grid, &mut Half).unwrap();
                 let found = records.count_at_source(&spec, &[], grid, &mut Half).unwrap();
                 let case = format!("{way}\n{mapping}\n{spec:?}");
-                let Some(received) = found.received else { panic!("{case}\n{}", server.errors()) };
+                assert!(found.received.is_some(), "{case}\n{}", server.errors());
                 let pairs = found.sums.sums.iter().zip(&expected.sums).enumerate();
                 let differing: Vec<_> = pairs.filter(|(_, (a, b))| a != b).take(5).collect();
                 assert!(found.is_whole || way == "indexed", "{case}");
@@ -66,12 +66,16 @@ fn the_database_sums_what_the_node_does() {
                 }
                 with_rows += usize::from(expected.sums.iter().any(|sum| *sum != 0));
                 selected += usize::from(found.sums.rows < expected.rows);
-                grouped += usize::from(received * 4 < found.sums.rows);
             }
         }
     }
-    println!("of {}: {with_rows} with rows, {selected} selected, {grouped} grouped", 8 * questions);
+    let summed =
+        server.log().split("statement: ").filter(|said| said.contains("sum(ceil(")).count();
+    println!(
+        "of {}: {with_rows} with rows, {selected} selected, {summed} with values summed in SQL",
+        8 * questions
+    );
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
     assert_eq!(server.errors(), "", "no cell makes a statement fail");
-    assert!(with_rows > 4 * questions && selected > questions && grouped > 2 * questions);
+    assert!(with_rows > 4 * questions && selected > questions && summed > questions);
 }

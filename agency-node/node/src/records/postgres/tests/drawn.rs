@@ -157,8 +157,9 @@ impl Dice {
                     (-1e100, 1e100),
                     (0.0, 1e-99),
                 ];
-                let (min, max) =
-                    self.pick(&[&bounds[..], &[(-1e300, 1e300), (0.0, 1e-300)]].concat());
+                let (min, max) = self.pick(
+                    &[&bounds[..], &bounds, &bounds, &[(-1e300, 1e300), (0.0, 1e-300)]].concat(),
+                );
                 Column::Number { min, max }
             }
             5..7 => {
