@@ -67,6 +67,9 @@ impl MissingCodes {
     /// Takes the number of a code away from cells that write it otherwise. Their text stays: where texts are read,
     /// `9.0` may be something else than `9`.
     pub(super) fn blank_numbers(&self, row: &mut Row) {
+        if self.numbers.is_empty() {
+            return;
+        }
         for at in 0..row.len() {
             if self.has_number(row, at) {
                 row.set_meaning(at, Number::Missing);

@@ -1,13 +1,17 @@
 //! A table seen through a mapping.
 
+mod batches;
+
 use std::collections::{BTreeMap, HashMap};
 
+use self::batches::Batches;
 use super::Mapping;
 use super::fields::Unmapped as Others;
 use super::rule::Rule;
 use crate::error::{DataError, MappingError};
+use crate::source::batch::Places;
 use crate::source::column_format::ColumnFormat;
-use crate::source::{Cell, Notes, Row, Table, Unmapped, Zone};
+use crate::source::{Batch, Cell, Notes, Row, Table, Unmapped, Zone};
 use tributary_job::nearest::nearest;
 use tributary_value::matching::fold;
 
@@ -26,6 +30,7 @@ pub struct Mapped<'a> {
     /// Where the inputs of the persons' column stand.
     names: Option<Vec<usize>>,
     input: Row,
+    batches: Batches,
     zone: Zone,
     filtered: u64,
     observed: bool,
@@ -53,6 +58,7 @@ impl<'a> Mapped<'a> {
             written: Vec::new(),
             names: None,
             input: Row::default(),
+            batches: Batches::default(),
             zone: mapping.zone(),
             filtered: 0,
             observed: false,
@@ -109,6 +115,52 @@ impl<'a> Mapped<'a> {
              column. If both are meant, add a rule without a setting for that one: {column:?} = {{}} under columns"
         );
         Err(MappingError::new(format!("columns.{name}"), problem))
+    }
+
+    /// Brings cells of the file into the form in which rules and the filter read them.
+    fn prepare(&self, input: &mut Row, cells: Places) {
+        self.mapping.missing.blank(input);
+        for (column, written) in &self.written {
+            cells.of(*column).for_each(|at| written.apply_in(input, at, &self.zone));
+        }
+        self.mapping.missing.blank_numbers(input);
+        let names = self.names.as_deref().unwrap_or_default();
+        let of_rules = self.sources.iter().filter(|source| source.rule.is_some());
+        let read = of_rules.flat_map(|source| &source.places).chain(&self.filter);
+        for column in read.filter(|column| !names.contains(column)) {
+            cells.of(*column).for_each(|at| localise(input, at, &self.zone));
+        }
+    }
+
+    /// Makes a row of the next one of the file that the filter lets through, which is read into `input`.
+    fn map_row(&mut self, input: &mut Row, row: &mut Row) -> Result<bool, DataError> {
+        while self.inner.next(input)? {
+            if let Some(defect) = input.defect() {
+                row.start(input.line(), self.sources.len());
+                row.set_defect(defect);
+                return Ok(true);
+            }
+            self.prepare(input, Places::OfRow);
+            if let Some(rows) = &self.mapping.rows
+                && !rows.holds(input, &self.filter, &self.zone)
+            {
+                self.filtered += 1;
+                continue;
+            }
+            row.start(input.line(), self.sources.len());
+            for (i, source) in self.sources.iter_mut().enumerate() {
+                let (codes, unlisted) = (&mut source.codes, &mut source.unlisted);
+                let observed = self.observed;
+                put(source.rule, (input, &source.places), (&mut *row, i), |code| {
+                    *unlisted += 1;
+                    if observed && (codes.len() < KEPT_CODES || codes.contains_key(code)) {
+                        *codes.entry(code.to_owned()).or_default() += 1;
+                    }
+                });
+            }
+            return Ok(true);
+        }
+        Ok(false)
     }
 
     /// Which rule asked for a column that the file does not have.
@@ -170,49 +222,14 @@ impl Table for Mapped<'_> {
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        while self.inner.next(&mut self.input)? {
-            let input = &mut self.input;
-            if let Some(defect) = input.defect() {
-                row.start(input.line(), self.sources.len());
-                row.set_defect(defect);
-                return Ok(true);
-            }
-            self.mapping.missing.blank(input);
-            self.written.iter().for_each(|(at, written)| written.apply_in(input, *at, &self.zone));
-            self.mapping.missing.blank_numbers(input);
-            let names = self.names.as_deref().unwrap_or_default();
-            let of_rules = self.sources.iter().filter(|source| source.rule.is_some());
-            let read = of_rules.flat_map(|source| &source.places).chain(&self.filter);
-            for at in read.filter(|at| !names.contains(at)) {
-                localise(input, *at, &self.zone);
-            }
-            if let Some(rows) = &self.mapping.rows
-                && !rows.holds(input, &self.filter, &self.zone)
-            {
-                self.filtered += 1;
-                continue;
-            }
-            row.start(input.line(), self.sources.len());
-            for (i, source) in self.sources.iter_mut().enumerate() {
-                let Some((_, rule)) = source.rule else {
-                    source.places.iter().for_each(|place| row.copy(i, input, *place));
-                    continue;
-                };
-                let (codes, unlisted) = (&mut source.codes, &mut source.unlisted);
-                let observed = self.observed;
-                rule.apply(input, &source.places, (&mut *row, i), |code| {
-                    *unlisted += 1;
-                    if observed && (codes.len() < KEPT_CODES || codes.contains_key(code)) {
-                        *codes.entry(code.to_owned()).or_default() += 1;
-                    }
-                });
-                if let [place] = source.places[..] {
-                    row.keep_precision(i, input, place);
-                }
-            }
-            return Ok(true);
-        }
-        Ok(false)
+        let mut input = std::mem::take(&mut self.input);
+        let found = self.map_row(&mut input, row);
+        self.input = input;
+        found
+    }
+
+    fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
+        self.map_batch(batch)
     }
 
     fn names(&self) -> Option<Vec<String>> {
@@ -238,6 +255,22 @@ impl Table for Mapped<'_> {
             unmapped: self.sources.iter().filter_map(unmapped_of).collect(),
             ..self.inner.notes()
         }
+    }
+}
+
+/// Writes the cell that a rule makes of those at some places of a row; without a rule it is the one that is there.
+fn put(
+    rule: Option<(&str, &Rule)>,
+    (input, places): (&Row, &[usize]),
+    (row, at): (&mut Row, usize),
+    unlisted: impl FnOnce(&str),
+) {
+    let Some((_, rule)) = rule else {
+        return places.iter().for_each(|place| row.copy(at, input, *place));
+    };
+    rule.apply(input, places, (&mut *row, at), unlisted);
+    if let [place] = places {
+        row.keep_precision(at, input, *place);
     }
 }
 

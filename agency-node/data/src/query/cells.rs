@@ -7,6 +7,7 @@ use tributary_value::matching::{ValueIndex, is_missing};
 
 use super::is_bounded;
 use crate::report::NOTABLE;
+use crate::source::batch::BATCH;
 use crate::source::{Cell, Number, Row, Zone};
 
 /// Distinct texts of a column that are remembered with what they are.
@@ -27,6 +28,10 @@ pub(super) enum CellValue {
     /// Another text.
     Other,
 }
+
+/// What is counted of some cells of one column, fewer than 2^16: four numbers of 16 bits, which one addition adds.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Counts(u64);
 
 /// Reads the columns of a question, which are in a row in their order.
 pub(super) struct Cells {
@@ -87,34 +92,61 @@ impl Cells {
         Self { columns, seen: Vec::new(), bad_numbers: 0, zone, scratch: Vec::new() }
     }
 
-    /// The row's cells.
+    /// Number of columns.
+    pub(super) fn len(&self) -> usize {
+        self.columns.len()
+    }
+
+    /// The row's cells, which are counted.
     pub(super) fn read(&mut self, row: &Row) -> &[CellValue] {
-        let Self { columns, seen, bad_numbers, zone, scratch } = self;
-        seen.clear();
-        for (at, column) in columns.iter_mut().enumerate() {
-            seen.push(match column {
-                Cast::Texts(texts) => {
-                    let cell = row.cell(at);
-                    match (texts.find(cell.text(scratch), cell.is_bad()), row.meaning(at)) {
-                        // `1,5` where a comma stands before decimals.
-                        (CellValue::Other, Some(Number::Finite(number))) => {
-                            texts.find(Cell::Real(number).text(scratch), false)
-                        }
-                        (seen, _) => seen,
-                    }
-                }
-                Cast::Numbers(column) => column.take(row.number(at), bad_numbers),
-                Cast::Times(column) => {
-                    let cell = row.cell(at);
-                    let number = match cell.is_bad() {
-                        true => Number::Bad,
-                        false => column.find(cell.text(scratch), zone),
-                    };
-                    column.numbers.take(number, bad_numbers)
-                }
-            });
+        self.seen.clear();
+        for at in 0..self.columns.len() {
+            let (seen, counts) = self.cell(at, row, at);
+            self.seen.push(seen);
+            self.count(at, counts);
         }
-        seen
+        &self.seen
+    }
+
+    /// What the cell at a place of a row is in a column, and what is to be counted for each row that has it.
+    #[inline]
+    pub(super) fn cell(&mut self, column: usize, row: &Row, at: usize) -> (CellValue, Counts) {
+        let Self { columns, zone, scratch, .. } = self;
+        match columns.get_mut(column) {
+            None => (CellValue::Missing, Counts::NONE),
+            Some(Cast::Texts(texts)) => {
+                let cell = row.cell(at);
+                let seen = match (texts.find(cell.text(scratch), cell.is_bad()), row.meaning(at)) {
+                    // `1,5` where a comma stands before decimals.
+                    (CellValue::Other, Some(Number::Finite(number))) => {
+                        texts.find(Cell::Real(number).text(scratch), false)
+                    }
+                    (seen, _) => seen,
+                };
+                (seen, Counts::NONE)
+            }
+            Some(Cast::Numbers(column)) => column.take(row.number(at)),
+            Some(Cast::Times(column)) => {
+                let cell = row.cell(at);
+                let number = match cell.is_bad() {
+                    true => Number::Bad,
+                    false => column.find(cell.text(scratch), zone),
+                };
+                column.numbers.take(number)
+            }
+        }
+    }
+
+    /// Counts cells of a column.
+    #[inline]
+    pub(super) fn count(&mut self, column: usize, counts: Counts) {
+        self.bad_numbers += counts.of(Counts::BAD);
+        if let Some(Cast::Numbers(numbers) | Cast::Times(Times { numbers, .. })) =
+            self.columns.get_mut(column)
+        {
+            numbers.read += counts.of(Counts::NUMBER);
+            numbers.beyond += counts.of(Counts::BEYOND);
+        }
     }
 
     /// Columns of whose numbers a notable share counts as a bound that it is beyond, with that share in percent.
@@ -133,20 +165,47 @@ impl Cells {
     }
 }
 
+impl Counts {
+    pub(super) const NONE: Self = Self(0);
+    const NUMBER: Self = Self(1);
+    /// A number beyond the bounds.
+    const BEYOND: Self = Self(1 << 16);
+    /// What should be a number or day and is none.
+    const BAD: Self = Self(1 << 32);
+    /// A text that is not UTF-8.
+    pub(super) const FOREIGN: Self = Self(1 << 48);
+
+    /// Of the cells of both.
+    #[inline]
+    pub(super) fn plus(self, other: Self) -> Self {
+        const { assert!(BATCH < 1 << 16) };
+        Self(self.0.wrapping_add(other.0))
+    }
+
+    /// Whether some cell is not UTF-8.
+    #[inline]
+    pub(super) fn has_foreign(self) -> bool {
+        self.of(Self::FOREIGN) > 0
+    }
+
+    /// The cells of one kind.
+    #[inline]
+    fn of(self, kind: Self) -> u64 {
+        (self.0 / kind.0) & 0xffff
+    }
+}
+
 impl Numbers {
-    /// Counts a cell.
-    fn take(&mut self, number: Number, bad_numbers: &mut u64) -> CellValue {
+    #[inline]
+    fn take(&self, number: Number) -> (CellValue, Counts) {
         match number {
             Number::Finite(number) => {
-                self.read += 1;
-                self.beyond += u64::from(!(self.min..=self.max).contains(&number));
-                CellValue::Number(number)
+                let is_beyond = !(self.min..=self.max).contains(&number);
+                let beyond = Counts(Counts::BEYOND.0 * u64::from(is_beyond));
+                (CellValue::Number(number), Counts::NUMBER.plus(beyond))
             }
-            Number::Missing => CellValue::Missing,
-            Number::Bad => {
-                *bad_numbers += 1;
-                CellValue::Missing
-            }
+            Number::Missing => (CellValue::Missing, Counts::NONE),
+            Number::Bad => (CellValue::Missing, Counts::BAD),
         }
     }
 }

@@ -7,6 +7,7 @@ use tributary_job::query::{Column, Comparison, Filter, QuerySpec, Truth};
 use super::cells::CellValue;
 
 /// A condition with the places of its columns.
+#[derive(Clone)]
 pub(super) enum Condition {
     All(Vec<Condition>),
     Any(Vec<Condition>),

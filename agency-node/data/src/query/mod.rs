@@ -1,6 +1,6 @@
 //! Counting: what one agency's table adds to a question's sums.
 //!
-//! The table is read once, row by row, and nothing but the sums stays (and, where persons are protected, those rows of
+//! The table is read once, by rows or batches, and nothing but the sums stays (and, where persons are protected, those rows of
 //! each that count so far). Every condition and every cell is worked out for every row, whatever the others gave, and a
 //! row that does not count adds zeros in its place: so how long it takes does not tell how many rows match. A row that
 //! cannot be read counts nowhere. What a row adds depends on that row alone, or on its person's own rows (`draw.rs`);
@@ -8,6 +8,7 @@
 //!
 //! Knows no noise and nobody to send anything to.
 
+mod batches;
 mod cells;
 mod condition;
 mod draw;
@@ -89,7 +90,9 @@ pub fn count<R: RngCore + CryptoRng + ?Sized>(
         .ok_or_else(|| DataError::Malformed("the question has nothing to sum".to_owned()))?;
     let persons = spec.person.as_ref();
     let mut persons = persons.map(|person| Persons::new(person, spec, &sums, rng));
-    let (mut row, mut scratch, mut rows, mut unread) = (Row::default(), Vec::new(), 0, 0);
+    let (mut rows, mut unread) =
+        batches::count(table, &mut cells, (&mut sums, persons.as_mut()), rng)?;
+    let (mut row, mut scratch) = (Row::default(), Vec::new());
     while table.next(&mut row)? {
         rows += 1;
         if row.defect().is_some() || !row.is_text() {
@@ -113,6 +116,8 @@ pub fn count<R: RngCore + CryptoRng + ?Sized>(
     Ok(QuerySums { sums: sums.finish(), rows, unread, bad_numbers, beyond })
 }
 
+#[cfg(test)]
+mod batch_tests;
 #[cfg(test)]
 mod draw_tests;
 #[cfg(test)]

@@ -1,10 +1,14 @@
 //! From the cells of a row to the sums: which cells it falls into, and what it adds there.
 
+mod by_code;
+mod vectors;
+
 use std::collections::BTreeSet;
 
 use rand_core::{CryptoRng, RngCore};
 use tributary_job::query::{Column, Grid, Key, Measure, QuerySpec, TableLayout, Tally, Truth};
 
+pub(super) use self::vectors::Vectors;
 use super::cells::CellValue;
 use super::condition::{Condition, UNLISTED, place, seen};
 
@@ -64,6 +68,7 @@ enum Add {
 }
 
 /// A power of a column that is scaled from its bounds to [-1, 1].
+#[derive(Clone, Copy)]
 struct Factor {
     column: usize,
     middle: f64,

@@ -6,11 +6,13 @@
 //! of specifications, mappings or models. Whether a table can be opened may depend on its header or
 //! schema, never on a cell: a row that cannot be read is given out with its [`Defect`].
 
+pub(crate) mod batch;
 mod changed;
 pub mod column_format;
 mod column_type;
 mod csv;
 mod decode;
+pub(crate) mod dictionary;
 mod file_of;
 mod folder;
 mod json;
@@ -28,6 +30,7 @@ mod tests;
 use std::fs::File;
 use std::path::Path;
 
+pub use self::batch::Batch;
 pub use self::column_type::{ColumnType, ColumnTypes};
 pub use self::csv::{CsvForm, CsvTable, OpenEnds, TextRule};
 pub(crate) use self::folder::name_of;

@@ -1,9 +1,10 @@
 //! A table of texts whose columns are read as what they were when its dataset was registered, however a program has written them
 //! since: see [`super::changed`].
 
+use super::batch::Places;
 use super::changed::{MOST_TEXTS, Texts, restore};
 use super::column_format::ColumnFormat;
-use super::{Cell, ColumnType, ColumnTypes, Row, Table, Zone};
+use super::{Batch, Cell, ColumnType, ColumnTypes, Row, Table, Zone};
 use crate::error::DataError;
 
 /// Cells that are looked at in all columns together.
@@ -31,6 +32,22 @@ impl Restored {
     /// Of a table that `again` opens once more.
     pub(super) fn new(table: Box<dyn Table>, again: Again, known: ColumnTypes, zone: Zone) -> Self {
         Self { table, again, known, zone, changed: Vec::new(), numbers: Vec::new() }
+    }
+
+    /// Makes cells what they were.
+    fn restore(&self, row: &mut Row, cells: Places) {
+        for (column, was, format) in &self.changed {
+            cells
+                .of(*column)
+                .for_each(|at| restore((&mut *row, at), *was, Some(format), &self.zone));
+        }
+        for at in self.numbers.iter().flat_map(|column| cells.of(*column)) {
+            if let Cell::Text(text) = row.cell(at)
+                && let Some(number) = without_decimals(text)
+            {
+                row.set_integer(at, number);
+            }
+        }
     }
 
     /// Looks at the first rows.
@@ -99,17 +116,16 @@ impl Table for Restored {
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
         let found = self.table.next(row)?;
-        for (at, was, format) in &self.changed {
-            restore((&mut *row, *at), *was, Some(format), &self.zone);
-        }
-        for at in &self.numbers {
-            if let Cell::Text(text) = row.cell(*at)
-                && let Some(number) = without_decimals(text)
-            {
-                row.set_integer(*at, number);
-            }
-        }
+        self.restore(row, Places::OfRow);
         Ok(found)
+    }
+
+    fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
+        if !self.table.next_batch(batch)? {
+            return Ok(false);
+        }
+        batch.change(|row, cells| self.restore(row, cells));
+        Ok(true)
     }
 
     fn next_texts(

@@ -83,6 +83,21 @@ impl Row {
         self.cells.resize(width, Stored::Missing);
     }
 
+    /// Adds a missing cell behind the others, and says where it is.
+    #[inline]
+    pub(crate) fn push(&mut self) -> usize {
+        self.cells.push(Stored::Missing);
+        self.cells.len() - 1
+    }
+
+    /// Keeps the first cells alone.
+    pub(crate) fn truncate(&mut self, width: usize) {
+        self.cells.truncate(width);
+        if width == 0 {
+            self.bytes.clear();
+        }
+    }
+
     /// Sets a text; white space around it does not count, and one of nothing else is missing.
     pub fn set_text(&mut self, at: usize, text: &[u8]) {
         let (start, trimmed) = (self.bytes.len(), text.trim_ascii());
@@ -243,13 +258,12 @@ impl Row {
 
     /// Whether every text is UTF-8.
     pub fn is_text(&self) -> bool {
-        let texts = || {
-            self.cells.iter().filter_map(|cell| match cell {
-                Stored::Text { whole: (start, end), .. } => self.bytes.get(*start..*end),
-                _ => None,
-            })
-        };
-        self.bytes.is_ascii() || texts().all(|text| std::str::from_utf8(text).is_ok())
+        self.bytes.is_ascii() || (0..self.len()).all(|at| self.is_text_at(at))
+    }
+
+    /// Whether a cell is UTF-8, or no text.
+    pub(crate) fn is_text_at(&self, at: usize) -> bool {
+        std::str::from_utf8(self.whole_text(at)).is_ok()
     }
 }
 

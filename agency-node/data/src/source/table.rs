@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ColumnType;
+use super::batch::Batch;
 use super::csv::CsvForm;
 use super::row::Row;
 use super::zone::Zone;
@@ -24,6 +25,16 @@ pub trait Table {
     /// [`DataError`] if the file itself cannot be read on. A bad row is no error: see
     /// [`Row::defect`].
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError>;
+
+    /// Reads the next rows column by column, for whoever is faster so; `false` if no more come in this way. All others
+    /// come from [`Table::next`], which is not called before. Of a table's [`Notes`] only the number of rows that were
+    /// filtered tells of batches.
+    ///
+    /// # Errors
+    /// As [`Table::next`].
+    fn next_batch(&mut self, _batch: &mut Batch) -> Result<bool, DataError> {
+        Ok(false)
+    }
 
     /// The table whose rows this one changes on their way: that one says what this one does not say itself.
     fn below(&self) -> Option<&dyn Table> {

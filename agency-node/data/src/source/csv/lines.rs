@@ -57,6 +57,11 @@ impl<R: Read> Lines<R> {
         self.number
     }
 
+    /// What ends a line.
+    pub(super) fn line_end(&self) -> u8 {
+        self.line_end
+    }
+
     /// Whether there is no other line.
     pub(super) fn is_over(&mut self) -> io::Result<bool> {
         Ok(self.ahead().is_empty() && !self.fill()?)

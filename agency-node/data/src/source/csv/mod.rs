@@ -6,6 +6,7 @@ mod line;
 mod lines;
 mod record;
 mod records;
+mod simple;
 mod texts;
 mod title;
 
@@ -15,7 +16,9 @@ use self::header::Place;
 use self::record::Record;
 use self::records::{RecordStatus, Records, Texts};
 pub use self::texts::{OpenEnds, TextRule};
+use super::batch::{BATCH, Batch};
 use super::decode::Decoded;
+use super::dictionary::Dictionary;
 use super::names::Names;
 use super::row::{Defect, Row};
 use super::{Notes, Table};
@@ -46,6 +49,20 @@ fn unwrapped(cell: &[u8]) -> &[u8] {
     text.filter(|text| !text.contains(&b'"')).unwrap_or(cell)
 }
 
+/// Adds a row to a batch. Each of its cells is the first so many of some bytes.
+#[inline(always)]
+fn add<'a>(
+    dictionaries: &mut [Dictionary],
+    batch: &mut Batch,
+    cells: impl Iterator<Item = (&'a [u8], usize)>,
+) {
+    for ((dictionary, column), cell) in dictionaries.iter_mut().zip(&mut batch.columns).zip(cells) {
+        let put = |row: &mut Row, at| row.set_text(at, cell.0.get(..cell.1).unwrap_or_default());
+        column.codes.push(dictionary.code_of_text(cell, &mut column.fresh, put));
+    }
+    batch.rows += 1;
+}
+
 /// What a CSV file looks like; what is not said here is seen from it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CsvForm {
@@ -73,6 +90,8 @@ pub struct CsvTable<R> {
     /// Rows of missing cells alone between others, and the line of the first; and those since the last other row.
     blank: (u64, u64),
     blank_since: (u64, u64),
+    /// Of the chosen columns, once batches are read.
+    dictionaries: Vec<Dictionary>,
 }
 
 impl<R: Read> CsvTable<R> {
@@ -115,7 +134,8 @@ impl<R: Read> CsvTable<R> {
             },
         );
         let (places, record) = (Vec::new(), Record::default());
-        Ok(Self { records, header, place, places, record, blank: (0, 0), blank_since: (0, 0) })
+        let (blank, blank_since, dictionaries) = Default::default();
+        Ok(Self { records, header, place, places, record, blank, blank_since, dictionaries })
     }
 
     /// The same error, with the line that has the column if the header stands further down than it seemed.
@@ -184,6 +204,46 @@ impl<R: Read> Table for CsvTable<R> {
             row.set_text(i, unwrapped(record.get(*at)));
         }
         Ok(true)
+    }
+
+    fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
+        let width = self.places.len();
+        batch.start(width);
+        self.dictionaries.resize_with(width, || Dictionary::new(width));
+        for (dictionary, column) in self.dictionaries.iter_mut().zip(&mut batch.columns) {
+            dictionary.start(column, false);
+        }
+        let (form, mut row, mut spans) = (self.records.simple_form(), Row::default(), Vec::new());
+        // Long texts end a batch early.
+        while batch.rows < BATCH && !self.dictionaries.iter().any(Dictionary::is_full) {
+            if let Some(form) = form {
+                let (bytes, most) = (self.records.ahead(), BATCH - batch.rows);
+                let (rows, length) = simple::read(bytes, form, most, &mut spans, |spans| {
+                    add(
+                        &mut self.dictionaries,
+                        batch,
+                        self.places.iter().map(|place| {
+                            let (start, end) = spans.get(*place).copied().unwrap_or_default();
+                            (bytes.get(start..).unwrap_or_default(), end - start)
+                        }),
+                    );
+                });
+                self.records.consume(length);
+                if rows == most {
+                    break;
+                }
+            }
+            if !self.next(&mut row)? {
+                break;
+            }
+            if row.defect().is_some() {
+                batch.defective += 1;
+                continue;
+            }
+            let texts = (0..width).map(|at| row.whole_text(at));
+            add(&mut self.dictionaries, batch, texts.map(|text| (text, text.len())));
+        }
+        Ok(batch.rows > 0 || batch.defective > 0)
     }
 
     fn notes(&self) -> Notes {

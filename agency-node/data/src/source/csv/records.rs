@@ -9,6 +9,7 @@ use super::evidence::Evidence;
 use super::line::{Behind, Escape, MARK, begin, go_on};
 use super::lines::Lines;
 use super::record::Record;
+use super::simple::Form;
 use super::texts::{Look, TextRule};
 
 /// Longest text in quotation marks that goes over several lines.
@@ -106,6 +107,23 @@ impl<R: Read> Records<R> {
         let end = self.lines.end(0)?;
         self.lines.consume(behind(end));
         Ok(())
+    }
+
+    /// How rows are written that need no closer look; `None` where every record is evidence of what the file is.
+    pub(super) fn simple_form(&self) -> Option<Form> {
+        let quoted = match self.texts {
+            Texts::Any(_) => return None,
+            Texts::OfOneLine => false,
+            Texts::By(rule) => rule.quoted,
+        };
+        let (delimiter, line_end, width) = (self.delimiter, self.lines.line_end(), self.width);
+        let is_usual = !matches!(delimiter, MARK | b'\r' | b'\n');
+        is_usual.then_some(Form { delimiter, line_end, width, quoted })
+    }
+
+    /// Goes on behind whole lines of so many bytes, which somebody else has read.
+    pub(super) fn consume(&mut self, bytes: usize) {
+        self.lines.consume(bytes);
     }
 
     /// Reads the next record; `None` at the end.

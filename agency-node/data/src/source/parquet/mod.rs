@@ -3,6 +3,7 @@
 //! Only flat columns are cells (a member of a group is `group.member`). Columns that nobody asked for
 //! are not read from the disk.
 
+mod chunk;
 mod parts;
 mod schema;
 mod values;
@@ -14,25 +15,28 @@ use std::path::Path;
 use ::parquet::basic::Compression;
 use ::parquet::column::reader::ColumnReader;
 use ::parquet::errors::ParquetError;
-use ::parquet::file::reader::{FileReader, SerializedFileReader};
+use ::parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 
+use self::chunk::Chunk;
 pub use self::parts::{ParquetFolder, parquet_parts};
 use self::values::{Holds, Kind, Values};
+use super::batch::{BATCH, Batch};
 use super::changed::{MOST_TEXTS, Texts, days_of_digits, restore};
 use super::column_format::ColumnFormat;
+use super::dictionary::Dictionary;
 use super::names::Names;
 use super::row::Row;
 use super::{ColumnType, ColumnTypes, Notes, Table, Zone};
 use crate::error::DataError;
 
-/// Rows that are decoded at a time.
-const BATCH: usize = 4096;
-
 /// A Parquet file.
 pub struct ParquetTable {
     reader: SerializedFileReader<File>,
     columns: Vec<Column>,
+    /// The open row group as it is read for rows, or else for batches.
     chunks: Vec<ColumnReader>,
+    coded: Vec<Chunk>,
+    dictionaries: Vec<Dictionary>,
     /// The next row group, and rows of the open one that are not decoded yet.
     group: usize,
     left: usize,
@@ -62,6 +66,15 @@ impl Column {
     fn is_instant(&self) -> bool {
         matches!(self.kind, Kind::Instant(_)) || matches!(self.values, Values::Int96(_))
     }
+
+    /// Writes one of its values into a cell.
+    #[inline]
+    fn put(&self, (values, at): (&Values, usize), (row, cell): (&mut Row, usize), zone: &Zone) {
+        values.put(at, self.kind, (&mut *row, cell), zone);
+        if let Some((was, format)) = &self.was {
+            restore((row, cell), *was, format.as_ref(), zone);
+        }
+    }
 }
 
 impl ParquetTable {
@@ -71,10 +84,23 @@ impl ParquetTable {
     /// [`DataError::Malformed`] if it is no Parquet file.
     pub fn new(file: File) -> Result<Self, DataError> {
         let reader = guarded(|| SerializedFileReader::new(file))?;
-        let (columns, chunks) = (Vec::new(), Vec::new());
+        let (columns, chunks, coded, dictionaries) = Default::default();
         let (zone, known) = (Zone::default(), ColumnTypes::default());
         let (group, left, batch, at, row) = (0, 0, 0, 0, 0);
-        Ok(Self { reader, columns, chunks, group, left, batch, at, row, zone, known })
+        Ok(Self {
+            reader,
+            columns,
+            chunks,
+            coded,
+            dictionaries,
+            group,
+            left,
+            batch,
+            at,
+            row,
+            zone,
+            known,
+        })
     }
 
     /// Tells instants by this zone's clock.
@@ -164,32 +190,39 @@ impl ParquetTable {
         Ok(texts.format(was))
     }
 
-    /// Decodes the next rows; `false` if there are none.
-    fn decode(&mut self) -> Result<bool, DataError> {
-        while self.left == 0 {
-            if self.group >= self.reader.num_row_groups() {
-                return Ok(false);
-            }
-            (self.left, self.chunks) = guarded(|| {
+    /// Goes on to the next row group with rows if the open one has none left, and returns what `open` makes of its columns
+    /// then.
+    fn next_group<T>(
+        &mut self,
+        open: impl Fn(&dyn RowGroupReader, usize) -> Result<T, ParquetError>,
+    ) -> Result<Option<Vec<T>>, DataError> {
+        let mut chunks = None;
+        while self.left == 0 && self.group < self.reader.num_row_groups() {
+            (self.left, chunks) = guarded(|| {
                 let group = self.reader.get_row_group(self.group)?;
-                let open = |column: &Column| group.get_column_reader(column.leaf);
+                let open = |column: &Column| open(group.as_ref(), column.leaf);
                 let chunks = self.columns.iter().map(open).collect::<Result<_, _>>()?;
-                Ok((usize::try_from(group.metadata().num_rows()).unwrap_or(0), chunks))
+                Ok((usize::try_from(group.metadata().num_rows()).unwrap_or(0), Some(chunks)))
             })?;
             self.group += 1;
         }
+        Ok(chunks)
+    }
+
+    /// Decodes the next rows; `false` if there are none.
+    fn decode(&mut self) -> Result<bool, DataError> {
+        if let Some(chunks) = self.next_group(|group, leaf| group.get_column_reader(leaf))? {
+            self.chunks = chunks;
+        }
         let wanted = self.left.min(BATCH);
+        if wanted == 0 {
+            return Ok(false);
+        }
         for (column, chunk) in self.columns.iter_mut().zip(&mut self.chunks) {
             column.levels.clear();
             column.next_value = 0;
             let Column { values, levels, .. } = column;
-            let read = guarded(|| values.read(chunk, wanted, levels))?;
-            if read != wanted {
-                let problem = "columns of different lengths; was it written completely?";
-                return Err(DataError::Malformed(format!(
-                    "not a readable Parquet file: {problem}"
-                )));
-            }
+            check_length(guarded(|| values.read(chunk, wanted, levels))?, wanted)?;
         }
         (self.batch, self.at) = (wanted, 0);
         self.left -= wanted;
@@ -221,13 +254,40 @@ impl Table for ParquetTable {
             if column.max_level > 0 && level != Some(column.max_level) {
                 continue;
             }
-            column.values.put(column.next_value, column.kind, (&mut *row, i), &self.zone);
+            column.put((&column.values, column.next_value), (&mut *row, i), &self.zone);
             column.next_value += 1;
-            if let Some((was, format)) = &column.was {
-                restore((&mut *row, i), *was, format.as_ref(), &self.zone);
-            }
         }
         self.at += 1;
+        Ok(true)
+    }
+
+    fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
+        let open = |group: &dyn RowGroupReader, leaf| {
+            let column = group.metadata().schema_descr().column(leaf);
+            Chunk::new(column, group.get_column_page_reader(leaf)?)
+        };
+        if let Some(chunks) = self.next_group(open)? {
+            self.coded = chunks;
+        }
+        let (wanted, width) = (self.left.min(BATCH), self.columns.len());
+        if wanted == 0 {
+            return Ok(false);
+        }
+        batch.start(width);
+        self.dictionaries.resize_with(width, || Dictionary::new(width));
+        let coded = self.dictionaries.iter_mut().zip(&mut batch.columns);
+        for ((column, chunk), (dictionary, coded)) in
+            self.columns.iter().zip(&mut self.coded).zip(coded)
+        {
+            dictionary.start(coded, false);
+            let put = |values: &Values, at, cell: (&mut Row, usize)| {
+                column.put((values, at), cell, &self.zone)
+            };
+            guarded(|| chunk.read(wanted, (dictionary, coded), put))?;
+            check_length(coded.codes.len(), wanted)?;
+        }
+        batch.rows = wanted;
+        self.left -= wanted;
         Ok(true)
     }
 
@@ -246,6 +306,15 @@ impl Table for ParquetTable {
         });
         Notes { instants, types: types.collect(), ..Notes::default() }
     }
+}
+
+/// Whether a column has as many rows as its row group says.
+fn check_length(read: usize, wanted: usize) -> Result<(), DataError> {
+    if read == wanted {
+        return Ok(());
+    }
+    let problem = "columns of different lengths; was it written completely?";
+    Err(DataError::Malformed(format!("not a readable Parquet file: {problem}")))
 }
 
 /// Opens one of several files.

@@ -11,7 +11,7 @@ use super::{ParquetTable, of_part, open_part};
 use crate::error::DataError;
 use crate::source::names::Names;
 use crate::source::row::Row;
-use crate::source::{ColumnTypes, Notes, Table, Zone};
+use crate::source::{Batch, ColumnTypes, Notes, Table, Zone};
 
 /// How names of the files end.
 const ENDINGS: [&str; 3] = ["parquet", "pq", "parq"];
@@ -51,6 +51,7 @@ pub struct ParquetFolder {
     rows: u64,
     instants: Vec<String>,
     inner: Row,
+    inner_batch: Batch,
 }
 
 /// What a folder holds.
@@ -164,6 +165,7 @@ impl ParquetFolder {
             rows,
             instants,
             inner,
+            inner_batch: Batch::default(),
         })
     }
 
@@ -232,8 +234,37 @@ impl Table for ParquetFolder {
                             in_file += 1;
                         }
                     } else if let Some(name) = self.columns.get(*place) {
-                        let value = part.named.iter().find(|(column, _)| column == name);
-                        value.iter().for_each(|(_, value)| put(value, at, row));
+                        part.put(name, at, row);
+                    }
+                }
+                return Ok(true);
+            }
+            if !self.open()? {
+                return Ok(false);
+            }
+        }
+    }
+
+    fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
+        if self.open.is_none() && !self.open()? {
+            return Ok(false);
+        }
+        loop {
+            let Some((table, part)) = &mut self.open else { return Ok(false) };
+            let inner = &mut self.inner_batch;
+            if table.next_batch(inner).map_err(|error| of_part(error, &part.path))? {
+                batch.start(self.places.len());
+                batch.rows = inner.rows;
+                let (mut in_file, mut given) = (inner.columns.iter_mut(), self.given.iter());
+                for (column, place) in batch.columns.iter_mut().zip(&self.places) {
+                    let is_own = *place < self.own;
+                    if is_own && given.next().is_some_and(|given| *given) {
+                        in_file.next().into_iter().for_each(|own| std::mem::swap(column, own));
+                        continue;
+                    }
+                    column.fill(batch.rows);
+                    if let Some(name) = self.columns.get(*place).filter(|_| !is_own) {
+                        part.put(name, 0, &mut column.fresh);
                     }
                 }
                 return Ok(true);
@@ -258,11 +289,14 @@ impl Table for ParquetFolder {
     }
 }
 
-/// Writes a folder's value into a cell. `2024` is a number, as it would be in the files, and `007` a text.
-fn put(value: &str, at: usize, row: &mut Row) {
-    match value.parse::<i64>() {
-        Ok(number) if number.to_string() == value => row.set_integer(at, number),
-        _ => row.set_text(at, value.as_bytes()),
+impl Part {
+    /// Writes what its folders say of a column into a cell. `2024` is a number, as it would be in the files, and `007` a text.
+    fn put(&self, name: &str, at: usize, row: &mut Row) {
+        let Some((_, value)) = self.named.iter().find(|(column, _)| column == name) else { return };
+        match value.parse::<i64>() {
+            Ok(number) if number.to_string() == *value => row.set_integer(at, number),
+            _ => row.set_text(at, value.as_bytes()),
+        }
     }
 }
 

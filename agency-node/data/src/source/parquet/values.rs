@@ -1,11 +1,14 @@
 //! Parquet's physical and logical types as cells.
 
+use std::ops::Range;
+
 use ::parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type};
 use ::parquet::column::reader::ColumnReader;
 use ::parquet::data_type::{ByteArray, FixedLenByteArray, Int96};
 use ::parquet::errors::ParquetError;
 use ::parquet::schema::types::ColumnDescriptor;
 
+use crate::source::dictionary::Dictionary;
 use crate::source::row::{Number, Row};
 use crate::source::{ColumnType, Zone};
 use tributary_value::calendar::{DAY, Moment};
@@ -170,6 +173,54 @@ impl Values {
             _ => return Err(ParquetError::General("a column changes its type".into())),
         };
         Ok(records)
+    }
+
+    /// How many there are.
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Bool(values) => values.len(),
+            Self::Int32(values) => values.len(),
+            Self::Int64(values) => values.len(),
+            Self::Int96(values) => values.len(),
+            Self::Float(values) => values.len(),
+            Self::Double(values) => values.len(),
+            Self::Bytes(values) => values.len(),
+            Self::Fixed(values) => values.len(),
+        }
+    }
+
+    /// Calls `found` with the code of each value at these places. `put` writes one of them into a cell.
+    #[inline(never)]
+    pub(super) fn codes(
+        &self,
+        places: Range<usize>,
+        (dictionary, fresh): (&mut Dictionary, &mut Row),
+        put: &impl Fn(&Self, usize, (&mut Row, usize)),
+        mut found: impl FnMut(u32),
+    ) {
+        macro_rules! codes {
+            ($values:expr, $code:ident, |$value:ident| $key:expr) => {
+                for (at, $value) in places.clone().zip($values.get(places).unwrap_or_default()) {
+                    found(dictionary.$code($key, fresh, |row, cell| put(self, at, (row, cell))));
+                }
+            };
+        }
+        let joined =
+            |words: &[u32]| words.iter().fold(0, |all, word| all << 32 | u128::from(*word));
+        match self {
+            Self::Bool(values) => codes!(values, code, |value| u128::from(*value)),
+            Self::Int32(values) => codes!(values, code, |value| value.cast_unsigned().into()),
+            Self::Int64(values) => codes!(values, code, |value| value.cast_unsigned().into()),
+            Self::Int96(values) => codes!(values, code, |value| joined(value.data())),
+            Self::Float(values) => codes!(values, code, |value| value.to_bits().into()),
+            Self::Double(values) => codes!(values, code, |value| value.to_bits().into()),
+            Self::Bytes(values) => {
+                codes!(values, code_of_text, |value| (value.data(), value.len()))
+            }
+            Self::Fixed(values) => {
+                codes!(values, code_of_text, |value| (value.data(), value.len()))
+            }
+        }
     }
 
     /// Those that are texts.

@@ -1,0 +1,154 @@
+//! A mapping applied to batches: once for each cell that comes, or for each combination of the cells that a rule reads.
+
+use super::{Mapped, put};
+use crate::error::DataError;
+use crate::source::batch::Coded;
+use crate::source::dictionary::Dictionary;
+use crate::source::{Batch, Cell, Row};
+
+/// What stays from one batch to the next.
+#[derive(Default)]
+pub(super) struct Batches {
+    input: Batch,
+    /// The chosen columns, and behind them the row filter.
+    made: Vec<Derived>,
+    /// What the filter says: as cells, by code and by row.
+    verdicts: Coded,
+    holds: Vec<bool>,
+    keep: Vec<bool>,
+}
+
+/// A column that is made of others.
+enum Derived {
+    /// Of one, whose codes it keeps.
+    OfOne(usize),
+    /// Of several, or of none.
+    OfMany(Box<Combinations>),
+}
+
+struct Combinations {
+    /// The columns that it is made of, each with its cells by code.
+    inputs: Vec<(usize, Row)>,
+    dictionary: Dictionary,
+    /// The codes of a row, and its cells with their places.
+    key: Vec<u8>,
+    row: Row,
+    places: Vec<usize>,
+}
+
+impl Mapped<'_> {
+    /// As [`Table::next_batch`](crate::source::Table::next_batch).
+    pub(super) fn map_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
+        let mut input = std::mem::take(&mut self.batches.input);
+        if !self.inner.next_batch(&mut input)? {
+            return Ok(false);
+        }
+        input.change(|row, cells| self.prepare(row, cells));
+        let Batches { made, verdicts, holds, keep, .. } = &mut self.batches;
+        let reads = || self.sources.iter().map(|source| &source.places).chain([&self.filter]);
+        if made.is_empty() {
+            let width = reads().map(Vec::len).sum();
+            made.extend(reads().map(|places| Derived::of(places, width)));
+        }
+        batch.start(self.sources.len());
+        (batch.rows, batch.defective) = (input.rows, input.defective);
+        for ((source, made), column) in self.sources.iter().zip(&mut *made).zip(&mut batch.columns)
+        {
+            let is_only = |place| reads().flatten().filter(|read| *read == place).count() == 1;
+            if let (None, [place]) = (source.rule, source.places.as_slice())
+                && let Some(taken) = input.columns.get_mut(*place).filter(|_| is_only(place))
+            {
+                // It stays as it is, and nobody else needs it.
+                std::mem::swap(column, taken);
+                continue;
+            }
+            made.make(&input, column, |row, places, cell| {
+                put(source.rule, (row, places), cell, |_| {})
+            });
+        }
+        if let (Some(rows), Some(made)) = (&self.mapping.rows, made.last_mut()) {
+            made.make(&input, verdicts, |row, places, (verdicts, at)| {
+                verdicts.set_integer(at, rows.holds(row, places, &self.zone).into());
+            });
+            verdicts.update(holds, |at| verdicts.fresh.cell(at) == Cell::Integer(1));
+            keep.clear();
+            keep.extend(verdicts.each(holds, false));
+            batch.retain(keep);
+            self.filtered += (input.rows - batch.rows) as u64;
+        }
+        self.batches.input = input;
+        Ok(true)
+    }
+}
+
+impl Derived {
+    /// Of the columns at these places, where so many are read in all.
+    fn of(places: &[usize], width: usize) -> Self {
+        if let [place] = places {
+            return Self::OfOne(*place);
+        }
+        Self::OfMany(Box::new(Combinations {
+            inputs: places.iter().map(|place| (*place, Row::default())).collect(),
+            dictionary: Dictionary::new(width),
+            key: Vec::new(),
+            row: Row::default(),
+            places: (0..places.len()).collect(),
+        }))
+    }
+
+    /// Makes the column of a batch. `put` writes the cell that follows from those at some places of a row.
+    fn make(
+        &mut self,
+        input: &Batch,
+        column: &mut Coded,
+        put: impl Fn(&Row, &[usize], (&mut Row, usize)),
+    ) {
+        match self {
+            Self::OfMany(combinations) => combinations.make(input, column, put),
+            Self::OfOne(place) => {
+                let Some(from) = input.columns.get(*place) else { return };
+                column.known = from.known;
+                column.codes.clone_from(&from.codes);
+                column.fresh.start(0, from.fresh.len());
+                (0..from.fresh.len())
+                    .for_each(|at| put(&from.fresh, &[at], (&mut column.fresh, at)));
+            }
+        }
+    }
+}
+
+impl Combinations {
+    fn make(
+        &mut self,
+        input: &Batch,
+        column: &mut Coded,
+        put: impl Fn(&Row, &[usize], (&mut Row, usize)),
+    ) {
+        let Self { inputs, dictionary, key, row, places } = self;
+        let (mut codes, mut is_outdated) = (Vec::new(), false);
+        for (place, cells) in inputs.iter_mut() {
+            let Some(from) = input.columns.get(*place) else { continue };
+            is_outdated |= from.known < cells.len();
+            cells.truncate(from.known);
+            for fresh in 0..from.fresh.len() {
+                let at = cells.push();
+                cells.copy(at, &from.fresh, fresh);
+            }
+            codes.push(from.codes.as_slice());
+        }
+        dictionary.start(column, is_outdated);
+        for at in 0..input.rows {
+            let of_row = || codes.iter().map(|codes| codes.get(at).copied().unwrap_or(0));
+            key.clear();
+            of_row().for_each(|code| key.extend_from_slice(&code.to_le_bytes()));
+            let code = dictionary.code_of_text((key, key.len()), &mut column.fresh, |fresh, at| {
+                row.start(0, inputs.len());
+                for (place, ((_, cells), code)) in inputs.iter().zip(of_row()).enumerate() {
+                    row.copy(place, cells, code as usize);
+                }
+                put(row, places, (fresh, at));
+            });
+            column.codes.push(code);
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Drawn files: columns `c0`, `c1` and so on, with cells of every kind.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+
+use ::parquet::basic::{Compression, Encoding, Type};
+use ::parquet::column::writer::ColumnWriter;
+use ::parquet::data_type::{ByteArray, Int96};
+use ::parquet::file::properties::{WriterProperties, WriterVersion};
+use ::parquet::file::writer::SerializedFileWriter;
+use ::parquet::schema::parser::parse_message_type;
+
+use super::Dice;
+
+/// Physical and logical types, with `_` for the name.
+const TYPES: [&str; 24] = [
+    "boolean _",
+    "int32 _",
+    "int32 _ (UINT_32)",
+    "int32 _ (DATE)",
+    "int32 _ (DECIMAL(9,2))",
+    "int32 _ (TIME_MILLIS)",
+    "int64 _",
+    "int64 _ (UINT_64)",
+    "int64 _ (DECIMAL(18,1))",
+    "int64 _ (TIMESTAMP(MILLIS,true))",
+    "int64 _ (TIMESTAMP(MICROS,false))",
+    "int96 _",
+    "float _",
+    "double _",
+    "double _",
+    "binary _ (UTF8)",
+    "binary _ (UTF8)",
+    "binary _ (UTF8)",
+    "binary _",
+    "binary _ (DECIMAL(30,3))",
+    "fixed_len_byte_array(16) _ (UUID)",
+    "fixed_len_byte_array(16) _ (DECIMAL(38,2))",
+    "fixed_len_byte_array(3) _ (DECIMAL(6,0))",
+    "fixed_len_byte_array(2) _ (FLOAT16)",
+];
+
+/// Texts that mean something, or nearly so, between bars.
+const TEXTS: &[u8] = b"a|b|A| a |a\0|| |NA|NaN|-99|-99.0|true|f|1|1.0|07|2,5|1.234|50,0|12 %|$5|1e3|inf|\xff|caf\xc3\xa9|\
+    2024-01-31|2023-07-01T23:30:00Z|2024-03-01 08:00:00-04|31/01/2024|03/04/2024|20240131|12:30|\
+    a text of more than fifteen bytes|a text of more than fifteen bytez";
+
+pub(super) fn names(width: usize) -> Vec<String> {
+    (0..width).map(|column| format!("c{column}")).collect()
+}
+
+pub(super) fn types(dice: &mut Dice, width: usize) -> Vec<&'static str> {
+    (0..width).map(|_| dice.of(&TYPES)).collect()
+}
+
+/// One of about so many.
+fn whole(dice: &mut Dice, values: usize) -> i64 {
+    match dice.one_in(30) {
+        true => dice.of(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2]),
+        false => dice.below(values) as i64,
+    }
+}
+
+fn real(dice: &mut Dice, values: usize) -> f64 {
+    match dice.one_in(20) {
+        true => dice.of(&[f64::NAN, f64::INFINITY, -0.0, -99.0, 1e-300, 1e17]),
+        false => whole(dice, values) as f64 / dice.of(&[1.0, 10.0]),
+    }
+}
+
+fn text(dice: &mut Dice, values: usize) -> Vec<u8> {
+    match dice.one_in(2) {
+        true => dice.of(&TEXTS.split(|byte| *byte == b'|').collect::<Vec<_>>()).to_vec(),
+        false => real(dice, values).to_string().into_bytes(),
+    }
+}
+
+/// Columns of these types, some of them without missing cells, written in any way.
+pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize) {
+    let field = |(of, name): (&&str, String)| {
+        let repetition = dice.of(&["optional", "optional", "required"]);
+        format!("{repetition} {};", of.replace(" _", &format!(" {name}")))
+    };
+    let fields: String = types.iter().zip(names(types.len())).map(field).collect();
+    let schema = Arc::new(parse_message_type(&format!("message t {{ {fields} }}")).unwrap());
+    let mut properties = WriterProperties::builder()
+        .set_writer_version(dice.of(&[WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0]))
+        .set_compression(dice.of(&[Compression::UNCOMPRESSED, Compression::SNAPPY]))
+        .set_dictionary_enabled(!dice.one_in(4))
+        // Pages behind a full dictionary have their values in them.
+        .set_dictionary_page_size_limit(dice.of(&[100, 1 << 20]))
+        .set_data_page_row_count_limit(dice.of(&[40, 1000, 20_000]))
+        .set_write_batch_size(20);
+    for field in schema.get_fields() {
+        if matches!(field.get_physical_type(), Type::DOUBLE | Type::INT32) && dice.one_in(3) {
+            let encoding = Encoding::BYTE_STREAM_SPLIT;
+            properties = properties.set_column_encoding(field.name().into(), encoding);
+        }
+    }
+    let (file, properties) = (File::create(path).unwrap(), Arc::new(properties.build()));
+    let mut writer = SerializedFileWriter::new(file, schema.clone(), properties).unwrap();
+    let mut left = rows;
+    while left > 0 {
+        let rows = dice.of(&[0, left / 3 + 1, left]);
+        left -= rows;
+        let mut group = writer.next_row_group().unwrap();
+        for field in schema.get_fields() {
+            let gaps = if field.is_optional() { dice.of(&[1, 3, 10, 10, usize::MAX]) } else { 0 };
+            let levels: Vec<i16> =
+                (0..rows).map(|_| (gaps == 0 || !dice.one_in(gaps)).into()).collect();
+            let mut column = group.next_column().unwrap().unwrap();
+            write(dice, column.untyped(), &levels);
+            column.close().unwrap();
+        }
+        group.close().unwrap();
+    }
+    writer.close().unwrap();
+}
+
+fn write(dice: &mut Dice, column: &mut ColumnWriter<'_>, levels: &[i16]) {
+    let values = dice.of(&[3, 12, 12, 100_000]);
+    macro_rules! write {
+        ($writer:expr, $value:expr) => {{
+            let cells: Vec<_> = levels.iter().filter(|level| **level > 0).map(|_| $value).collect();
+            let levels = ($writer.get_descriptor().max_def_level() > 0).then_some(levels);
+            $writer.write_batch(&cells, levels, None).unwrap();
+        }};
+    }
+    match column {
+        ColumnWriter::BoolColumnWriter(w) => write!(w, dice.one_in(2)),
+        ColumnWriter::Int32ColumnWriter(w) => write!(w, whole(dice, values) as i32),
+        ColumnWriter::Int64ColumnWriter(w) => write!(w, whole(dice, values)),
+        ColumnWriter::Int96ColumnWriter(w) => {
+            let mut word = || dice.below(values) as u32;
+            write!(w, Int96::from(vec![word(), word() % 20_000, 2_460_000 + word()]));
+        }
+        ColumnWriter::FloatColumnWriter(w) => write!(w, real(dice, values) as f32),
+        ColumnWriter::DoubleColumnWriter(w) => write!(w, real(dice, values)),
+        ColumnWriter::ByteArrayColumnWriter(w) => write!(w, ByteArray::from(text(dice, values))),
+        ColumnWriter::FixedLenByteArrayColumnWriter(w) => {
+            let first = 16 - w.get_descriptor().type_length() as usize;
+            let mut bytes = || i128::from(whole(dice, values)).to_be_bytes()[first..].to_vec();
+            write!(w, ByteArray::from(bytes()).into());
+        }
+    }
+}
+
+/// Rows of which some are ragged, blank, or have quotation marks in any place.
+pub(super) fn csv(dice: &mut Dice, path: &Path, width: usize, rows: usize) {
+    let delimiter = dice.of(&[b",", b",", b";", b"\t"]);
+    let line_end = dice.of(&["\n", "\n", "\r\n", "\r"]).as_bytes();
+    let (quoted, odd) = (dice.of(&[1, 3, usize::MAX]), dice.of(&[8, 100, usize::MAX]));
+    let values = dice.of(&[3, 12, 100_000]);
+    let names: Vec<Vec<u8>> = names(width).into_iter().map(String::into_bytes).collect();
+    let mut lines = vec![names.join(&delimiter[..])];
+    for _ in 0..rows {
+        let cells = if dice.one_in(odd) { dice.below(width + 3) } else { width };
+        let cell = |_| {
+            let text = text(dice, values);
+            let (before, behind) = match (dice.one_in(odd), dice.one_in(quoted)) {
+                (true, _) => (
+                    dice.of(&["", "\"", "\"", " \"", "=\"", "\"\"", "\"x\n", "\"\\\"", "\"x,;\t"]),
+                    dice.of(&["", "\"", "\"", "\" ", "\"x", "\"\"\"", "\\\"", "\r", "\r\"", "\n"]),
+                ),
+                (false, true) => ("\"", "\""),
+                (false, false) => ("", ""),
+            };
+            [before.as_bytes(), &text, behind.as_bytes()].concat()
+        };
+        lines.push((0..cells).map(cell).collect::<Vec<_>>().join(&delimiter[..]));
+    }
+    lines.extend(dice.some(1, |_| Vec::new()));
+    std::fs::write(path, lines.join(line_end)).unwrap();
+}
+
+/// One table in both formats: many numbers that come again, few numbers, and many long texts.
+pub(super) fn long(parquet: &Path, csv: &Path, rows: i64) {
+    let many: Vec<i64> = (0..rows).map(|row| row * 7919 % 90_001).collect();
+    let few: Vec<i64> = (0..rows).map(|row| row % 11).collect();
+    let name = |row| format!("somebody with a long name and the number {}", row / 2 % 70_001);
+    let schema = "message t { required int64 c0; required int64 c1; required binary c2 (UTF8); }";
+    let schema = Arc::new(parse_message_type(schema).unwrap());
+    let properties = WriterProperties::builder().set_dictionary_page_size_limit(1 << 24).build();
+    let file = File::create(parquet).unwrap();
+    let mut writer = SerializedFileWriter::new(file, schema, Arc::new(properties)).unwrap();
+    let (mut group, mut numbers) = (writer.next_row_group().unwrap(), [&many, &few].into_iter());
+    while let Some(mut column) = group.next_column().unwrap() {
+        match column.untyped() {
+            ColumnWriter::Int64ColumnWriter(w) => {
+                w.write_batch(numbers.next().unwrap(), None, None)
+            }
+            ColumnWriter::ByteArrayColumnWriter(w) => {
+                let names: Vec<_> = (0..rows).map(|row| name(row).into_bytes().into()).collect();
+                w.write_batch(&names, None, None)
+            }
+            _ => panic!("no such column"),
+        }
+        .unwrap();
+        column.close().unwrap();
+    }
+    group.close().unwrap();
+    writer.close().unwrap();
+    let line = |((many, few), row)| format!("{many},{few},{}\n", name(row));
+    let lines: String = many.iter().zip(&few).zip(0..).map(line).collect();
+    std::fs::write(csv, format!("c0,c1,c2\n{lines}")).unwrap();
+}

@@ -1,0 +1,192 @@
+//! Batches against rows: drawn files, mappings and questions give the same sums, counts and errors either way, and use up
+//! the same randomness.
+
+mod files;
+mod questions;
+
+use std::path::Path;
+
+use rand_chacha::ChaCha20Rng;
+use rand_core::SeedableRng;
+
+use super::*;
+use crate::mapping::{Mapped, Mapping};
+use crate::source::{Batch, open};
+
+/// Draws the parts of a case.
+struct Dice(ChaCha20Rng);
+
+impl Dice {
+    fn below(&mut self, end: usize) -> usize {
+        self.0.next_u32() as usize % end
+    }
+
+    fn one_in(&mut self, cases: usize) -> bool {
+        self.below(cases) == 0
+    }
+
+    fn of<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len())].clone()
+    }
+
+    fn some<T>(&mut self, most: usize, mut one: impl FnMut(&mut Self) -> T) -> Vec<T> {
+        (0..self.below(most + 1)).map(|_| one(self)).collect()
+    }
+}
+
+/// A table that gives out all of its rows in one of the two ways.
+struct Either<'a> {
+    table: Mapped<'a>,
+    by_batches: bool,
+}
+
+impl Table for Either<'_> {
+    fn below(&self) -> Option<&dyn Table> {
+        Some(&self.table)
+    }
+
+    fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
+        self.table.select(columns)
+    }
+
+    fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
+        let found = self.table.next(row)?;
+        assert!(!(found && self.by_batches), "a row was in no batch");
+        Ok(found)
+    }
+
+    fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
+        Ok(self.by_batches && self.table.next_batch(batch)?)
+    }
+}
+
+/// What both ways say of a file; `None` if both refuse it.
+fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<QuerySums> {
+    let parsed = Mapping::parse(mapping).unwrap();
+    let [rows, batches] = [false, true].map(|by_batches| {
+        let table = Mapped::new(open(path, parsed.reading(path)).ok()?, &parsed);
+        let table = table.of_persons(spec.person.as_ref().map(|person| person.column.as_str()));
+        let (mut table, mut rng) = (Either { table, by_batches }, ChaCha20Rng::seed_from_u64(5));
+        let sums = count(&mut table, spec, grid, &mut rng).ok()?;
+        Some((sums, table.notes().filtered, rng.next_u64()))
+    });
+    assert!(rows == batches, "{}\n{mapping}\n{spec:?}\n{rows:?}\n{batches:?}", path.display());
+    rows.map(|(sums, ..)| sums)
+}
+
+/// Asks some questions of a file of these columns.
+fn ask(dice: &mut Dice, path: &Path, columns: &[String], times: usize) -> Vec<Option<QuerySums>> {
+    let one = |_| {
+        // Steps of 1, of a private release, and so fine that sums overflow.
+        let grid = Grid::finest(dice.of(&[1 << 62, 1 << 49, 1 << 49, 1]));
+        let (mapping, columns) = questions::mapping(dice, columns, path);
+        compare(path, &mapping, &questions::question(dice, &columns), grid)
+    };
+    (0..times).map(one).collect()
+}
+
+/// Calls `case` with its own dice and folder for each seed.
+fn cases<T>(seeds: u64, case: impl Fn(&mut Dice, &Path) -> Vec<T>) -> Vec<T> {
+    let of = |seed| {
+        let folder = tempfile::Builder::new().prefix(&format!("seed-{seed}-")).tempdir().unwrap();
+        case(&mut Dice(ChaCha20Rng::seed_from_u64(seed)), folder.path())
+    };
+    (0..seeds).flat_map(of).collect()
+}
+
+/// That the cases were not empty ones.
+fn assert_varied(answers: &[Option<QuerySums>]) {
+    let with =
+        |is: fn(&QuerySums) -> bool| answers.iter().flatten().filter(|sums| is(sums)).count();
+    assert!(with(|found| found.sums.iter().any(|sum| *sum != 0)) * 2 > answers.len());
+    assert!(with(|found| found.sums.iter().any(|sum| *sum < 0)) * 10 > answers.len());
+    assert!(with(|found| found.unread > 0) * 20 > answers.len());
+    assert!(with(|found| found.bad_numbers > 0) * 20 > answers.len());
+    assert!(with(|found| !found.beyond.is_empty()) * 20 > answers.len());
+}
+
+#[test]
+fn parquet_files_of_all_types_and_encodings() {
+    assert_varied(&cases(100, |dice, folder| {
+        let (path, rows) = (folder.join("t.parquet"), dice.of(&[0, 1, 50, 300, 300, 300, 9000]));
+        let types = files::types(dice, 4);
+        files::parquet(dice, &path, &types, rows);
+        ask(dice, &path, &files::names(4), 8)
+    }));
+}
+
+#[test]
+fn folders_whose_files_differ() {
+    assert_varied(&cases(40, |dice, folder| {
+        let mut types = files::types(dice, 4);
+        for (part, value) in ["7", "a", "__HIVE_DEFAULT_PARTITION__", "07"].iter().enumerate() {
+            let within = folder.join(format!("c4={value}"));
+            std::fs::create_dir(&within).unwrap();
+            types[dice.below(4)] = files::types(dice, 1)[0];
+            // The last one lacks a column, and has too few rows for that to count.
+            let (width, rows) =
+                if part == 3 { (3, 20) } else { (4, dice.of(&[0, 200, 200, 4200])) };
+            files::parquet(dice, &within.join("t.parquet"), &types[..width], rows);
+        }
+        ask(dice, folder, &files::names(5), 6)
+    }));
+}
+
+#[test]
+fn damaged_parquet_files() {
+    let answers = cases(60, |dice, folder| {
+        let (path, types) = (folder.join("t.parquet"), files::types(dice, 2));
+        files::parquet(dice, &path, &types, 150);
+        let whole = std::fs::read(&path).unwrap();
+        let footer = u32::from_le_bytes(*whole[whole.len() - 8..].first_chunk().unwrap()) as usize;
+        let damaged = |_| {
+            let mut bytes = whole.clone();
+            let end = if dice.one_in(5) { whole.len() } else { whole.len() - footer };
+            bytes[dice.below(end)] ^= 1 << dice.below(8);
+            std::fs::write(&path, bytes).unwrap();
+            ask(dice, &path, &files::names(2), 1)
+        };
+        (0..25).flat_map(damaged).collect()
+    });
+    let refused = answers.iter().filter(|answer| answer.is_none()).count();
+    assert!((answers.len() / 10..answers.len() * 9 / 10).contains(&refused), "{refused}");
+}
+
+#[test]
+fn csv_files_with_lines_of_every_kind() {
+    assert_varied(&cases(120, |dice, folder| {
+        let (path, rows) = (folder.join("t.csv"), dice.of(&[0, 1, 50, 300, 300, 300, 300, 9000]));
+        let width = dice.of(&[1, 2, 4, 4]);
+        files::csv(dice, &path, width, rows);
+        ask(dice, &path, &files::names(width), 8)
+    }));
+}
+
+/// Codes are forgotten and given anew, in the middle of a row group and of its dictionary.
+#[test]
+fn more_values_than_are_remembered() {
+    let answers = cases(1, |_, folder| {
+        let paths = ["t.parquet", "t.csv"].map(|name| folder.join(name));
+        files::long(&paths[0], &paths[1], 150_000);
+        let mapping = "rows = \"c1 != 3\"\n[columns.m]\nexpr = \"c0 / 3 + c1\"\n";
+        let mut answers = Vec::new();
+        for person in [None, Some(("c2", 2))] {
+            let spec = questions::of_long(person);
+            let grid = Grid::finest(1 << 49);
+            answers.extend(paths.iter().map(|path| compare(path, mapping, &spec, grid).unwrap()));
+        }
+        answers
+    });
+    assert!(answers.iter().all(|answer| answer.rows > 100_000));
+    assert!(answers[0] == answers[1] && answers[2] == answers[3], "formats differ");
+}
+
+#[test]
+fn sums_that_overflow_end_at_the_same_number() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("t.csv");
+    let rows = ["a,8,1\n".repeat(40_000), "a,0,1\n".repeat(100)].concat();
+    std::fs::write(&path, format!("port,x,y\n{rows}")).unwrap();
+    let sums = compare(&path, "", &tests::everything(), Grid::finest(1)).unwrap().sums;
+    assert!(sums.contains(&i64::MAX) && sums.contains(&(i64::MAX - (100 << 48))));
+}

@@ -1,0 +1,143 @@
+//! Counts the rows that a table gives out in batches. Sums, and the randomness that is drawn, are those of the same rows
+//! one by one.
+//!
+//! What a cell is to the question is worked out once for its code. Whether it is, depends on the cells of the table and not
+//! on what a condition says of them; and no part of a file is left out because none of its rows can match.
+
+use rand_core::{CryptoRng, RngCore};
+
+use super::cells::{CellValue, Cells, Counts};
+use super::persons::Persons;
+use super::sums::{Sums, Vectors};
+use crate::error::DataError;
+use crate::source::batch::Coded;
+use crate::source::{Batch, Table};
+
+/// What the cells of the chosen columns are, column by column and by code. That of persons, if there is one, is the last.
+struct Meanings {
+    values: Vec<Vec<CellValue>>,
+    counts: Vec<Vec<Counts>>,
+    names: Names,
+}
+
+/// The names of persons, by code.
+#[derive(Default)]
+struct Names {
+    bytes: Vec<u8>,
+    /// Where each begins and ends in `bytes`; `None` is nobody.
+    places: Vec<Option<(usize, usize)>>,
+}
+
+/// Reads the batches of a table whose columns are chosen. Returns the number of their rows, and of those that cannot be
+/// read or belong to nobody.
+///
+/// # Errors
+/// If the file cannot be read on.
+pub(super) fn count<R: RngCore + CryptoRng + ?Sized>(
+    table: &mut dyn Table,
+    cells: &mut Cells,
+    (sums, mut persons): (&mut Sums<'_>, Option<&mut Persons>),
+    rng: &mut R,
+) -> Result<(u64, u64), DataError> {
+    let values = vec![Vec::new(); cells.len()];
+    let mut meanings = Meanings { values, counts: Vec::new(), names: Names::default() };
+    let (mut batch, mut vectors) = (Batch::default(), Vectors::of(sums));
+    let (mut rows, mut read) = (0, 0);
+    while table.next_batch(&mut batch)? {
+        rows += batch.rows as u64 + batch.defective;
+        meanings.take(&mut batch, cells);
+        read += match &mut persons {
+            Some(persons) => meanings.add_to(&batch, (sums, persons), rng),
+            None => {
+                vectors.add(&batch, &meanings.values, sums, rng);
+                batch.rows as u64
+            }
+        };
+    }
+    Ok((rows, rows - read))
+}
+
+impl Meanings {
+    /// Works out the fresh cells, takes rows out of the batch that are not text, and counts the cells of the others.
+    fn take(&mut self, batch: &mut Batch, cells: &mut Cells) {
+        self.counts.resize_with(batch.columns.len(), Vec::new);
+        for (at, (column, counts)) in batch.columns.iter().zip(&mut self.counts).enumerate() {
+            let fresh = &column.fresh;
+            match self.values.get_mut(at) {
+                Some(values) => {
+                    values.truncate(column.known);
+                    column.update(counts, |place| {
+                        let (value, counts) = cells.cell(at, fresh, place);
+                        values.push(value);
+                        counts
+                    });
+                }
+                None => {
+                    self.names.update(column);
+                    column.update(counts, |_| Counts::NONE);
+                }
+            }
+            if !fresh.is_text() {
+                let counts = counts.iter_mut().skip(column.known).enumerate();
+                let foreign = counts.filter(|(place, _)| !fresh.is_text_at(*place));
+                foreign.for_each(|(_, counts)| *counts = Counts::FOREIGN);
+            }
+        }
+        let mut totals = self.totals(batch);
+        if totals.iter().any(|total| total.has_foreign()) {
+            let mut keep = vec![true; batch.rows];
+            for (column, counts) in batch.columns.iter().zip(&self.counts) {
+                let rows = keep.iter_mut().zip(column.each(counts, Counts::NONE));
+                rows.for_each(|(keep, counts)| *keep &= !counts.has_foreign());
+            }
+            batch.retain(&keep);
+            totals = self.totals(batch);
+        }
+        totals.into_iter().enumerate().for_each(|(at, total)| cells.count(at, total));
+    }
+
+    fn totals(&self, batch: &Batch) -> Vec<Counts> {
+        let columns = batch.columns.iter().zip(&self.counts);
+        let total = |(column, counts): (&Coded, &Vec<Counts>)| {
+            column.each(counts, Counts::NONE).fold(Counts::NONE, Counts::plus)
+        };
+        columns.map(total).collect()
+    }
+
+    /// Hands the rows over one by one, since each is ranked among its person's own. Returns how many are somebody's.
+    fn add_to<R: RngCore + CryptoRng + ?Sized>(
+        &self,
+        batch: &Batch,
+        (sums, persons): (&mut Sums<'_>, &mut Persons),
+        rng: &mut R,
+    ) -> u64 {
+        let Some((whose, columns)) = batch.columns.split_last() else { return 0 };
+        let (mut row, mut of_somebody) = (Vec::new(), 0);
+        for (at, place) in whose.each(&self.names.places, None).enumerate() {
+            row.clear();
+            row.extend(columns.iter().zip(&self.values).map(|(column, values)| {
+                let value = column.codes.get(at).and_then(|code| values.get(*code as usize));
+                value.copied().unwrap_or(CellValue::Missing)
+            }));
+            let name = place.and_then(|(start, end)| self.names.bytes.get(start..end));
+            of_somebody += u64::from(name.is_some());
+            persons.add(name, &row, sums, rng);
+        }
+        of_somebody
+    }
+}
+
+impl Names {
+    fn update(&mut self, column: &Coded) {
+        let last = self.places.iter().take(column.known).rev().find_map(|place| *place);
+        self.bytes.truncate(last.map_or(0, |(_, end)| end));
+        let mut scratch = Vec::new();
+        column.update(&mut self.places, |at| {
+            column.fresh.identifies(at).then(|| {
+                let start = self.bytes.len();
+                self.bytes.extend_from_slice(column.fresh.cell(at).text(&mut scratch));
+                (start, self.bytes.len())
+            })
+        });
+    }
+}

@@ -1,0 +1,137 @@
+//! What conditions, keys and factors make of a cell, kept by its code. They are asked as they are for a row.
+
+use tributary_job::query::Truth;
+
+use crate::query::cells::CellValue;
+use crate::query::condition::{Condition, UNLISTED};
+use crate::source::Batch;
+use crate::source::batch::Coded;
+
+/// The columns of a batch.
+pub(super) struct Columns<'a> {
+    batch: &'a Batch,
+    /// What the cells of each are, by code.
+    values: &'a [Vec<CellValue>],
+    /// Stands for one that the question does not list.
+    unlisted: &'a Coded,
+}
+
+/// Something that follows from the cell of one column.
+pub(super) struct ByCode<T> {
+    column: usize,
+    results: Vec<T>,
+}
+
+/// A condition, of which each largest part that reads one column is kept by code.
+pub(super) enum Test {
+    All(Vec<Test>),
+    Any(Vec<Test>),
+    Not(Box<Test>),
+    OfOne(Condition, ByCode<Truth>),
+}
+
+impl<'a> Columns<'a> {
+    /// `unlisted` is a buffer.
+    pub(super) fn of(
+        batch: &'a Batch,
+        values: &'a [Vec<CellValue>],
+        unlisted: &'a mut Coded,
+    ) -> Self {
+        unlisted.fill(batch.rows);
+        Self { batch, values, unlisted }
+    }
+
+    fn column(&self, at: usize) -> (&'a Coded, &'a [CellValue]) {
+        match (self.batch.columns.get(at), self.values.get(at)) {
+            (Some(column), Some(values)) => (column, values),
+            _ => (self.unlisted, &[CellValue::Missing]),
+        }
+    }
+}
+
+impl<T: Copy> ByCode<T> {
+    pub(super) fn new(column: usize) -> Self {
+        Self { column, results: Vec::new() }
+    }
+
+    /// Asks `of` about each fresh cell, as that of a row whose other cells are missing. Once for every batch.
+    #[inline]
+    pub(super) fn update(&mut self, columns: &Columns<'_>, of: impl Fn(&[CellValue]) -> T) {
+        let (column, values) = columns.column(self.column);
+        let mut row = vec![CellValue::Missing; columns.values.len()];
+        self.results.truncate(column.known);
+        self.results.extend(values.get(column.known..).unwrap_or_default().iter().map(|value| {
+            row.get_mut(self.column).into_iter().for_each(|cell| *cell = *value);
+            of(&row)
+        }));
+    }
+
+    /// Of each row.
+    #[inline]
+    pub(super) fn each<'a>(
+        &'a self,
+        columns: &Columns<'a>,
+        none: T,
+    ) -> impl Iterator<Item = T> + 'a {
+        columns.column(self.column).0.each(&self.results, none)
+    }
+}
+
+impl Test {
+    pub(super) fn of(condition: &Condition) -> Self {
+        let mut columns = Vec::new();
+        columns_of(condition, &mut columns);
+        columns.dedup();
+        match condition {
+            Condition::All(parts) if columns.len() != 1 => {
+                Self::All(parts.iter().map(Self::of).collect())
+            }
+            Condition::Any(parts) if columns.len() != 1 => {
+                Self::Any(parts.iter().map(Self::of).collect())
+            }
+            Condition::Not(part) if columns.len() != 1 => Self::Not(Box::new(Self::of(part))),
+            _ => Self::OfOne(condition.clone(), ByCode::new(columns.pop().unwrap_or(UNLISTED))),
+        }
+    }
+
+    /// What it says of each row. Looks at every part for every row, whatever the others say.
+    pub(super) fn holds(&mut self, columns: &Columns<'_>) -> Vec<Truth> {
+        match self {
+            Self::All(parts) => joined(parts, columns, Truth::Yes, Ord::min),
+            Self::Any(parts) => joined(parts, columns, Truth::No, Ord::max),
+            Self::Not(part) => part.holds(columns).into_iter().map(|truth| !truth).collect(),
+            Self::OfOne(condition, truths) => {
+                truths.update(columns, |row| condition.holds(row));
+                truths.each(columns, Truth::Unknown).collect()
+            }
+        }
+    }
+}
+
+/// What some parts say together; `none` if there are none.
+fn joined(
+    parts: &mut [Test],
+    columns: &Columns<'_>,
+    none: Truth,
+    join: impl Fn(Truth, Truth) -> Truth,
+) -> Vec<Truth> {
+    let mut truths = vec![none; columns.batch.rows];
+    for part in parts {
+        let others = part.holds(columns);
+        truths.iter_mut().zip(&others).for_each(|(truth, other)| *truth = join(*truth, *other));
+    }
+    truths
+}
+
+/// Adds the column of each part.
+fn columns_of(condition: &Condition, columns: &mut Vec<usize>) {
+    match condition {
+        Condition::All(parts) | Condition::Any(parts) => {
+            parts.iter().for_each(|part| columns_of(part, columns));
+        }
+        Condition::Not(part) => columns_of(part, columns),
+        Condition::Compare(column, ..) | Condition::In(column, _) | Condition::Missing(column) => {
+            columns.push(*column);
+        }
+    }
+}

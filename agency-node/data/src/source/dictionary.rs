@@ -1,0 +1,228 @@
+//! Gives the values of a column their codes (see [`super::batch`]), and remembers a bounded number of them.
+//!
+//! Two values get one code only if all their bits are the same, so no row decides what another one is. A value that is not
+//! found again gets another code, which costs time and nothing else: a search gives up after a few places, and values that
+//! were chosen to collide are no slower than values that all differ. Knows bits and not what they mean.
+
+use super::batch::{BATCH, Coded};
+use super::row::Row;
+
+/// The code of a cell that is not there.
+pub(crate) const MISSING: u32 = 0;
+
+/// Values that are remembered of one column, and of all columns of a table together.
+const MOST_VALUES: usize = 1 << 16;
+const MOST_OF_TABLE: usize = 1 << 19;
+
+/// Bytes of long texts that are remembered, for each value that may be.
+const BYTES_PER_VALUE: usize = 32;
+
+/// Places at which a value is looked for.
+const PROBES: usize = 8;
+
+/// Places at first, a power of two.
+const FIRST_SLOTS: usize = 1 << 11;
+
+/// Longest text that is its own key, with its length in the last byte.
+const SHORT: usize = 15;
+
+/// 2^64 over the golden ratio (Knuth, The Art of Computer Programming 3, 6.4).
+const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The codes of one column, whose values are either all numbers or all texts.
+#[derive(Debug)]
+pub(crate) struct Dictionary {
+    /// Codes by the hash of their keys; [`MISSING`] is a free place.
+    slots: Vec<u32>,
+    /// By code: a number's bits, a short text, or where in `long` a longer one ends, above its hash.
+    keys: Vec<u128>,
+    /// Longer texts, each with its length behind it.
+    long: Vec<u8>,
+    most: usize,
+}
+
+impl Dictionary {
+    /// For one of so many columns.
+    pub(crate) fn new(width: usize) -> Self {
+        let most = (MOST_OF_TABLE / width.max(1)).clamp(BATCH, MOST_VALUES);
+        Self { slots: vec![MISSING; FIRST_SLOTS], keys: Vec::new(), long: Vec::new(), most }
+    }
+
+    /// Begins a batch; all codes are forgotten if there are too many, or if somebody asks for that.
+    pub(crate) fn start(&mut self, column: &mut Coded, forget: bool) {
+        if forget || self.is_full() {
+            self.slots.fill(MISSING);
+            self.keys.clear();
+            self.long.clear();
+        }
+        column.start(self.keys.len());
+        if self.keys.is_empty() {
+            self.keys.push(0);
+            column.fresh.push();
+        }
+    }
+
+    /// Whether the next batch will begin anew.
+    pub(crate) fn is_full(&self) -> bool {
+        self.keys.len() > self.most || self.long.len() > self.most * BYTES_PER_VALUE
+    }
+
+    /// The code of a value with these bits. Of a new one `put` writes the cell, at a place of `fresh`.
+    #[inline(always)]
+    pub(crate) fn code(
+        &mut self,
+        bits: u128,
+        fresh: &mut Row,
+        put: impl FnOnce(&mut Row, usize),
+    ) -> u32 {
+        match self.find(bits, |key| key == bits) {
+            Ok(code) => code,
+            Err(slot) => self.add(bits, slot, fresh, put),
+        }
+    }
+
+    /// As [`Dictionary::code`], of the text that is the first `length` of these bytes.
+    #[inline(always)]
+    pub(crate) fn code_of_text(
+        &mut self,
+        (bytes, length): (&[u8], usize),
+        fresh: &mut Row,
+        put: impl FnOnce(&mut Row, usize),
+    ) -> u32 {
+        if length > SHORT {
+            return self.code_of_long(bytes.get(..length).unwrap_or(bytes), fresh, put);
+        }
+        let text = first_bytes(bytes) & ((1 << (8 * length)) - 1);
+        self.code(text | (length as u128) << (8 * SHORT), fresh, put)
+    }
+
+    fn code_of_long(
+        &mut self,
+        text: &[u8],
+        fresh: &mut Row,
+        put: impl FnOnce(&mut Row, usize),
+    ) -> u32 {
+        let words = text.as_chunks().0.iter().chain(text.last_chunk());
+        let hash = words.fold(0, |hash: u64, word| {
+            (hash.rotate_left(23) ^ u64::from_le_bytes(*word)).wrapping_mul(GOLDEN)
+        });
+        let length = text.len().to_le_bytes();
+        let is_same = |key: u128| {
+            let kept = || self.long.get(..((key & !LONG) >> 64) as usize)?.strip_suffix(&length);
+            is_long(key) && key as u64 == hash && kept().is_some_and(|kept| kept.ends_with(text))
+        };
+        let key = LONG | u128::from(hash);
+        self.find(key, is_same).unwrap_or_else(|slot| {
+            self.long.extend_from_slice(text);
+            self.long.extend_from_slice(&length);
+            self.add(key | (self.long.len() as u128) << 64, slot, fresh, put)
+        })
+    }
+
+    /// The code whose key is the same, or else a free place for it, if there is one.
+    #[inline(always)]
+    fn find(&self, key: u128, is_same: impl Fn(u128) -> bool) -> Result<u32, Option<usize>> {
+        let high = if is_long(key) { 0 } else { (key >> 64) as u64 };
+        let bits = key as u64 ^ high.wrapping_mul(GOLDEN);
+        let hash = (bits ^ bits >> 32).wrapping_mul(GOLDEN);
+        let first = (hash >> (u64::BITS - self.slots.len().trailing_zeros())) as usize;
+        for probe in 0..PROBES {
+            let slot = (first + probe) & (self.slots.len() - 1);
+            let code = self.slots.get(slot).copied().unwrap_or(MISSING);
+            if code == MISSING {
+                return Err(Some(slot));
+            }
+            if self.keys.get(code as usize).is_some_and(|key| is_same(*key)) {
+                return Ok(code);
+            }
+        }
+        Err(None)
+    }
+
+    #[inline(never)]
+    fn add(
+        &mut self,
+        key: u128,
+        slot: Option<usize>,
+        fresh: &mut Row,
+        put: impl FnOnce(&mut Row, usize),
+    ) -> u32 {
+        let code = self.keys.len() as u32;
+        self.keys.push(key);
+        self.set(slot, code);
+        if 3 * self.keys.len() > self.slots.len() {
+            self.grow();
+        }
+        let at = fresh.push();
+        put(fresh, at);
+        code
+    }
+
+    #[inline]
+    fn set(&mut self, slot: Option<usize>, code: u32) {
+        if let Some(slot) = slot.and_then(|slot| self.slots.get_mut(slot)) {
+            *slot = code;
+        }
+    }
+
+    fn grow(&mut self) {
+        self.slots = vec![MISSING; 2 * self.slots.len()];
+        for code in 1..self.keys.len() {
+            let slot = self.keys.get(code).and_then(|key| self.find(*key, |_| false).err()?);
+            self.set(slot, code as u32);
+        }
+    }
+}
+
+/// The last byte of a long text's key.
+const LONG: u128 = 0xff << (8 * SHORT);
+
+#[inline(always)]
+fn is_long(key: u128) -> bool {
+    key >= LONG
+}
+
+/// The first sixteen bytes as a number, with zeros for those that are not there.
+#[inline(always)]
+fn first_bytes(bytes: &[u8]) -> u128 {
+    match bytes.first_chunk() {
+        Some(bytes) => u128::from_le_bytes(*bytes),
+        None => bytes.iter().rev().fold(0, |number, byte| number << 8 | u128::from(*byte)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_stands_for_one_text_and_memory_is_bounded() {
+        let (mut dictionary, mut column) = (Dictionary::new(1000), Coded::default());
+        let (mut texts, mut restarts) = (Vec::new(), 0);
+        for batch in 0..40 {
+            dictionary.start(&mut column, false);
+            restarts += usize::from(column.known == 0);
+            // Texts that begin or end alike, or differ by zero bytes alone, on both sides of the longest short one.
+            let text = |row: usize| match row % 4 {
+                0 => "\0".repeat(row % 41 + 1),
+                1 => format!("{}{}", "x".repeat(row % 19), row * batch),
+                2 => format!("{}{}", row * batch, "x".repeat(row % 19)),
+                _ => "y".repeat(row % 41 + 1),
+            };
+            let rows: Vec<String> = (0..1000).map(text).collect();
+            for (row, text) in rows.iter().enumerate() {
+                let padded = format!("{text}{}", "z".repeat(row % 20));
+                let put = |row: &mut Row, at| row.set_text(at, text.as_bytes());
+                let text = (padded.as_bytes(), text.len());
+                column.codes.push(dictionary.code_of_text(text, &mut column.fresh, put));
+            }
+            column.update(&mut texts, |at| column.fresh.whole_text(at).to_vec());
+            for (code, text) in column.codes.iter().zip(&rows) {
+                assert_eq!(texts[*code as usize], text.as_bytes());
+            }
+            assert!(column.fresh.len() < 600, "what repeats is found again");
+            assert!(texts.len() <= BATCH + 1000);
+        }
+        assert!(restarts > 2, "{restarts}");
+    }
+}
