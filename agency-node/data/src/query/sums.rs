@@ -1,6 +1,7 @@
 //! From the cells of a row to the sums: which cells it falls into, and what it adds there.
 
 mod by_code;
+mod measures;
 mod vectors;
 
 use std::collections::BTreeSet;

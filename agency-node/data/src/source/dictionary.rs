@@ -23,6 +23,10 @@ const PROBES: usize = 8;
 /// Places at first, a power of two.
 const FIRST_SLOTS: usize = 1 << 11;
 
+/// The bits of a place that hold a code. The others hold some of its key's hash, so that few other keys are looked at.
+const CODE: u32 = (1 << 17) - 1;
+const _: () = assert!(MOST_VALUES + BATCH < CODE as usize);
+
 /// Longest text that is its own key, with its length in the last byte.
 const SHORT: usize = 15;
 
@@ -40,6 +44,9 @@ pub(crate) struct Dictionary {
     long: Vec<u8>,
     most: usize,
 }
+
+/// A free place for a key, and the part of its hash that is kept there.
+type Free = (usize, u32);
 
 impl Dictionary {
     /// For one of so many columns.
@@ -103,7 +110,7 @@ impl Dictionary {
         put: impl FnOnce(&mut Row, usize),
     ) -> u32 {
         let words = text.as_chunks().0.iter().chain(text.last_chunk());
-        let hash = words.fold(0, |hash: u64, word| {
+        let hash = words.fold(text.len() as u64, |hash, word| {
             (hash.rotate_left(23) ^ u64::from_le_bytes(*word)).wrapping_mul(GOLDEN)
         });
         let length = text.len().to_le_bytes();
@@ -121,19 +128,24 @@ impl Dictionary {
 
     /// The code whose key is the same, or else a free place for it, if there is one.
     #[inline(always)]
-    fn find(&self, key: u128, is_same: impl Fn(u128) -> bool) -> Result<u32, Option<usize>> {
+    fn find(&self, key: u128, is_same: impl Fn(u128) -> bool) -> Result<u32, Option<Free>> {
         let high = if is_long(key) { 0 } else { (key >> 64) as u64 };
         let bits = key as u64 ^ high.wrapping_mul(GOLDEN);
         let hash = (bits ^ bits >> 32).wrapping_mul(GOLDEN);
         let first = (hash >> (u64::BITS - self.slots.len().trailing_zeros())) as usize;
+        let tag = hash as u32 & !CODE;
         for probe in 0..PROBES {
             let slot = (first + probe) & (self.slots.len() - 1);
-            let code = self.slots.get(slot).copied().unwrap_or(MISSING);
-            if code == MISSING {
-                return Err(Some(slot));
-            }
-            if self.keys.get(code as usize).is_some_and(|key| is_same(*key)) {
+            let found = self.slots.get(slot).copied().unwrap_or(MISSING);
+            let code = found & CODE;
+            if found & !CODE == tag
+                && code != MISSING
+                && self.keys.get(code as usize).is_some_and(|key| is_same(*key))
+            {
                 return Ok(code);
+            }
+            if found == MISSING {
+                return Err(Some((slot, tag)));
             }
         }
         Err(None)
@@ -143,7 +155,7 @@ impl Dictionary {
     fn add(
         &mut self,
         key: u128,
-        slot: Option<usize>,
+        slot: Option<Free>,
         fresh: &mut Row,
         put: impl FnOnce(&mut Row, usize),
     ) -> u32 {
@@ -159,9 +171,11 @@ impl Dictionary {
     }
 
     #[inline]
-    fn set(&mut self, slot: Option<usize>, code: u32) {
-        if let Some(slot) = slot.and_then(|slot| self.slots.get_mut(slot)) {
-            *slot = code;
+    fn set(&mut self, free: Option<Free>, code: u32) {
+        if let Some((slot, tag)) = free
+            && let Some(slot) = self.slots.get_mut(slot)
+        {
+            *slot = tag | code;
         }
     }
 

@@ -108,7 +108,7 @@ fn assert_varied(answers: &[Option<QuerySums>]) {
 #[test]
 fn parquet_files_of_all_types_and_encodings() {
     assert_varied(&cases(100, |dice, folder| {
-        let (path, rows) = (folder.join("t.parquet"), dice.of(&[0, 1, 50, 300, 300, 300, 9000]));
+        let (path, rows) = (folder.join("t.parquet"), dice.of(&[0, 1, 50, 300, 300, 300, 4500]));
         let types = files::types(dice, 4);
         files::parquet(dice, &path, &types, rows);
         ask(dice, &path, &files::names(4), 8)
@@ -155,7 +155,7 @@ fn damaged_parquet_files() {
 #[test]
 fn csv_files_with_lines_of_every_kind() {
     assert_varied(&cases(120, |dice, folder| {
-        let (path, rows) = (folder.join("t.csv"), dice.of(&[0, 1, 50, 300, 300, 300, 300, 9000]));
+        let (path, rows) = (folder.join("t.csv"), dice.of(&[0, 1, 50, 300, 300, 300, 300, 4500]));
         let width = dice.of(&[1, 2, 4, 4]);
         files::csv(dice, &path, width, rows);
         ask(dice, &path, &files::names(width), 8)

@@ -1,20 +1,22 @@
-//! Adds the rows of a batch to the sums, a measure at a time.
+//! Adds the rows of a batch to the sums, a few measures at a time.
 //!
 //! Each sum gets the same numbers in the same order as from rows one by one, and each rounding the same randomness. As
 //! there, a row that does not count adds zeros in its place.
 
-use std::collections::BTreeMap;
-
-use pulp::Arch;
-use rand_core::{CryptoRng, RngCore, impls};
-use tributary_job::query::{Grid, TableLayout, Truth};
+use pulp::{Arch, Simd, WithSimd};
+use rand_core::{CryptoRng, RngCore};
+use tributary_job::query::{TableLayout, Truth};
 
 use super::by_code::{ByCode, Columns, Test};
-use super::{Add, Division, Factor, Rows, Sums, Table};
+use super::measures::Measures;
+use super::{Division, Rows, Sums, Table};
 use crate::query::cells::CellValue;
-use crate::query::condition::{UNLISTED, seen};
+use crate::query::condition::UNLISTED;
 use crate::source::Batch;
 use crate::source::batch::Coded;
+
+/// Measures that are added in one pass over the rows: a row waits for the one before it in its cell once for all of them.
+const TOGETHER: usize = 4;
 
 /// What is kept by code for the [`Sums`] of one question, and buffers.
 pub(in crate::query) struct Vectors {
@@ -24,31 +26,21 @@ pub(in crate::query) struct Vectors {
     tables: Vec<(Test, ByCode<u32>)>,
     measures: Measures,
     unlisted: Coded,
-    /// Four bytes for each rounding, row after row.
-    random: Vec<u8>,
     /// Of each row: its group, the first sum of its cell in one table, and what counts there, which may be 0.
     group: Vec<u32>,
     first: Vec<u32>,
     weights: Vec<i64>,
+    steps: [Vec<i64>; TOGETHER],
 }
 
-/// What rows add.
-#[derive(Default)]
-struct Measures {
-    /// By column.
-    missing: BTreeMap<usize, ByCode<bool>>,
-    /// By column and power.
-    factors: BTreeMap<(usize, i32), (Factor, ByCode<f64>)>,
-    /// Roundings of one row.
-    roundings: usize,
-    /// Of each row, for one measure.
-    any_missing: Vec<bool>,
-    products: Vec<f64>,
-    steps: Vec<i64>,
+/// [`Vectors::add`] behind its randomness, compiled for each set of instructions: newer ones round, and take many rows
+/// at a time.
+struct Adding<'a, 'b> {
+    vectors: &'a mut Vectors,
+    batch: &'a Batch,
+    values: &'a [Vec<CellValue>],
+    sums: &'a mut Sums<'b>,
 }
-
-/// The randomness of one rounding, which was drawn before.
-struct Drawn(u32);
 
 impl Vectors {
     /// Before the first batch.
@@ -66,10 +58,10 @@ impl Vectors {
             tables: tables.iter().map(of_table).collect(),
             measures,
             unlisted: Coded::default(),
-            random: Vec::new(),
             group: Vec::new(),
             first: Vec::new(),
             weights: Vec::new(),
+            steps: Default::default(),
         }
     }
 
@@ -81,19 +73,19 @@ impl Vectors {
         sums: &mut Sums<'_>,
         rng: &mut R,
     ) {
-        self.random.resize(batch.rows * self.measures.roundings * size_of::<u32>(), 0);
-        rng.fill_bytes(&mut self.random);
-        // With instructions that round, and that take many rows at a time, where the processor has them.
-        Arch::new().dispatch(
-            #[inline(always)]
-            || self.add_drawn(batch, values, sums),
-        );
+        self.measures.draw(batch.rows, rng);
+        Arch::new().dispatch(Adding { vectors: self, batch, values, sums });
     }
+}
+
+impl WithSimd for Adding<'_, '_> {
+    type Output = ();
 
     #[inline(always)]
-    fn add_drawn(&mut self, batch: &Batch, values: &[Vec<CellValue>], sums: &mut Sums<'_>) {
-        let Self { filter, groups, tables, measures, unlisted, random, group, first, weights } =
-            self;
+    fn with_simd<S: Simd>(self, _: S) {
+        let Self { vectors, batch, values, sums } = self;
+        let Vectors { filter, groups, tables, measures, unlisted, group, first, weights, steps } =
+            vectors;
         let columns = &Columns::of(batch, values, unlisted);
         measures.update(columns);
         let asked = filter.holds(columns);
@@ -102,7 +94,6 @@ impl Vectors {
         for (key, cells) in sums.rows.groups.iter().zip(groups) {
             divide(group, (key.cells, 1), (key, cells), columns);
         }
-        let mut random = random.as_chunks().0;
         for (table, (filter, bands)) in sums.rows.tables.iter().zip(tables) {
             let holds = filter.holds(columns);
             weights.resize(batch.rows, 0);
@@ -116,16 +107,45 @@ impl Vectors {
             } else {
                 first.iter_mut().for_each(|first| *first = first.wrapping_mul(table.width as u32));
             }
-            for (at, add) in (at..).zip(&table.adds) {
-                let steps = measures.steps(add, (columns, batch.rows), sums.grid, &mut random);
-                let sums = sums.sums.get_mut(at..).unwrap_or_default();
-                for ((first, steps), weight) in first.iter().zip(steps).zip(&*weights) {
-                    if let Some(sum) = sums.get_mut(*first as usize) {
-                        *sum = sum.saturating_add(steps * weight);
-                    }
+            let is_divided = !sums.rows.groups.is_empty() || table.bands.is_some();
+            let first = is_divided.then_some(first.as_slice());
+            for (at, adds) in (at..).step_by(TOGETHER).zip(table.adds.chunks(TOGETHER)) {
+                for (add, steps) in adds.iter().zip(&mut *steps) {
+                    steps.resize(batch.rows, 0);
+                    measures.steps(add, columns, sums.grid, steps);
+                    steps.iter_mut().zip(&*weights).for_each(|(steps, weight)| *steps *= weight);
+                }
+                let (sums, [a, b, c, d]) = (sums.sums.get_mut(at..).unwrap_or_default(), &*steps);
+                match adds.len() {
+                    1 => add_up(sums, first, [a]),
+                    2 => add_up(sums, first, [a, b]),
+                    3 => add_up(sums, first, [a, b, c]),
+                    _ => add_up(sums, first, [a, b, c, d]),
                 }
             }
         }
+    }
+}
+
+/// Adds each row's steps to sums that stand side by side, from its `first` on; without these all rows have the same.
+#[inline(never)]
+fn add_up<const N: usize>(sums: &mut [i64], first: Option<&[u32]>, steps: [&[i64]; N]) {
+    let add = |sums: &mut [i64; N], row: usize| {
+        for (sum, steps) in sums.iter_mut().zip(steps) {
+            *sum = sum.saturating_add(steps.get(row).copied().unwrap_or(0));
+        }
+    };
+    if let Some(first) = first {
+        for (row, first) in first.iter().enumerate() {
+            if let Some(sums) = sums.get_mut(*first as usize..).and_then(<[i64]>::first_chunk_mut) {
+                add(sums, row);
+            }
+        }
+    } else if let Some(sums) = sums.first_chunk_mut() {
+        // A copy stays in registers.
+        let mut copy = *sums;
+        (0..steps.first().map_or(0, |steps| steps.len())).for_each(|row| add(&mut copy, row));
+        *sums = copy;
     }
 }
 
@@ -141,92 +161,5 @@ fn divide(
     cells.update(columns, |row| (key.cell(row) * inner) as u32);
     for (number, cell) in numbers.iter_mut().zip(cells.each(columns, 0)) {
         *number = number.wrapping_mul(outer as u32).wrapping_add(cell);
-    }
-}
-
-impl Measures {
-    /// Makes room for what a measure reads.
-    fn list(&mut self, add: &Add) {
-        match add {
-            Add::Count { columns, .. } => {
-                self.missing.extend(columns.iter().map(|column| (*column, ByCode::new(*column))));
-            }
-            Add::Product(factors) => {
-                self.roundings += 1;
-                for factor in factors {
-                    let kept = (*factor, ByCode::new(factor.column));
-                    self.factors.insert((factor.column, factor.power), kept);
-                }
-            }
-        }
-    }
-
-    fn update(&mut self, columns: &Columns<'_>) {
-        for (column, missing) in &mut self.missing {
-            missing.update(columns, |row| seen(row, *column) == CellValue::Missing);
-        }
-        for (factor, values) in self.factors.values_mut() {
-            values.update(columns, |row| factor.value(row));
-        }
-    }
-
-    /// [`Add::value`] of each row. `random` begins with what the first row's next rounding takes.
-    #[inline(always)]
-    fn steps(
-        &mut self,
-        add: &Add,
-        (columns, rows): (&Columns<'_>, usize),
-        grid: Grid,
-        random: &mut &[[u8; 4]],
-    ) -> &[i64] {
-        let Self { missing, factors, roundings, any_missing, products, steps } = self;
-        steps.resize(rows, 0);
-        match add {
-            Add::Count { columns: read, missing: wanted } => {
-                any_missing.clear();
-                any_missing.resize(rows, false);
-                for missing in read.iter().filter_map(|column| missing.get(column)) {
-                    for (any, is) in any_missing.iter_mut().zip(missing.each(columns, true)) {
-                        *any |= is;
-                    }
-                }
-                for (steps, any) in steps.iter_mut().zip(&*any_missing) {
-                    *steps = grid.steps().wrapping_mul(i64::from(any == wanted));
-                }
-            }
-            Add::Product(read) => {
-                products.clear();
-                products.resize(rows, 1.0);
-                for (_, values) in read.iter().filter_map(|of| factors.get(&(of.column, of.power)))
-                {
-                    for (product, value) in products.iter_mut().zip(values.each(columns, f64::NAN))
-                    {
-                        *product *= value;
-                    }
-                }
-                let rows = steps.iter_mut().zip(&*products).zip(random.chunks(*roundings));
-                for ((steps, product), drawn) in rows {
-                    let drawn = drawn.first().copied().unwrap_or_default();
-                    *steps = grid.round(*product, &mut Drawn(u32::from_le_bytes(drawn)));
-                }
-                *random = random.get(1..).unwrap_or_default();
-            }
-        }
-        steps
-    }
-}
-
-impl RngCore for Drawn {
-    #[inline(always)]
-    fn next_u32(&mut self) -> u32 {
-        self.0
-    }
-
-    fn next_u64(&mut self) -> u64 {
-        impls::next_u64_via_u32(self)
-    }
-
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
-        impls::fill_bytes_via_next(self, bytes);
     }
 }

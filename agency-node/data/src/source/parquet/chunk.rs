@@ -120,7 +120,7 @@ impl Chunk {
     fn next_page(&mut self) -> Result<bool> {
         while let Some(page) = self.pages.get_next_page()? {
             if page.is_dictionary_page() {
-                self.list(&page)?;
+                self.list(page)?;
                 continue;
             }
             self.left = page.num_values() as usize;
@@ -133,7 +133,10 @@ impl Chunk {
     }
 
     /// Reads a dictionary, which is written like a plain page of a column without missing cells.
-    fn list(&mut self, page: &Page) -> Result<()> {
+    fn list(&mut self, page: Page) -> Result<()> {
+        // With no page behind it this reads no row: the library checks the dictionary, as it does for rows.
+        self.of_values.hand(page.clone());
+        self.of_values.read(1, &mut self.levels)?;
         let (num_values, encoding) = (page.num_values(), page.encoding());
         let mut decoder = Decoder::new(&self.column, self.column.self_type_ptr(), 0);
         decoder.hand(Page::DataPage {
