@@ -5,6 +5,7 @@
 
 pub mod books;
 pub mod catalogue;
+mod excerpts;
 mod failure_cause;
 pub mod former;
 mod identity;
@@ -12,13 +13,14 @@ pub mod links;
 pub mod model;
 pub mod origins;
 pub mod parts;
+mod piecewise;
 pub mod presence;
 pub mod queue;
+mod rows;
 mod schema;
 pub mod sqlite;
 pub mod studies;
 pub mod topics;
-pub mod waivers;
 
 pub use books::StoredBook;
 pub use catalogue::{Offer, Offered, SignedCard};
@@ -31,12 +33,12 @@ pub use model::{
 };
 pub use origins::{Released, StoredWithdrawal};
 pub use parts::LargeValue;
+pub use piecewise::PiecewiseValue;
 pub use presence::Connected;
 pub use queue::Queued;
 pub use sqlite::Store;
 pub use studies::{StoredAnswer, StoredStudy};
 pub use topics::{ListedJob, Topic};
-pub use waivers::StoredWaiver;
 
 #[cfg(test)]
 mod conformance;

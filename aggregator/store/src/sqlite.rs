@@ -13,13 +13,15 @@ use sqlx::sqlite::{
 use sqlx::{Connection as _, Row, Sqlite, Transaction};
 
 use tributary_daemon::database;
-use tributary_daemon::database::pieces::{self, PIECE};
+use tributary_daemon::database::pieces;
 
 use crate::former::Left;
 use crate::model::{
     Agency, CertificateRefusal, CertifiedState, Commit, Job, JobHead, JobState, NewCertificate,
     StoreError, TokenRefusal,
 };
+use crate::piecewise::{self, PIECE, PiecewiseValue};
+use crate::rows::{array, each};
 use crate::{identity, origins, schema};
 
 /// How long a write waits for another program's: a step of the largest model has some gigabytes.
@@ -85,7 +87,11 @@ impl Store {
         Ok(self.pool.begin_with("BEGIN IMMEDIATE").await?)
     }
 
-    async fn write(&self, job: &str, commit: &Commit) -> Result<(), StoreError> {
+    async fn write(
+        &self,
+        job: &str,
+        commit: &Commit<impl PiecewiseValue>,
+    ) -> Result<(), StoreError> {
         let mut tx = self.begin().await?;
         let (state, reason) = match &commit.state {
             Some((state, reason)) => (Some(state.to_string()), Some(reason.as_str())),
@@ -123,7 +129,8 @@ impl Store {
                 .await?;
         }
         if let Some((round, lanes)) = &commit.sum {
-            let first = pieces::write(&mut tx, (job, &sum_of(*round)), lanes, self.piece).await?;
+            let first =
+                piecewise::write(&mut tx, (job, &sum_of(*round)), lanes, self.piece).await?;
             sqlx::query("INSERT INTO published_sum (job, round, lanes) VALUES (?, ?, ?)")
                 .bind(job)
                 .bind(round)
@@ -132,7 +139,7 @@ impl Store {
                 .await?;
         }
         if let Some(CertifiedState { round, bytes, certificate }) = &commit.certified {
-            let first = pieces::write(&mut tx, (job, STATE), bytes, self.piece).await?;
+            let first = piecewise::write(&mut tx, (job, STATE), bytes, self.piece).await?;
             sqlx::query(
                 "INSERT INTO state (job, round, bytes, certificate) VALUES (?, ?, ?, ?)
                  ON CONFLICT (job) DO UPDATE SET round = excluded.round,
@@ -233,19 +240,10 @@ impl Store {
         )
         .fetch_all(&self.pool)
         .await?;
-        rows.iter()
-            .map(|row| {
-                let key: Vec<u8> = row.try_get(1)?;
-                Ok(Agency {
-                    name: row.try_get(0)?,
-                    signing_key: key
-                        .try_into()
-                        .map_err(|_| StoreError::Corrupt("agency.signing_key"))?,
-                    enrolled_at: row.try_get(2)?,
-                    revoked_at: row.try_get(3)?,
-                })
-            })
-            .collect()
+        each(&rows, |(name, key, enrolled_at, revoked_at)| {
+            let signing_key = array(key, "agency.signing_key")?;
+            Ok(Agency { name, signing_key, enrolled_at, revoked_at })
+        })
     }
 
     /// Revokes a member with every certificate and unused token; `None` if there is neither a member of that name nor
@@ -319,11 +317,7 @@ impl Store {
         )
         .fetch_all(&self.pool)
         .await?;
-        let head = |row: &SqliteRow| {
-            let state = row.try_get::<String, _>(1)?.parse()?;
-            Ok(JobHead { id: row.try_get(0)?, state })
-        };
-        rows.iter().map(head).collect()
+        each(&rows, |(id, state): (_, String)| Ok(JobHead { id, state: state.parse()? }))
     }
 
     /// Where a job stands, and why; `None` if there is no such job. As cheap as
@@ -347,6 +341,15 @@ impl Store {
 
     /// Everything one step of a job changes, at once.
     pub async fn commit(&self, job: &str, commit: &Commit) -> Result<(), StoreError> {
+        self.commit_piecewise(job, commit).await
+    }
+
+    /// The same, of a sum and a state that are read piece by piece.
+    pub async fn commit_piecewise(
+        &self,
+        job: &str,
+        commit: &Commit<impl PiecewiseValue>,
+    ) -> Result<(), StoreError> {
         self.write(job, commit).await.map_err(|error| error.in_folder(&self.folder))
     }
 
@@ -436,7 +439,7 @@ pub(crate) fn sum_of(round: u32) -> String {
     format!("sum {round}")
 }
 
-fn job_of_row(row: &SqliteRow) -> Result<Job, StoreError> {
+pub(crate) fn job_of_row(row: &SqliteRow) -> Result<Job, StoreError> {
     Ok(Job {
         id: row.try_get("id")?,
         name: row.try_get("name")?,

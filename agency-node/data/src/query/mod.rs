@@ -14,6 +14,7 @@ mod condition;
 mod draw;
 mod persons;
 mod profile;
+pub mod pushdown;
 mod sums;
 pub mod survey;
 

@@ -22,7 +22,7 @@ mod restored;
 pub(crate) mod row;
 pub mod survey;
 mod table;
-mod zone;
+pub(crate) mod zone;
 
 #[cfg(test)]
 mod tests;
