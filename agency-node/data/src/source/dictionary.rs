@@ -10,9 +10,10 @@ use super::row::Row;
 /// The code of a cell that is not there.
 pub(crate) const MISSING: u32 = 0;
 
-/// Values that are remembered of one column, and of all columns of a table together.
+/// Values that are remembered of each column where few are read; else as many as a batch has rows. Beginning anew takes
+/// time, and whoever asks chooses the columns: with a limit for each width they could find a column's number of values.
 const MOST_VALUES: usize = 1 << 16;
-const MOST_OF_TABLE: usize = 1 << 19;
+const FEW_COLUMNS: usize = 8;
 
 /// Bytes of long texts that are remembered, for each value that may be.
 const BYTES_PER_VALUE: usize = 32;
@@ -51,7 +52,7 @@ type Free = (usize, u32);
 impl Dictionary {
     /// For one of so many columns.
     pub(crate) fn new(width: usize) -> Self {
-        let most = (MOST_OF_TABLE / width.max(1)).clamp(BATCH, MOST_VALUES);
+        let most = if width <= FEW_COLUMNS { MOST_VALUES } else { BATCH };
         Self { slots: vec![MISSING; FIRST_SLOTS], keys: Vec::new(), long: Vec::new(), most }
     }
 
