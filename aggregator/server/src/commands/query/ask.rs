@@ -173,9 +173,9 @@ async fn follow(
     }
 }
 
-/// How long until it is looked again: an answer takes a second or two, a person days.
+/// How long until it is looked again: an answer may take a tenth of a second, a person days.
 fn pause(since: Duration) -> Duration {
-    (since / 20).clamp(Duration::from_millis(40), Duration::from_secs(5))
+    (since / 20).clamp(Duration::from_millis(10), Duration::from_secs(5))
 }
 
 /// Computes an answer from the evidence, once all of that holds.
