@@ -5,25 +5,63 @@
 
 use tributary_training::DataError;
 use tributary_training::source::survey::{ColumnSurvey, select_all};
-use tributary_training::source::{Number, Row, Table};
+use tributary_training::source::{Batch, Number, Row, Table};
 
 use crate::own_tables::telling;
 
-/// A table every row of which counts: one that cannot be read is an error.
+/// A table every row of which counts: one that cannot be read is an error. Batches know no lines, so whoever has read some
+/// asks [`EveryRow::finish`] for that error.
 pub(super) struct EveryRow<'a> {
     table: Box<dyn Table + 'a>,
     /// Whether cells may be other numbers than their texts say.
     meanings: bool,
-    /// Whether the last column says whose a row is, and where it stands.
+    /// Whether the last column says whose a row is.
     persons: bool,
-    person: Option<usize>,
-    /// Rows that are nobody's, and the line of the first.
-    pub(super) of_nobody: Option<(u64, u64)>,
+    columns: Vec<String>,
+    /// The line of the first row that is nobody's.
+    first_of_nobody: Option<u64>,
+    /// Whether there were batches, and one that may have a row that cannot be read.
+    had_batches: bool,
+    had_unreadable: bool,
 }
 
 impl<'a> EveryRow<'a> {
     pub(super) fn new(table: Box<dyn Table + 'a>, meanings: bool, persons: bool) -> Self {
-        Self { table, meanings, persons, person: None, of_nobody: None }
+        let (columns, first_of_nobody) = (Vec::new(), None);
+        let (had_batches, had_unreadable) = (false, false);
+        Self { table, meanings, persons, columns, first_of_nobody, had_batches, had_unreadable }
+    }
+
+    /// The line of the first row that is nobody's, of a table that was read to its end and had so many rows that did not
+    /// count. `again` opens it once more, for lines that batches did not tell.
+    pub(super) fn finish(
+        self,
+        unread: u64,
+        again: impl FnOnce() -> Result<Self, DataError>,
+    ) -> Result<Option<u64>, DataError> {
+        if !(self.had_unreadable || (self.had_batches && unread > 0)) {
+            return Ok(self.first_of_nobody);
+        }
+        let (mut table, mut row) = (again()?, Row::default());
+        table.select(&self.columns)?;
+        while (self.had_unreadable || table.first_of_nobody.is_none()) && table.next(&mut row)? {}
+        Ok(table.first_of_nobody)
+    }
+
+    /// Makes cells the numbers that they mean: whoever looks for what a column holds sees texts, and `12,5` is none.
+    fn apply_meanings(&self, row: &mut Row) {
+        if !self.meanings {
+            return;
+        }
+        for at in 0..row.len() {
+            match row.meaning(at) {
+                Some(Number::Finite(number)) if row.cell(at).number() != Number::Finite(number) => {
+                    row.set_real(at, number);
+                }
+                Some(Number::Missing) => row.set_text(at, b""),
+                _ => {}
+            }
+        }
     }
 }
 
@@ -33,7 +71,7 @@ impl Table for EveryRow<'_> {
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        self.person = columns.len().checked_sub(1).filter(|_| self.persons);
+        self.columns = columns.to_vec();
         self.table.select(columns)
     }
 
@@ -44,19 +82,21 @@ impl Table for EveryRow<'_> {
         if let Some(error) = DataError::of_row(row) {
             return Err(error);
         }
-        for at in (0..row.len()).filter(|_| self.meanings) {
-            // Whoever looks for what a column holds sees texts, and `12,5` is none.
-            match row.meaning(at) {
-                Some(Number::Finite(number)) if row.cell(at).number() != Number::Finite(number) => {
-                    row.set_real(at, number);
-                }
-                Some(Number::Missing) => row.set_text(at, b""),
-                _ => {}
-            }
+        self.apply_meanings(row);
+        let person = self.columns.len().checked_sub(1).filter(|_| self.persons);
+        if person.is_some_and(|at| !row.identifies(at)) {
+            self.first_of_nobody.get_or_insert(row.line());
         }
-        if self.person.is_some_and(|at| !row.identifies(at)) {
-            self.of_nobody.get_or_insert((0, row.line())).0 += 1;
+        Ok(true)
+    }
+
+    fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
+        if !self.table.next_batch(batch)? {
+            return Ok(false);
         }
+        self.had_batches = true;
+        self.had_unreadable |= !batch.is_readable();
+        batch.fresh().for_each(|cells| self.apply_meanings(cells));
         Ok(true)
     }
 }
@@ -151,5 +191,33 @@ impl Table for FirstRows {
         found: &mut dyn FnMut(&str, &[u8]),
     ) -> Result<Option<bool>, DataError> {
         if self.take() { self.table.next_texts(found) } else { Ok(None) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_training::source::CsvTable;
+
+    use super::*;
+
+    /// What is said of a table with persons that was read in batches, of which so many rows did not count.
+    fn finished(text: &'static [u8], unread: u64) -> Result<Option<u64>, DataError> {
+        let open = || Ok(EveryRow::new(Box::new(CsvTable::new(text, b',')?), false, true));
+        let (mut table, mut batch) = (open()?, Batch::default());
+        table.select(&["x".to_owned(), "who".to_owned()])?;
+        assert!(table.next_batch(&mut batch)?);
+        assert!(!table.next_batch(&mut batch)?);
+        table.finish(unread, open)
+    }
+
+    #[test]
+    fn rows_of_batches_that_do_not_count_are_named_by_their_lines() {
+        assert_eq!(finished(b"x,who\n1,a\n2,b\n", 0).unwrap(), None);
+        assert_eq!(finished(b"x,who\n1,a\n2,\n3,\n", 2).unwrap(), Some(3));
+        // Also behind a row that is nobody's.
+        for text in [&b"x,who\n1,\n2,b\n3\n"[..], b"x,who\n1,\n2,b\n3,\xfc\n"] {
+            let error = finished(text, 2).unwrap_err().to_string();
+            assert!(error.contains("line 4"), "{error}");
+        }
     }
 }

@@ -262,10 +262,13 @@ impl AgencyTable {
         rng: &mut R,
     ) -> Result<Counted, SimulationError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
-        let counted = self.file.open().and_then(|table| {
-            let mut table = self.every_row(table, person);
+        let open = || self.file.open().map(|table| self.every_row(table, person));
+        let counted = open().and_then(|mut table| {
             let sums = query::count(&mut table, spec, grid, rng)?;
-            Ok(Counted { sums, of_nobody: table.of_nobody, blank: table.notes().blank })
+            let blank = table.notes().blank;
+            // Other rows that do not count are errors.
+            let of_nobody = table.finish(sums.unread, open)?.map(|line| (sums.unread, line));
+            Ok(Counted { sums, of_nobody, blank })
         });
         counted.map_err(|error| self.refused(&error))
     }

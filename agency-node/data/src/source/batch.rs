@@ -53,6 +53,16 @@ impl Places {
 }
 
 impl Batch {
+    /// Whether every row can be read, and every fresh cell is UTF-8, also those of rows that a filter took out.
+    pub fn is_readable(&self) -> bool {
+        self.defective == 0 && self.columns.iter().all(|column| column.fresh.is_text())
+    }
+
+    /// Of each column the cells that no batch before had. To change one changes it in all rows that have it.
+    pub fn fresh(&mut self) -> impl Iterator<Item = &mut Row> {
+        self.columns.iter_mut().map(|column| &mut column.fresh)
+    }
+
     /// Empties it, for so many columns.
     pub(crate) fn start(&mut self, width: usize) {
         (self.rows, self.defective) = (0, 0);

@@ -27,8 +27,8 @@ pub trait Table {
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError>;
 
     /// Reads the next rows column by column, for whoever is faster so; `false` if no more come in this way. All others
-    /// come from [`Table::next`], which is not called before. Of a table's [`Notes`] only the number of rows that were
-    /// filtered tells of batches.
+    /// come from [`Table::next`], which is not called before. Of a table's [`Notes`] only the rows that were
+    /// filtered or blank tell of batches.
     ///
     /// # Errors
     /// As [`Table::next`].
