@@ -202,9 +202,9 @@ impl JobStatus {
                 ("not connected", self.missing.join(", ")),
                 ("not answered", self.asked.join(", ")),
             ]);
-            let sits_out = self.sits_out.iter();
-            facts.extend(sits_out.map(|(agency, why)| ("sits out", format!("{agency}: {why}"))));
         }
+        let sits_out = self.sits_out.iter();
+        facts.extend(sits_out.map(|(agency, why)| ("sits out", format!("{agency}: {why}"))));
         facts.push(("survivors", self.survivors_last.join(", ")));
         facts.push(("groups", self.groups_in_words()));
         Section::new("Where it stands").about(&self.to_line()).facts(facts)
@@ -276,6 +276,10 @@ mod tests {
         assert!(text.starts_with("toy-1  toy  waiting  held\n"), "{text}");
         assert!(text.contains("before it     a-1, b-2"), "{text}");
         assert!(text.contains("goes on from  toy-0"), "{text}");
+        // Who was left out stays known after the end.
+        status.state = JobState::Done;
+        status.sits_out.insert("va".to_owned(), "excluded".to_owned());
+        assert!(status.section().to_string().contains("sits out      va: excluded"));
     }
 
     #[test]
