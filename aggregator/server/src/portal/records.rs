@@ -1,6 +1,6 @@
-//! Records of the jobs that people look at, verified once: a page that is loaded again reads the lines that came since.
+//! Records of the jobs that people look at, verified once: a page that is loaded again parses the lines that came since.
 //!
-//! What is kept was verified, and a record only grows. Knows no page.
+//! A line that was changed can only be found by reading it, so the earlier ones are hashed again. Knows no page.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -9,11 +9,14 @@ use anyhow::Context;
 use tributary_evidence::charges;
 use tributary_evidence::record::Reader;
 use tributary_job::Job;
-use tributary_secagg::VerifyingKey;
+use tributary_secagg::{VerifyingKey, hash};
 use tributary_store::Store;
 
 /// Jobs whose records are kept.
 const KEPT: usize = 8;
+
+/// Lines that are hashed at a time; tests have several such parts.
+const LINES: u64 = if cfg!(test) { 2 } else { 256 };
 
 /// By job, the one that was looked at last in front.
 #[derive(Debug, Default)]
@@ -26,6 +29,30 @@ pub struct Verified {
     pub reader: Reader,
     /// Epsilon after each of its rounds.
     pub spent: Vec<f64>,
+    /// Of its lines, by [`hashed`].
+    digest: [u8; 32],
+    /// Lines that the last look has verified.
+    new: usize,
+}
+
+/// The digest of some lines after those that have this one.
+fn hashed(before: [u8; 32], lines: &[String]) -> [u8; 32] {
+    let next = |before: [u8; 32], line: &String| {
+        hash("tributary/portal/record/v1", &[&before, line.as_bytes()]).0
+    };
+    lines.iter().fold(before, next)
+}
+
+impl Verified {
+    /// Whether the stored record still begins with its lines.
+    async fn is_unchanged(&self, store: &Store, id: &str) -> anyhow::Result<bool> {
+        let (length, mut digest) = (self.reader.record().head.length, [0; 32]);
+        for first in (0..length).step_by(LINES as usize) {
+            digest =
+                hashed(digest, &store.record_part(id, first..length.min(first + LINES)).await?);
+        }
+        Ok(digest == self.digest)
+    }
 }
 
 impl Records {
@@ -40,12 +67,16 @@ impl Records {
         look: impl FnOnce(&Verified) -> T,
     ) -> anyhow::Result<T> {
         let mut known = self.take(id).unwrap_or_default();
+        if !known.is_unchanged(store, id).await? {
+            known = Verified::default();
+        }
         let length = known.reader.record().head.length;
-        let lines = store.record_part(id, length..u64::MAX).await?.join("\n");
+        let lines = store.record_part(id, length..u64::MAX).await?;
+        (known.digest, known.new) = (hashed(known.digest, &lines), lines.len());
         if length == 0 || !lines.is_empty() {
             let key = VerifyingKey::from_hex(&job.manifest().aggregator_key);
             let key = key.context("the manifest's key of the aggregator")?;
-            let what = "the job's record";
+            let (what, lines) = ("the job's record", lines.join("\n"));
             known.reader = known.reader.read_on(what, lines.as_bytes(), job.text(), &key.0)?;
             known.spent = charges::epsilon_by_round(known.reader.record(), job.plan())?;
         }
@@ -72,9 +103,8 @@ mod tests {
     use super::*;
     use crate::portal::figures::tests::{begun, queued};
 
-    /// Each look is at a store that has nothing but the lines which were not seen yet.
     #[tokio::test]
-    async fn a_line_is_read_once_and_new_ones_are_checked() {
+    async fn a_line_is_verified_once_and_a_later_change_is_still_seen() {
         let dir = tempfile::tempdir().unwrap();
         let whole = Store::open(&dir.path().join("whole.db")).await.unwrap();
         begun(&whole, "runs", JobState::Training).await;
@@ -87,18 +117,25 @@ mod tests {
             queued(&store, "runs").await;
             let commit = Commit { record: lines.to_vec(), ..Commit::default() };
             store.commit("runs", &commit).await.unwrap();
-            records.with(&store, ("runs", &job), |known| known.spent.clone()).await
+            records.with(&store, ("runs", &job), |known| (known.spent.clone(), known.new)).await
         };
-        let (records, all) =
-            (Records::default(), spent(&Records::default(), &lines).await.unwrap());
-        assert_eq!((spent(&records, &lines[..3]).await.unwrap().len(), all.len()), (1, 2));
-        assert_eq!(spent(&records, &lines[3..]).await.unwrap(), all);
-        assert_eq!(spent(&records, &[]).await.unwrap(), all);
-
+        let (all, _) = spent(&Records::default(), &lines).await.unwrap();
         let records = Records::default();
-        spent(&records, &lines[..3]).await.unwrap();
-        let changed = [(3, lines[3].1.replace("\"millis\":0", "\"millis\":1"))];
-        let error = spent(&records, &changed).await.unwrap_err().to_string();
-        assert!(error.contains("line 4: content does not match"), "{error}");
+        let (first, new) = spent(&records, &lines[..3]).await.unwrap();
+        assert_eq!((first.len(), all.len(), new), (1, 2, 3));
+        assert_eq!(spent(&records, &lines).await.unwrap(), (all.clone(), 1));
+        assert_eq!(spent(&records, &lines).await.unwrap(), (all, 0));
+        assert_eq!(spent(&records, &lines[..3]).await.unwrap(), (first, 3), "its end is gone");
+        // A line that was verified, and a new one.
+        for place in [2, 3] {
+            spent(&records, &lines[..3]).await.unwrap();
+            let mut changed = lines.clone();
+            changed[place].1 = lines[place].1.replace("\"millis\":0", "\"millis\":1");
+            let error = spent(&records, &changed).await.unwrap_err().to_string();
+            assert!(
+                error.contains(&format!("line {}: content does not match", place + 1)),
+                "{error}"
+            );
+        }
     }
 }
