@@ -103,7 +103,13 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
              [training]\nrounds = 20\nlearning_rate = 0.02\noptimiser = \"adam\"\nmomentum = 0.9\n[privacy]\n{privacy}\n"
         );
         fs::write(folder.join("job.toml"), job).unwrap();
-        told(&simulate(folder, &["run", "scenario.toml", "--out", out, "--no-comparisons"]));
+        let run = ["run", "scenario.toml", "--out", out, "--no-comparisons", "--progress", "json"];
+        let run = simulate(folder, &run);
+        told(&run);
+        // The last state's measurement is told of, and the replay has none left to make.
+        let said = String::from_utf8_lossy(&run.stderr);
+        assert!(said.contains("the model after round 20: 24 of 24 test records"), "{said}");
+        assert!(!said.contains(", measured on") && !said.contains("the released model"), "{said}");
         let summary: Value =
             serde_json::from_slice(&fs::read(folder.join(out).join("summary.json")).unwrap())
                 .unwrap();
@@ -120,12 +126,6 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
     assert_eq!(same, before);
     assert!(hidden < 0.9 * before && hidden > after, "{before} {hidden} {after}");
     assert!(epsilon.unwrap() <= 8.0);
-
-    // Figures of states that were measured during the run are those of a replay by itself, and none is measured twice.
-    let run = ["run", "scenario.toml", "--out", "again", "--no-comparisons", "--progress", "json"];
-    let said = String::from_utf8(simulate(folder, &run).stderr).unwrap();
-    assert!(said.contains("measuring the model after round 20: 24 of 24 test records"), "{said}");
-    assert!(!said.contains("measuring the released model"), "{said}");
 
     // PEFT finds the base by its name alone.
     let config = fs::read(folder.join("plain/adapter_config.json")).unwrap();
