@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tributary_job::{Operation, StepError};
+use tributary_job::StepError;
 use tributary_secagg::{
     Abort, Digest, Fault, Limits, NodeIndex, NodeMessage, NodeSet, PackedSum, Party, ResultQc,
     RoundView, ServerOutput, ServerPhase, ServerRound,
@@ -262,8 +262,7 @@ impl Coordinator {
         let (Some((sum, next)), Some(survivors)) = (attempt.opened, survivors) else { return };
         let round = self.state.completed;
         let Some(operation) = self.job.plan().operation(round) else { return };
-        // Of training nothing is said, and its sum is as long as the model.
-        if operation.operation != Operation::Training {
+        if operation.may_have_remarks() {
             let remarks = operation.remarks(self.job.spec(), &sum.unpack(), survivors.len());
             effects.extend(remarks.into_iter().map(Effect::Note));
         }

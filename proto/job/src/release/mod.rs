@@ -87,5 +87,13 @@ impl Operation {
     }
 }
 
+impl OperationPlan {
+    /// Whether [`OperationPlan::remarks`] may have any. Of training it has none, and that sum is as long as the model.
+    #[must_use]
+    pub fn may_have_remarks(&self) -> bool {
+        self.operation == Operation::Statistics || !self.has_room()
+    }
+}
+
 #[cfg(test)]
 mod tests;
