@@ -189,14 +189,16 @@ fn unpack_group<const BITS: usize>(bytes: &[u8]) -> [u32; GROUP] {
         last.iter_mut().zip(rest).for_each(|(slot, byte)| *slot = *byte);
         *word = u32::from_le_bytes(last);
     }
-    core::array::from_fn(|position| {
+    let mut lanes = [0u32; GROUP];
+    for (position, lane) in lanes.iter_mut().enumerate() {
         let (at, shift) = (position * BITS / 32, position * BITS % 32);
         #[expect(clippy::indexing_slicing, reason = "at most 31 * 32 / 32 + 1 = 32")]
         let both = u64::from(packed[at]) | u64::from(packed[at + 1]) << 32;
         #[expect(clippy::cast_possible_truncation, reason = "masked to at most 32 bits")]
         let value = ((both >> shift) & mask::<BITS>()) as u32;
-        value
-    })
+        *lane = value;
+    }
+    lanes
 }
 
 const fn mask<const BITS: usize>() -> u64 {
