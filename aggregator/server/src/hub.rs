@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tributary_files::ScratchFolder;
 use tributary_job::plan::MAX_PARAMETERS;
 use tributary_job::{Slot, Slots};
 use tributary_round::bridge::{self, Bridge};
@@ -109,6 +110,7 @@ pub fn frame_queue() -> (mpsc::Sender<ToNode>, mpsc::Receiver<ToNode>) {
 /// Owns sessions and the running jobs.
 pub struct Hub {
     store: Store,
+    scratch_folder: Arc<ScratchFolder>,
     identity: Arc<Identity>,
     timeouts: Timeouts,
     capacity: Capacity,
@@ -194,6 +196,7 @@ impl Hub {
         capacity: Capacity,
     ) -> Self {
         Self {
+            scratch_folder: scratch::folder(&store),
             store,
             identity,
             timeouts,

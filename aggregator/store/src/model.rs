@@ -258,6 +258,12 @@ pub enum StoreError {
     /// A stored value is not what this software writes.
     #[error("state database: corrupt value in {0}")]
     Corrupt(&'static str),
+    /// A large value cannot be read from where it lies until it is stored. Trying again would read the same.
+    #[error(
+        "a round cannot be read from its scratch file in the data directory: {0}. Nothing was changed: check the disk \
+         and start the service again; the job goes on from its last stored round"
+    )]
+    Unreadable(std::io::Error),
 }
 
 // Said in full by the message: a source beside it would be said a second time.
@@ -279,7 +285,7 @@ impl StoreError {
     pub fn failure_cause(&self) -> FailureCause {
         match self {
             Self::Database(error) | Self::Folder { error, .. } => FailureCause::of(error),
-            Self::Migration(_) => FailureCause::Damaged,
+            Self::Migration(_) | Self::Unreadable(_) => FailureCause::Damaged,
             Self::UnknownJob(_) | Self::Gone(_) | Self::Corrupt(_) => FailureCause::Operation,
         }
     }

@@ -5,6 +5,8 @@ use std::io;
 use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;
 
+use crate::model::StoreError;
+
 /// Longest piece, bytes. On its way into the file it is in memory three times.
 pub(crate) const PIECE: usize = 512 << 10;
 
@@ -36,15 +38,50 @@ pub(crate) async fn write(
     name: (&str, &str),
     value: &impl PiecewiseValue,
     piece: usize,
-) -> Result<Vec<u8>, sqlx::Error> {
+) -> Result<Vec<u8>, StoreError> {
     let size = value.size();
     let read = |first: usize| {
         let mut bytes = vec![0; piece.min(size - first)];
-        value.read(first, &mut bytes).map(|()| bytes)
+        value.read(first, &mut bytes).map(|()| bytes).map_err(StoreError::Unreadable)
     };
     pieces::forget(to, name).await?;
     for (number, first) in (1_i64..).zip((piece..size).step_by(piece)) {
         pieces::insert(to, name, number, read(first)?).await?;
     }
-    Ok(read(0)?)
+    read(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{CertifiedState, Commit, FailureCause, Store};
+
+    /// Its third piece is lost.
+    struct Damaged;
+
+    impl PiecewiseValue for Damaged {
+        fn size(&self) -> usize {
+            3 * PIECE
+        }
+
+        fn read(&self, first: usize, _: &mut [u8]) -> io::Result<()> {
+            if first < 2 * PIECE { Ok(()) } else { Err(io::Error::other("a bad sector")) }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_value_that_cannot_be_read_replaces_nothing_and_is_not_waited_for() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+        store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
+        let before = CertifiedState { round: 0, bytes: vec![7; PIECE + 1], certificate: vec![1] };
+        let certified = Some(before.clone());
+        store.commit("j", &Commit { certified, ..Commit::default() }).await.unwrap();
+        let certified = Some(CertifiedState { round: 1, bytes: Damaged, certificate: vec![2] });
+        let step = Commit { certified, ..Commit::default() };
+        let error = store.commit_piecewise("j", &step).await.unwrap_err();
+        assert_eq!(error.failure_cause(), FailureCause::Damaged);
+        assert!(error.to_string().contains("a bad sector"), "{error}");
+        assert!(store.state("j").await.unwrap() == Some(before));
+    }
 }

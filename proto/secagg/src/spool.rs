@@ -1,11 +1,14 @@
 //! Long runs of bytes that are written once and need not stay in memory. Where they lie is passed in, as
 //! randomness is: this module opens nothing itself, and knows nothing of what the bytes mean.
 
+mod blob;
+
 use std::fmt;
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use bytes::Bytes;
+pub use blob::Blob;
 
 /// Room for long values: by default memory. It is given no secret.
 #[derive(Clone, Default)]
@@ -36,7 +39,7 @@ impl Scratch {
     pub fn spool(&self, expected: usize) -> Spool {
         let open = self.open.as_ref().filter(|_| expected >= self.least);
         let medium = open.and_then(|open| open().ok()).map(Mutex::new);
-        Spool { medium, on_medium: 0, rest: Vec::new(), expected }
+        Spool { medium, written: Vec::new(), rest: Vec::new(), expected }
     }
 }
 
@@ -52,7 +55,9 @@ impl fmt::Debug for Scratch {
 /// Bytes that grow at their end and are read anywhere.
 pub struct Spool {
     medium: Option<Mutex<Box<dyn Medium>>>,
-    on_medium: usize,
+    /// Where each push lies on the medium, and its checksum: a write that fails later, in a cache, leaves other bytes
+    /// there and no error.
+    written: Vec<(Range<usize>, u64)>,
     /// All from the first bytes on that the medium did not take.
     rest: Vec<u8>,
     expected: usize,
@@ -62,11 +67,11 @@ impl Spool {
     /// Appends bytes. A full disk costs memory, and never the bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.rest.is_empty() {
-            if self.at(self.on_medium, |medium| medium.write_all(bytes)).is_ok() {
-                self.on_medium += bytes.len();
-                return;
+            let start = self.on_medium();
+            if self.at(start, |medium| medium.write_all(bytes)).is_ok() {
+                return self.written.push((start..start + bytes.len(), checksum(bytes)));
             }
-            self.rest.reserve_exact(self.expected.saturating_sub(self.on_medium));
+            self.rest.reserve_exact(self.expected.saturating_sub(start));
         }
         self.rest.extend_from_slice(bytes);
     }
@@ -74,20 +79,42 @@ impl Spool {
     /// Number of bytes.
     #[must_use]
     pub fn size(&self) -> usize {
-        self.on_medium + self.rest.len()
+        self.on_medium() + self.rest.len()
     }
 
     /// Fills `into` with the bytes from `first` on.
     ///
     /// # Errors
-    /// From the medium, or if there are not that many.
-    pub fn read(&self, first: usize, into: &mut [u8]) -> io::Result<()> {
-        let far = self.on_medium.saturating_sub(first).min(into.len());
-        let (far, near) = into.split_at_mut(far);
-        if !far.is_empty() {
-            self.at(first, |medium| medium.read_exact(far))?;
+    /// From the medium, if it gives back other bytes than it took, or if there are not that many.
+    pub fn read(&self, mut first: usize, mut into: &mut [u8]) -> io::Result<()> {
+        let before = self.written.partition_point(|(range, _)| range.end <= first);
+        for (range, sum) in self.written.iter().skip(before) {
+            if into.is_empty() {
+                return Ok(());
+            }
+            let (here, further) = into.split_at_mut(into.len().min(range.end - first));
+            if here.len() == range.len() {
+                self.read_push(range.start, *sum, here)?;
+            } else {
+                let mut whole = vec![0; range.len()];
+                self.read_push(range.start, *sum, &mut whole)?;
+                copy(&whole, first - range.start, here)?;
+            }
+            (first, into) = (range.end, further);
         }
-        copy(&self.rest, first.saturating_sub(self.on_medium), near)
+        copy(&self.rest, first.saturating_sub(self.on_medium()), into)
+    }
+
+    fn read_push(&self, start: usize, sum: u64, into: &mut [u8]) -> io::Result<()> {
+        self.at(start, |medium| medium.read_exact(into))?;
+        let other = || {
+            io::Error::new(io::ErrorKind::InvalidData, "other bytes came back than were written")
+        };
+        if checksum(into) == sum { Ok(()) } else { Err(other()) }
+    }
+
+    fn on_medium(&self) -> usize {
+        self.written.last().map_or(0, |(range, _)| range.end)
     }
 
     fn at(
@@ -102,88 +129,19 @@ impl Spool {
     }
 }
 
-/// One value made of parts that it shares with others, to be read piece by piece.
-#[derive(Clone, Default)]
-pub struct Blob(Vec<Part>);
-
-#[derive(Clone)]
-enum Part {
-    Bytes(Bytes),
-    Spool(Arc<Spool>),
-}
-
-impl Blob {
-    /// Appends bytes that are in memory.
-    pub fn push_bytes(&mut self, bytes: impl Into<Bytes>) {
-        self.0.push(Part::Bytes(bytes.into()));
-    }
-
-    /// Appends the bytes of another.
-    pub fn append(&mut self, other: &Self) {
-        self.0.extend_from_slice(&other.0);
-    }
-
-    /// Number of bytes.
-    #[must_use]
-    pub fn size(&self) -> usize {
-        self.0.iter().map(Part::size).sum()
-    }
-
-    /// Fills `into` with the bytes from `first` on.
-    ///
-    /// # Errors
-    /// As [`Spool::read`].
-    pub fn read(&self, mut first: usize, mut into: &mut [u8]) -> io::Result<()> {
-        for part in &self.0 {
-            let here = part.size().saturating_sub(first).min(into.len());
-            let (here, further) = into.split_at_mut(here);
-            match part {
-                _ if here.is_empty() => {}
-                Part::Bytes(bytes) => copy(bytes, first, here)?,
-                Part::Spool(spool) => spool.read(first, here)?,
-            }
-            (first, into) = (first.saturating_sub(part.size()), further);
-        }
-        if into.is_empty() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
-    }
-
-    /// All bytes at once.
-    ///
-    /// # Errors
-    /// From a medium.
-    pub fn to_vec(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; self.size()];
-        self.read(0, &mut bytes)?;
-        Ok(bytes)
-    }
-}
-
-impl From<Spool> for Blob {
-    fn from(spool: Spool) -> Self {
-        Self(vec![Part::Spool(Arc::new(spool))])
-    }
-}
-
-impl Part {
-    fn size(&self) -> usize {
-        match self {
-            Self::Bytes(bytes) => bytes.len(),
-            Self::Spool(spool) => spool.size(),
+/// Against accidents and not against people: a change of one word always shows. Four chains, for speed.
+fn checksum(bytes: &[u8]) -> u64 {
+    // Odd, so that no step loses anything: 2^64 over the golden ratio.
+    let mix =
+        |sum: u64, word: u64| (sum ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
+    let (blocks, rest) = bytes.as_chunks::<32>();
+    let mut chains = [1, 2, 3, 4];
+    for block in blocks {
+        for (chain, word) in chains.iter_mut().zip(block.as_chunks().0) {
+            *chain = mix(*chain, u64::from_le_bytes(*word));
         }
     }
-}
-
-/// By their bytes; what cannot be read equals nothing.
-impl PartialEq for Blob {
-    fn eq(&self, other: &Self) -> bool {
-        matches!((self.to_vec(), other.to_vec()), (Ok(own), Ok(other)) if own == other)
-    }
-}
-
-impl fmt::Debug for Blob {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Blob({} bytes)", self.size())
-    }
+    chains.into_iter().chain(rest.iter().map(|byte| u64::from(*byte))).fold(0, mix)
 }
 
 fn copy(from: &[u8], first: usize, into: &mut [u8]) -> io::Result<()> {
@@ -224,6 +182,19 @@ mod tests {
             let mut found = vec![0; length];
             let read = blob.read(first, &mut found).ok().map(|()| found.as_slice());
             prop_assert_eq!(read, all.get(first..first + length));
+        }
+    }
+
+    #[test]
+    fn no_changed_byte_comes_back() {
+        for place in 0..140 {
+            let mut spool = with_room(0, 140).spool(140);
+            (0..2).for_each(|_| spool.push(&[0; 70]));
+            spool.at(place, |medium| medium.write_all(&[128])).unwrap();
+            for (first, length) in [(0, 140), (place, 1)] {
+                let error = spool.read(first, &mut vec![0; length]).unwrap_err();
+                assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{place}");
+            }
         }
     }
 

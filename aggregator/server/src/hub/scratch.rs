@@ -1,24 +1,33 @@
 //! Where the long values of a running job lie: unfinished uploads, and the model before and after a round.
 
 use std::io;
+use std::sync::Arc;
 
 use tributary_files::ScratchFolder;
 use tributary_secagg::{Blob, Scratch};
-use tributary_store::PiecewiseValue;
+use tributary_store::{PiecewiseValue, Store};
 
 use super::Hub;
 
 /// What is shorter stays in memory, bytes: rounds of questions and small models touch no further file.
 const LONG: usize = 1 << 20;
 
+/// Beside the database and not in `/tmp`, which may be memory.
+pub(super) fn folder(store: &Store) -> Arc<ScratchFolder> {
+    Arc::new(ScratchFolder::new(store.folder(), |error| {
+        tracing::error!(
+            %error,
+            "a scratch file in the data directory fails; what cannot be written stays in memory. Free disk space, or \
+             check the disk"
+        );
+    }))
+}
+
 impl Hub {
-    /// For one job: beside the database and not in `/tmp`, which may be memory.
+    /// For a job.
     pub(super) fn scratch(&self) -> Scratch {
-        let folder = ScratchFolder::new(self.store.folder());
-        Scratch::new(LONG, move || {
-            let warn = |error: &io::Error| tracing::warn!(%error, "no scratch file; memory is used instead");
-            folder.file().inspect_err(warn)
-        })
+        let folder = self.scratch_folder.clone();
+        Scratch::new(LONG, move || folder.file())
     }
 }
 

@@ -33,6 +33,9 @@ impl Hub {
         self.disk_looked = Some(Instant::now());
         let problem = blocking(|| disk::problem(self.store.folder()));
         let problem = problem.map(|problem| problem.to_string());
+        if problem.is_some() || self.jobs.training.is_none() {
+            blocking(|| self.scratch_folder.close_idle());
+        }
         if self.metrics.disk(problem.as_deref()) {
             match problem {
                 Some(problem) => tracing::error!("{problem}"),
@@ -105,6 +108,8 @@ impl Hub {
         if !error.failure_cause().is_temporary() {
             return Err(error);
         }
+        // They may hold the room that is missing.
+        blocking(|| self.scratch_folder.close_idle());
         self.metrics.disk(Some(&error.to_string()));
         // Once it takes something, that is said with the next tick.
         self.disk_looked = None;

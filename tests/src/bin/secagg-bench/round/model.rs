@@ -13,7 +13,7 @@ const LONG: usize = 1 << 20;
 
 /// Scratch files in the folder of a run.
 pub fn scratch(dir: &Path) -> Scratch {
-    let folder = ScratchFolder::new(dir);
+    let folder = ScratchFolder::new(dir, |error| eprintln!("a scratch file: {error}"));
     Scratch::new(LONG, move || folder.file())
 }
 
