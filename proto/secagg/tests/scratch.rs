@@ -2,24 +2,29 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
-use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 
-use tributary_secagg::messages::Kind;
-use tributary_secagg::{AbortReason, CHUNK_LANES, Scratch};
+use tributary_secagg::{AbortReason, CHUNK_LANES, Digest, NodeMessage, Scratch};
 
 use crate::common::attack::roomy;
 use crate::common::cheat::{CHEAT, LANES, Round, six};
 use crate::common::{Script, plain_sum, run};
 
-/// A round in which one node sends all its chunks and no end: it is given up at once, or at the deadline.
+/// A round in which one node sends all its chunks and then nothing until the deadline, or an end that it has not signed.
 fn with_dropout(scratch: &Scratch, silently: bool) -> Round {
     let mut cluster = roomy();
     cluster.server = cluster.server.with_scratch(scratch.clone());
     let vectors = cluster.vectors(LANES);
     let view = cluster.view(0, 0, LANES as u32);
-    let dies_before = BTreeMap::from([(CHEAT, Kind::MaskedDone)]);
-    let script = Script { dies_before, silently, ..Script::default() };
+    let node = |from, message| match message {
+        NodeMessage::MaskedDone(_) if from == CHEAT && silently => Vec::new(),
+        NodeMessage::MaskedDone(mut done) if from == CHEAT => {
+            done.root = Digest::ZERO;
+            vec![done.into()]
+        }
+        other => vec![other],
+    };
+    let script = Script { node: Some(Box::new(node)), ..Script::default() };
     (run(&mut cluster, &view, &vectors, script), vectors)
 }
 
@@ -70,6 +75,7 @@ fn chunks_that_do_not_come_back_end_the_attempt_and_blame_nobody() {
             with_dropout(&Scratch::new(0, move || Ok(Damaged { says_so })), silently);
         let abort = outcome.aborted.unwrap();
         assert_eq!(abort.reason, AbortReason::Internal);
-        assert!(outcome.opened.is_none() && outcome.evicted.is_empty() && abort.blamed.is_empty());
+        assert!(outcome.opened.is_none() && abort.blamed.is_empty());
+        assert_eq!(outcome.evicted.len(), usize::from(!silently));
     }
 }
