@@ -19,7 +19,7 @@ FOLDER = DEPLOY / "monitoring"
 SIDES = {"aggregator": "central", "node": "agency"}
 #: What Prometheus adds to every sample.
 SCRAPED = {"job", "instance"}
-OPERATORS = {"and", "or", "unless"}
+KEYWORDS = {"and", "or", "unless", "offset", "bool"}
 MATCHER = re.compile(r'(\w+)\s*(=~|!~|!=|=)\s*"([^"]*)"')
 GROUPING = re.compile(r"\b(?:by|without|on|ignoring|group_left|group_right)\s*\(([^)]*)\)")
 SELECTOR = re.compile(r"\b([a-zA-Z_][\w:]*)\b(?!\s*\()(\{[^}]*\})?")
@@ -68,7 +68,7 @@ def unknown(expression: str, shown: list[str], exported: Samples) -> list[str]:
     """The metrics, labels and values of labels in an expression that no sample has."""
     grouped = [label for labels in GROUPING.findall(expression) for label in re.findall(r"\w+", labels)]
     plain = re.sub(r"\[[^\]]*\]", "", GROUPING.sub("", expression))
-    selectors = [found for found in SELECTOR.findall(plain) if found[0] not in OPERATORS]
+    selectors = [found for found in SELECTOR.findall(plain) if found[0] not in KEYWORDS]
     assert selectors, f"no metric in {expression}"
     lacking, labels = [], set(SCRAPED)
     for name, matchers in selectors:
@@ -85,7 +85,7 @@ def unknown(expression: str, shown: list[str], exported: Samples) -> list[str]:
 
 def check_exported(*answers: str) -> None:
     known = samples('m{a="1"} 0\n# HELP n words\n')
-    assert unknown('sum by (a) (rate(m{a="1",job="j"}[5m])) > 2 * 60 and up', ["a"], known) == []
+    assert unknown('sum by (a) (rate(m{a="1",job="j"}[5m])) > 2 * 60 and up offset 1m', ["a"], known) == []
     slips = 'sum by (b) (m{a="2",c="1"}) / on (d) abs(n)'
     assert unknown(slips, ["e"], known) == ["m{a=2}", "m{c=1}", "n", "b", "d", "e"]
     for side, answer in zip(SIDES, answers):
