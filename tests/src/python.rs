@@ -45,8 +45,13 @@ fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, S
         let mut venv = Command::new(&system);
         succeeds(venv.args(["-m", "venv"]).arg(&home), "python3 makes no virtual environment")?;
         let mut pip = Command::new(&own);
-        pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]);
+        // Compiling all modules takes longer than most tests, which import few of them.
+        pip.args(["-m", "pip", "install", "--quiet", "--no-compile"]);
+        pip.args(["--disable-pip-version-check", "-r"]);
         succeeds(pip.arg(folder().join(requirements)), "pip does not install the library")?;
+        if !has(&own, module) {
+            return Err(format!("{requirements} is installed, and {module} cannot be imported"));
+        }
     }
     Ok(own)
 }
