@@ -42,7 +42,7 @@ impl Figures {
         // are not for everybody who sees the job.
         let is_meant = |kind: Operation| !kind.trains() && !kind.compares_groups();
         let sums = export::published(store, &job.id, plan, is_meant).await?;
-        let figures = |Verified { reader, spent }: &Verified| {
+        let figures = |Verified { reader, spent, .. }: &Verified| {
             let rounds = reader.record().rounds.iter().map(|one| &one.entry);
             let survivors: BTreeMap<u32, usize> =
                 rounds.map(|entry| (entry.round, entry.survivors.len())).collect();
