@@ -57,7 +57,7 @@ stopped: false
 # Arguments of one command that a Job runs in place of the daemon: [backup, restore, /backup/FILE].
 maintenance: []
 
-# A round takes about eleven times the size of the model.
+# For large models see deploy/docs/central/jobs.md.
 resources:
   requests:
     cpu: "1"

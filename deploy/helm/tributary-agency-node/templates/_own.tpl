@@ -1,5 +1,9 @@
 {{- define "tributary.directoryVariable" }}TRIBUTARY_NODE_DIR{{ end }}
 
+{{- define "tributary.allocator" -}}
+glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=67108864
+{{- end }}
+
 {{- define "tributary.volumes" -}}
 - name: token
   secret:

@@ -1,5 +1,9 @@
 {{- define "tributary.directoryVariable" }}TRIBUTARY_AGGREGATOR_DIR{{ end }}
 
+{{- define "tributary.allocator" -}}
+glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=67108864
+{{- end }}
+
 {{- define "tributary.volumes" -}}
 {{- if .Values.portal.secret }}
 - name: portal

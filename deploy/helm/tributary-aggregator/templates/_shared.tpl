@@ -1,4 +1,4 @@
-{{/* The same in both charts. Each defines tributary.directoryVariable, tributary.volumes and tributary.mounts. */}}
+{{/* The same in both charts. Each defines the rest in _own.tpl. */}}
 
 {{- define "tributary.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
@@ -76,9 +76,9 @@ env:
   # Below the volume's root, which the group may write to: the program makes this one private.
   - name: {{ include "tributary.directoryVariable" . }}
     value: /var/lib/tributary/state
-  # As in the service units: memory that was used once is kept.
+  # As in the service unit, which has the reasons.
   - name: GLIBC_TUNABLES
-    value: glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=67108864
+    value: {{ include "tributary.allocator" . }}
   {{- range .Values.env }}
   - {{ toJson . }}
   {{- end }}
