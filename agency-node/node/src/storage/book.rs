@@ -5,19 +5,10 @@ use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
 use tributary_ledger::Entry;
 
-use super::{Durable as _, Storage, StorageError};
+use super::{Storage, StorageError};
 use crate::anchor::{self, Anchor};
-use crate::engine::Record;
 
 impl Storage {
-    /// Appends an entry of the budget book; an existing sequence number is an error.
-    ///
-    /// # Errors
-    /// From the database.
-    pub async fn append_book(&self, entry: &Entry) -> Result<(), StorageError> {
-        self.persist(&Record::Book(entry.clone())).await
-    }
-
     /// Whether the budget book is the newest, as far as its head outside the database can tell.
     ///
     /// # Errors

@@ -81,6 +81,16 @@ pub trait Durable: Sync {
     }
 }
 
+impl Storage {
+    /// Appends an entry of the budget book; an existing sequence number is an error.
+    ///
+    /// # Errors
+    /// From the database.
+    pub async fn append_book(&self, entry: &Entry) -> Result<(), StorageError> {
+        self.persist(&Record::Book(entry.clone())).await
+    }
+}
+
 impl Durable for Storage {
     async fn write(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         let mut appender = match writes.iter().any(Write::is_audit) {

@@ -87,7 +87,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
 fn install(args: &TestArgs) -> bool {
     let has_databases = setup::apt::bring_databases();
     if args.all {
-        setup::apt::bring_browser();
+        setup::apt::bring_for_long_tests();
     }
     has_databases
 }

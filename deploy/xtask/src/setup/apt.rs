@@ -16,7 +16,7 @@ use crate::support::repo::Repo;
 const NAMED: &str = "TRIBUTARY_CHROMIUM";
 
 /// What only `--all` needs: Chromium, for the test of the web pages, promtool and Helm.
-pub fn bring_browser() {
+pub fn bring_for_long_tests() {
     if std::env::var_os(NAMED).is_none() && !runs("chromium", &["--version"]) {
         bring("Chromium, for the test of the web pages", &["chromium"]);
     }
