@@ -47,6 +47,8 @@ pub fn hello(protocol_version: u32) -> Hello {
         manifest_version: 0,
         process: None,
         waiting_jobs: Vec::new(),
+        training_jobs: 1,
+        other_jobs: Vec::new(),
         withdrawals: Vec::new(),
         // Longer than any that the aggregator has heard of: none of it is missing here.
         book: Some(BookMark { entries: 1_000_000, mark: [1; 32] }),

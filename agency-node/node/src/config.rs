@@ -5,11 +5,11 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tributary_daemon::settings::{self, ConfigError};
 use tributary_training::compute::{Device, Precision};
 use tributary_training::{Compute, TrainerKind};
-use tributary_transport::Proxy;
+use tributary_transport::{Proxy, address};
 
 use crate::policy::Policy;
 
@@ -20,7 +20,10 @@ pub const FILE: &str = "node.toml";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The aggregator, `https://host:port`. The node only ever connects outwards.
+    /// The aggregator, `https://host:port`, or a list of such addresses where it runs as several processes: the node takes
+    /// the first that answers. It only ever connects outwards.
+    #[serde(deserialize_with = "addresses")]
+    #[schemars(with = "Addresses")]
     pub aggregator: String,
     /// This agency's name, as enrolled.
     pub agency: String,
@@ -98,6 +101,23 @@ pub struct OwnTls {
     pub key: PathBuf,
 }
 
+/// One address, or several.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "https://host:port, or a list of such addresses")]
+#[schemars(inline)]
+enum Addresses {
+    One(String),
+    Several(Vec<String>),
+}
+
+/// As the transport takes them: with commas between them.
+fn addresses<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    Ok(match Addresses::deserialize(from)? {
+        Addresses::One(address) => address,
+        Addresses::Several(addresses) => addresses.join(","),
+    })
+}
+
 fn default_patience() -> u64 {
     3600
 }
@@ -150,8 +170,8 @@ impl Config {
     /// What is wrong, in words.
     pub fn parse(text: &str) -> Result<Self, String> {
         let config: Self = tributary_job::settings::parse(text).map_err(|e| e.to_string())?;
-        if !config.aggregator.starts_with("https://") {
-            return Err("aggregator must be https://host:port".into());
+        if !address::each(&config.aggregator).all(|one| one.starts_with("https://")) {
+            return Err("aggregator must be https://host:port, or a list of such addresses".into());
         }
         Proxy::choose(config.proxy.as_deref(), &config.aggregator, |_| None)
             .map_err(|e| e.to_string())?;
@@ -206,6 +226,14 @@ mod tests {
         let called = |command: &str| Config::parse(&format!("on_request = [{command}]\n{sample}"));
         assert_eq!(called("\"/bin/notify\", \"-v\"").unwrap().on_request.len(), 2);
         assert!(called("\"notify\"").unwrap_err().contains("full path"));
+        let at = |list: &str| {
+            Config::parse(&sample.replacen("\"https://aggregator.example.gov:7443\"", list, 1))
+        };
+        let both = at(r#"["https://a:1", "https://b:2"]"#).unwrap();
+        assert_eq!(both.aggregator, "https://a:1,https://b:2");
+        for wrong in ["[]", r#"["https://a:1", "b:2"]"#, "7443"] {
+            assert!(at(wrong).unwrap_err().contains("aggregator"), "{wrong}");
+        }
         let plain = sample.replace("https://", "http://");
         assert!(Config::parse(&plain).unwrap_err().contains("https"));
     }

@@ -167,7 +167,7 @@ async fn keep_session(
                             gate: &mut gate,
                             metrics,
                         };
-                        session::run(channel, resources, heartbeat, fresh, stop).await?
+                        session::run((channel, &options), resources, heartbeat, fresh, stop).await?
                     }
                     None => Ended::Renewed,
                 }

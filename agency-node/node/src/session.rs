@@ -11,13 +11,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::Context;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 use tonic::transport::Channel;
-use tributary_transport::federation_client;
+use tributary_transport::{ClientOptions, ServerFrames};
 use tributary_value::calendar::utc;
 use tributary_wire::Text;
 use tributary_wire::session::{FromNode, Refused, SessionRefusalCode, ToNode};
-use tributary_wire::v1::{NodeFrame, ServerFrame};
+use tributary_wire::v1::NodeFrame;
 
 pub use self::operator::OperatorState;
 pub(crate) use self::outputs::carry_out;
@@ -71,12 +70,12 @@ pub struct SessionResources<'a> {
     pub metrics: &'a Metrics,
 }
 
-/// Runs one session over a channel.
+/// Runs one session over a channel, which was made with these options.
 ///
 /// # Errors
 /// When state cannot be made durable: the node must stop then.
 pub async fn run(
-    channel: Channel,
+    (channel, options): (Channel, &ClientOptions),
     resources: SessionResources<'_>,
     heartbeat: Duration,
     fresh: watch::Receiver<bool>,
@@ -84,7 +83,6 @@ pub async fn run(
 ) -> anyhow::Result<Ended> {
     let SessionResources { engine, storage, operator, gate, metrics } = resources;
     operator.refresh(engine, storage).await?;
-    let mut client = federation_client(channel);
     let (to_server, outgoing) = mpsc::channel::<NodeFrame>(64);
     engine.set_earlier(storage.waiting_jobs().await?);
     let mut hello = engine.hello(env!("CARGO_PKG_VERSION"));
@@ -95,10 +93,10 @@ pub async fn run(
     to_server.send(hello.into()).await.context("sending the hello")?;
     let opened = tokio::select! {
         () = stop_requested(stop) => return Ok(Ended::Stopped),
-        opened = client.session(ReceiverStream::new(outgoing)) => opened,
+        opened = ServerFrames::open(channel, ReceiverStream::new(outgoing), options) => opened,
     };
     let mut incoming = match opened {
-        Ok(response) => response.into_inner(),
+        Ok(incoming) => incoming,
         Err(status) => return Ok(ended(&status)),
     };
     let _open = metrics.session();
@@ -124,7 +122,7 @@ pub async fn run(
 
 /// Why the aggregator has closed a session, if it has said so and nothing could be sent to it before that was read.
 async fn last_word(
-    incoming: &mut Streaming<ServerFrame>,
+    incoming: &mut ServerFrames,
     own_entries: u64,
     storage: &Storage,
 ) -> anyhow::Result<Option<Ended>> {
@@ -148,7 +146,7 @@ async fn last_word(
 async fn report_abandoned_attempt(
     engine: &mut Engine,
     to_server: mpsc::Sender<NodeFrame>,
-    incoming: &mut Streaming<ServerFrame>,
+    incoming: &mut ServerFrames,
 ) {
     for output in engine.cannot_write() {
         match output {
@@ -165,7 +163,7 @@ async fn report_abandoned_attempt(
 
 /// Frames both ways, and what people decide meanwhile.
 async fn exchange_frames(
-    (incoming, to_server): (&mut Streaming<ServerFrame>, &mpsc::Sender<NodeFrame>),
+    (incoming, to_server): (&mut ServerFrames, &mpsc::Sender<NodeFrame>),
     SessionResources { engine, storage, operator, gate, metrics }: SessionResources<'_>,
     heartbeat: Duration,
     mut fresh: watch::Receiver<bool>,

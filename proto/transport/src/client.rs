@@ -1,5 +1,7 @@
 //! A node's channel to the aggregator. The channel reconnects by itself when it is used again;
 //! when and how often to try is the caller's business ([`crate::Backoff`]).
+//!
+//! Wherever an `endpoint` is asked for it may have [several addresses](crate::address).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -7,14 +9,15 @@ use std::time::{Duration, SystemTime};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
 use tonic::transport::{Channel, Endpoint};
 
+use crate::address;
 use crate::certificate::Fingerprint;
 use crate::connector::Connector;
 use crate::credentials::NodeCredentials;
 use crate::error::TransportError;
 use crate::identity::TrustDomain;
+use crate::liveness::Liveness;
 use crate::proxy::{Proxy, ProxyError};
 use crate::tls;
 
@@ -23,6 +26,9 @@ const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 /// Largest HTTP/2 frame that the aggregator may send: sums come in few frames.
 const FRAME_BYTES: u32 = 256 * 1024;
+
+/// HTTP/2's own patience with a ping, which it loses while other bytes still arrive. [`Liveness`] judges in its place.
+const PING_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Settings of a node's connections.
 #[derive(Debug, Clone)]
@@ -37,8 +43,12 @@ pub struct ClientOptions {
     pub handshake_timeout: Duration,
     /// HTTP/2 ping interval, also while nothing is going on.
     pub keep_alive_interval: Duration,
-    /// An aggregator that does not answer a ping for this long is gone.
+    /// An aggregator that sends not a byte for this long after a ping was due is gone.
     pub keep_alive_timeout: Duration,
+    /// One that sends signs of life in a [session](crate::ServerFrames) is gone after this long without a byte.
+    pub silence_limit: Duration,
+    /// What earlier connections have learnt: keep the options for the next one.
+    pub liveness: Liveness,
 }
 
 impl Default for ClientOptions {
@@ -48,8 +58,10 @@ impl Default for ClientOptions {
             proxy: None,
             connect_timeout: Duration::from_secs(10),
             handshake_timeout: Duration::from_secs(10),
-            keep_alive_interval: Duration::from_secs(20),
-            keep_alive_timeout: Duration::from_secs(20),
+            keep_alive_interval: Duration::from_secs(4),
+            keep_alive_timeout: Duration::from_secs(36),
+            silence_limit: Duration::from_secs(12),
+            liveness: Liveness::default(),
         }
     }
 }
@@ -119,31 +131,19 @@ async fn open(
     options: &ClientOptions,
 ) -> Result<Channel, TransportError> {
     let invalid = |problem| TransportError::Endpoint { endpoint: endpoint.to_owned(), problem };
-    let (host, port) = parse(endpoint).map_err(invalid)?;
-    let server_name = ServerName::try_from(host.clone())
-        .map_err(|_| invalid("the host is neither a DNS name nor an IP address"))?;
-    // IPv6 addresses need their brackets back.
-    let authority =
-        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let addresses = address::parse(endpoint)?;
+    let authority = addresses.first().ok_or_else(|| invalid("the host is missing"))?.authority();
     let origin: Uri =
         format!("https://{authority}").parse().map_err(|_| invalid("it cannot be parsed"))?;
-    let connector = Connector {
-        host,
-        port,
-        proxy: options.proxy.clone(),
-        endpoint: authority.clone(),
-        server_name,
-        config: Arc::new(config),
-        own_not_after,
-        connect_timeout: options.connect_timeout,
-        handshake_timeout: options.handshake_timeout,
-    };
+    let config = Arc::new(config);
+    let connector =
+        Arc::new(Connector { addresses, config, own_not_after, options: options.clone() });
     // TLS is the connector's business: tonic must not add its own because of the scheme.
     Endpoint::from_shared(format!("http://{authority}"))
         .map_err(|_| invalid("it cannot be parsed"))?
         .origin(origin)
         .http2_keep_alive_interval(options.keep_alive_interval)
-        .keep_alive_timeout(options.keep_alive_timeout)
+        .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
@@ -159,46 +159,4 @@ async fn open(
                 problem: error.to_string(),
             })
         })
-}
-
-/// Host (without brackets) and port of `https://host:port`, which may end in a slash.
-fn parse(endpoint: &str) -> Result<(String, u16), &'static str> {
-    let uri: Uri = endpoint.parse().map_err(|_| "it cannot be parsed")?;
-    if uri.scheme_str() != Some("https") {
-        return Err("the scheme must be https");
-    }
-    if !matches!(uri.path_and_query().map(|p| p.as_str()), None | Some("/")) {
-        return Err("there must be nothing after the port");
-    }
-    let authority = uri.authority().ok_or("the host is missing")?;
-    if authority.as_str().contains('@') {
-        return Err("there must be no user name");
-    }
-    let port = authority.port_u16().ok_or("the port is missing")?;
-    let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-    Ok((host.to_owned(), port))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn endpoints() {
-        assert_eq!(parse("https://a.example:7443"), Ok(("a.example".into(), 7443)));
-        assert_eq!(parse("https://10.0.0.1:1/"), Ok(("10.0.0.1".into(), 1)));
-        assert_eq!(parse("https://[::1]:9"), Ok(("::1".into(), 9)));
-        for (wrong, problem) in [
-            ("http://a:1", "the scheme must be https"),
-            ("a:1", "the scheme must be https"),
-            ("https://a", "the port is missing"),
-            ("https://a:1/x", "there must be nothing after the port"),
-            ("https://a:1/?x", "there must be nothing after the port"),
-            ("https://me@a:1", "there must be no user name"),
-            ("https://a:99999", "the port is missing"),
-            ("", "it cannot be parsed"),
-        ] {
-            assert_eq!(parse(wrong), Err(problem), "{wrong}");
-        }
-    }
 }

@@ -1,118 +1,176 @@
-//! One connection attempt of a node: TCP, TLS, and the server's first bytes.
+//! One connection attempt of a node: TCP, TLS, and the server's first bytes, at every address of the aggregator side by
+//! side. The first to get that far wins: a process that is frozen still takes TCP connections.
 //!
 //! In TLS 1.3 the client's handshake is over before the server has looked at the client's
 //! certificate. An HTTP/2 server speaks first (its settings), so waiting for one byte tells
 //! whether we were let in, and if not, the alert says why.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::dial;
+use crate::address::Address;
+use crate::client::ClientOptions;
+use crate::dial::{self, STAGGER, race};
 use crate::error::{Step, TransportError};
+use crate::liveness::{Patience, Place, Watched};
 use crate::proxy::Proxy;
 use crate::socket;
 
+/// Tries of every address after a silence: a balancer or a proxy may lead to the frozen process again.
+const TRIES: usize = 4;
+/// How long each of them is alone.
+const TRY_ALONE: Duration = Duration::from_secs(1);
+
 /// Everything an attempt needs; a channel keeps it for reconnecting.
-#[derive(Clone)]
 pub(crate) struct Connector {
-    pub(crate) host: String,
-    pub(crate) port: u16,
-    pub(crate) proxy: Option<Proxy>,
-    /// `host:port`, for errors.
-    pub(crate) endpoint: String,
-    pub(crate) server_name: ServerName<'static>,
+    pub(crate) addresses: Vec<Address>,
     pub(crate) config: Arc<ClientConfig>,
     /// End of our own certificate, for errors.
     pub(crate) own_not_after: Option<SystemTime>,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) handshake_timeout: Duration,
+    pub(crate) options: ClientOptions,
 }
 
 /// A TLS connection whose first bytes have already been read.
 pub(crate) struct Admitted {
-    tls: TlsStream<TcpStream>,
+    tls: TlsStream<Watched<TcpStream>>,
     first: Vec<u8>,
     taken: usize,
 }
 
 impl Connector {
-    pub(crate) async fn connect(self) -> Result<Admitted, TransportError> {
-        let mut tried = Vec::new();
-        let connected = timeout(self.connect_timeout, self.tcp(&mut tried)).await;
-        let stream = match connected {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(self.unreachable(Some(&error), &tried)),
-            Err(_) => return Err(self.unreachable(None, &tried)),
-        };
-        let (endpoint, limit) = (self.endpoint.clone(), self.handshake_timeout);
-        let late = |_| TransportError::TimedOut { endpoint, step: Step::Handshake, limit };
-        timeout(limit, self.tls(stream)).await.map_err(late)?
+    pub(crate) async fn connect(self: Arc<Self>) -> Result<Admitted, TransportError> {
+        let count = if self.options.liveness.silent().is_some() { TRIES } else { 1 };
+        let tries: Vec<_> = (0..count).map(|_| self.clone().at_any_address()).collect();
+        let admitted = race(tries, TRY_ALONE).await.map_err(TransportError::of_all)?;
+        self.options.liveness.set_silent(None);
+        Ok(admitted)
     }
 
-    async fn tcp(&self, tried: &mut Vec<SocketAddr>) -> io::Result<TcpStream> {
-        let stream = match &self.proxy {
-            Some(proxy) => proxy.connect(&self.endpoint, tried).await?,
-            None => dial::connect(&self.host, self.port, tried).await?,
-        };
-        socket::tune(&stream)?;
-        Ok(stream)
+    async fn at_any_address(self: Arc<Self>) -> Result<Admitted, TransportError> {
+        let silent = self.options.liveness.silent().map(|place| place.authority);
+        let mut addresses = self.addresses.clone();
+        addresses.sort_by_key(|address| Some(address.authority()) == silent);
+        let attempts: Vec<_> = addresses.into_iter().map(|to| self.clone().at(to)).collect();
+        race(attempts, STAGGER).await.map_err(TransportError::of_all)
     }
 
-    /// Why there is no TCP connection; without an error it took too long. `tried` are the addresses of the
-    /// aggregator, or of the proxy.
-    fn unreachable(&self, error: Option<&io::Error>, tried: &[SocketAddr]) -> TransportError {
-        let (endpoint, limit) = (self.endpoint.clone(), self.connect_timeout);
-        match (&self.proxy, error) {
-            (Some(proxy), Some(error)) => {
-                let (proxy, problem) = (proxy.to_string(), error.to_string());
-                TransportError::Proxy { endpoint, proxy, problem }
+    /// At any IP address of one host.
+    async fn at(self: Arc<Self>, to: Address) -> Result<Admitted, TransportError> {
+        if let Some(proxy) = &self.options.proxy
+            && proxy.leads_to(&to.host, to.port)
+        {
+            return self.through(proxy, &to).await;
+        }
+        let authority = to.authority();
+        let mut peers = self.tcp_step(&authority, dial::resolve(&to.host, to.port)).await?;
+        let silent = self.options.liveness.silent().and_then(|place| place.peer);
+        peers.sort_by_key(|peer| Some(*peer) == silent);
+        let attempts: Vec<_> =
+            peers.iter().copied().map(|peer| self.clone().directly(to.clone(), peer)).collect();
+        race(attempts, STAGGER).await.map_err(|errors| {
+            let refused =
+                |e: &TransportError| matches!(e, TransportError::ConnectionRefused { .. });
+            if errors.iter().all(refused) {
+                TransportError::ConnectionRefused { endpoint: named(&to, &peers) }
+            } else {
+                TransportError::of_all(errors)
             }
-            (Some(proxy), None) => {
-                let proxy = dial::named(&proxy.to_string(), tried);
-                let problem = format!("no answer within {limit:?}");
-                TransportError::Proxy { endpoint, proxy, problem }
-            }
-            // Where the addresses say different things, the error names them with each.
-            (None, Some(error)) if error.kind() != io::ErrorKind::ConnectionRefused => {
-                TransportError::from_connect(&endpoint, error)
-            }
-            (None, Some(error)) => {
-                TransportError::from_connect(&dial::named(&endpoint, tried), error)
-            }
-            (None, None) => {
-                let endpoint = dial::named(&endpoint, tried);
-                TransportError::TimedOut { endpoint, step: Step::Connect, limit }
+        })
+    }
+
+    async fn directly(
+        self: Arc<Self>,
+        to: Address,
+        peer: SocketAddr,
+    ) -> Result<Admitted, TransportError> {
+        let endpoint = named(&to, &[peer]);
+        let stream = self.tcp_step(&endpoint, TcpStream::connect(peer)).await?;
+        self.tls(stream, &to, Some(peer)).await
+    }
+
+    /// A step on the way to a TCP connection, within its time.
+    async fn tcp_step<T>(
+        &self,
+        endpoint: &str,
+        step: impl Future<Output = io::Result<T>>,
+    ) -> Result<T, TransportError> {
+        let limit = self.options.connect_timeout;
+        match timeout(limit, step).await {
+            Ok(done) => done.map_err(|error| TransportError::from_connect(endpoint, &error)),
+            Err(_) => {
+                let endpoint = endpoint.to_owned();
+                Err(TransportError::TimedOut { endpoint, step: Step::Connect, limit })
             }
         }
     }
 
-    async fn tls(&self, stream: TcpStream) -> Result<Admitted, TransportError> {
-        let refused =
-            |e: &io::Error| TransportError::from_handshake(&self.endpoint, e, self.own_not_after);
-        let mut tls = TlsConnector::from(self.config.clone())
-            .connect(self.server_name.clone(), stream)
-            .await
-            .map_err(|e| refused(&e))?;
-        let mut first = vec![0; 1024];
-        let length = tls.read(&mut first).await.map_err(|e| refused(&e))?;
-        if length == 0 {
-            return Err(TransportError::Closed { endpoint: self.endpoint.clone() });
-        }
-        first.truncate(length);
-        Ok(Admitted { tls, first, taken: 0 })
+    async fn through(&self, proxy: &Proxy, to: &Address) -> Result<Admitted, TransportError> {
+        let (endpoint, limit, mut tried) = (to.authority(), self.options.connect_timeout, vec![]);
+        let connected = timeout(limit, proxy.connect(&endpoint, &mut tried)).await;
+        let (proxy, problem) = match connected {
+            Ok(Ok(stream)) => return self.tls(stream, to, None).await,
+            Ok(Err(error)) => (proxy.to_string(), error.to_string()),
+            Err(_) => {
+                (dial::named(&proxy.to_string(), &tried), format!("no answer within {limit:?}"))
+            }
+        };
+        Err(TransportError::Proxy { endpoint, proxy, problem })
     }
+
+    async fn tls(
+        &self,
+        stream: TcpStream,
+        to: &Address,
+        peer: Option<SocketAddr>,
+    ) -> Result<Admitted, TransportError> {
+        let (endpoint, options) = (to.authority(), &self.options);
+        socket::tune(&stream).map_err(|error| TransportError::from_connect(&endpoint, &error))?;
+        let patience = Patience {
+            with_pulse: options.silence_limit,
+            without: options.keep_alive_interval.saturating_add(options.keep_alive_timeout),
+        };
+        let place = Place { authority: endpoint.clone(), peer };
+        let stream = Watched::new(stream, place, options.liveness.clone(), patience);
+        let handshake = async {
+            let connector = TlsConnector::from(self.config.clone());
+            let mut tls = connector.connect(to.name.clone(), stream).await?;
+            let mut first = vec![0; 1024];
+            let length = tls.read(&mut first).await?;
+            first.truncate(length);
+            io::Result::Ok(Admitted { tls, first, taken: 0 })
+        };
+        let limit = options.handshake_timeout;
+        match timeout(limit, handshake).await {
+            Ok(Ok(admitted)) if admitted.first.is_empty() => {
+                Err(TransportError::Closed { endpoint })
+            }
+            Ok(Ok(admitted)) => Ok(admitted),
+            Ok(Err(error)) if error.kind() != io::ErrorKind::TimedOut => {
+                Err(TransportError::from_handshake(&endpoint, &error, self.own_not_after))
+            }
+            _ => {
+                let endpoint = named(to, peer.as_slice());
+                Err(TransportError::TimedOut { endpoint, step: Step::Handshake, limit })
+            }
+        }
+    }
+}
+
+/// `host:port`, and what a name stood for.
+fn named(to: &Address, peers: &[SocketAddr]) -> String {
+    let is_name = to.host.parse::<IpAddr>().is_err();
+    dial::named(&to.authority(), if is_name { peers } else { &[] })
 }
 
 impl AsyncRead for Admitted {

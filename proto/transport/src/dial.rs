@@ -1,5 +1,5 @@
-//! A TCP connection to a name that has several addresses, some of which may be dead: they are tried
-//! side by side, each a little after the one before, and the first that answers wins (RFC 8305).
+//! Several addresses, some of which may be dead: they are tried side by side, each a little after the one before, and
+//! the first that answers wins (RFC 8305).
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// How long an address is alone before the next one joins in (RFC 8305, section 5).
-const STAGGER: Duration = Duration::from_millis(250);
+pub(crate) const STAGGER: Duration = Duration::from_millis(250);
 
 /// Connects to a host, which is a name or an address without brackets. `tried` gets the addresses of a
-/// name as they are tried, also where the caller's patience ends first.
+/// name, also where the caller's patience ends first.
 pub(crate) async fn connect(
     host: &str,
     port: u16,
@@ -22,8 +22,40 @@ pub(crate) async fn connect(
     if let Ok(address) = host.parse::<IpAddr>() {
         return TcpStream::connect((address, port)).await;
     }
+    *tried = resolve(host, port).await?;
+    connect_to_any(tried).await
+}
+
+/// The addresses of a host, at least one, in the order in which to try them.
+pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let found: Vec<SocketAddr> = lookup_host((host, port)).await?.collect();
-    race(&interleaved(found), tried).await
+    if found.is_empty() { Err(all_failed(&[])) } else { Ok(interleaved(found)) }
+}
+
+/// What the first attempt gives that succeeds, or else every error. The next one begins when one fails, or after `stagger`.
+pub(crate) async fn race<T, E, F>(attempts: Vec<F>, stagger: Duration) -> Result<T, Vec<E>>
+where
+    F: Future<Output = Result<T, E>> + Send + 'static,
+    T: Send + 'static,
+    E: Send + 'static,
+{
+    // Attempts that are still under way end with this.
+    let mut running = JoinSet::new();
+    let mut failed = Vec::new();
+    let mut waiting = attempts.into_iter();
+    loop {
+        if let Some(attempt) = waiting.next() {
+            running.spawn(attempt);
+        }
+        let alone = if waiting.as_slice().is_empty() { Duration::MAX } else { stagger };
+        match timeout(alone, running.join_next()).await {
+            Ok(Some(Ok(Ok(won)))) => return Ok(won),
+            Ok(Some(Ok(Err(error)))) => failed.push(error),
+            Ok(None) => return Err(failed),
+            // No answer yet, or the runtime ends.
+            Err(_) | Ok(Some(Err(_))) => {}
+        }
+    }
 }
 
 /// `host:port` with the addresses that were tried, for errors.
@@ -47,28 +79,13 @@ fn interleaved(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     }
 }
 
-async fn race(addresses: &[SocketAddr], tried: &mut Vec<SocketAddr>) -> io::Result<TcpStream> {
-    // Attempts that are still under way end with this.
-    let mut attempts = JoinSet::new();
-    let mut failed = Vec::new();
-    let mut waiting = addresses;
-    loop {
-        if let Some((&address, rest)) = waiting.split_first() {
-            tried.push(address);
-            attempts.spawn(async move { (address, TcpStream::connect(address).await) });
-            waiting = rest;
-        }
-        let alone = if waiting.is_empty() { Duration::MAX } else { STAGGER };
-        match timeout(alone, attempts.join_next()).await {
-            // No answer yet: the next one joins in.
-            Err(_) => {}
-            Ok(None) => return Err(all_failed(&failed)),
-            Ok(Some(ended)) => match ended? {
-                (_, Ok(stream)) => return Ok(stream),
-                (address, Err(error)) => failed.push((address, error)),
-            },
-        }
-    }
+async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    let attempts: Vec<_> = addresses.iter().copied().map(connect_to).collect();
+    race(attempts, STAGGER).await.map_err(|failed| all_failed(&failed))
+}
+
+async fn connect_to(address: SocketAddr) -> Result<TcpStream, (SocketAddr, io::Error)> {
+    TcpStream::connect(address).await.map_err(|error| (address, error))
 }
 
 /// What every address said.
@@ -129,31 +146,30 @@ mod tests {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let good = listener.local_addr().unwrap();
         let refused = deserted().await;
-        let mut tried = Vec::new();
-        let stream = race(&[refused, good], &mut tried).await.unwrap();
-        assert_eq!((stream.peer_addr().unwrap(), tried), (good, vec![refused, good]));
+        let stream = connect_to_any(&[refused, good]).await.unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), good);
         let held = silent().await;
         let Some((silent, _, _)) = &held else {
             eprintln!("skipped: this system answers every connection");
             return;
         };
-        let alone = timeout(2 * STAGGER, race(&[*silent], &mut Vec::new())).await;
+        let alone = timeout(2 * STAGGER, connect_to_any(&[*silent])).await;
         assert!(alone.is_err(), "it is silent");
-        let stream = race(&[*silent, good], &mut Vec::new()).await.unwrap();
+        let stream = connect_to_any(&[*silent, good]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
     }
 
     #[tokio::test]
     async fn an_error_names_every_address() {
         let (one, two) = (deserted().await, deserted().await);
-        let mut tried = Vec::new();
-        let error = race(&[one, two], &mut tried).await.unwrap_err();
+        let tried = [one, two];
+        let error = connect_to_any(&tried).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
         let text = error.to_string();
         assert!(text.contains(&one.to_string()) && text.contains(&two.to_string()), "{text}");
         assert_eq!(named("agg:1", &tried), format!("agg:1 (tried {one}, {two})"));
         assert_eq!(named("agg:1", &[]), "agg:1");
-        let none = race(&[], &mut tried).await.unwrap_err();
+        let none = connect_to_any(&[]).await.unwrap_err();
         assert!(none.to_string().contains("no address"), "{none}");
     }
 }

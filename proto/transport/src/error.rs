@@ -47,6 +47,9 @@ pub enum TransportError {
          configuration, HTTPS_PROXY and NO_PROXY, and ask for this address to be allowed"
     )]
     Proxy { endpoint: String, proxy: String, problem: String },
+    /// None of several addresses answers.
+    #[error("no address of the aggregator answers. {}", each.join(". "))]
+    NoAddress { each: Vec<String> },
     /// A step took too long.
     #[error("{endpoint}: {} did not finish within {limit:?}; check firewall and network", step.name())]
     TimedOut { endpoint: String, step: Step, limit: Duration },
@@ -146,10 +149,27 @@ impl TransportError {
             Self::ConnectionRefused { .. }
                 | Self::Unreachable { .. }
                 | Self::Proxy { .. }
+                | Self::NoAddress { .. }
                 | Self::TimedOut { .. }
                 | Self::Closed { .. }
                 | Self::Rpc { .. }
         )
+    }
+
+    /// What several attempts said. A reason that waiting does not mend says most.
+    pub(crate) fn of_all(errors: Vec<Self>) -> Self {
+        let lasting = errors.iter().find(|error| !error.is_transient());
+        let mut each = Vec::new();
+        for error in &errors {
+            match error {
+                Self::NoAddress { each: more } => each.extend_from_slice(more),
+                error => each.push(error.to_string()),
+            }
+        }
+        each.sort();
+        each.dedup();
+        let only = errors.first().filter(|_| each.len() == 1);
+        lasting.or(only).cloned().unwrap_or(Self::NoAddress { each })
     }
 
     /// Classifies a failed TCP connection.

@@ -8,6 +8,7 @@
 
 mod accept;
 pub mod access;
+pub mod address;
 pub mod backoff;
 pub mod ca;
 pub mod certificate;
@@ -19,6 +20,7 @@ pub mod enrol;
 mod error;
 mod foreign;
 pub mod identity;
+mod liveness;
 mod log_throttle;
 pub mod members;
 mod no_proxy;
@@ -46,6 +48,7 @@ pub use enrol::{EnrolError, Enrolment, OwnCertificate, enrol, enrol_with};
 pub use error::{Step, TransportError};
 pub use foreign::{ForeignAuthority, ForeignFault};
 pub use identity::{ForeignName, IdentityError, TrustDomain};
+pub use liveness::Liveness;
 pub use members::ClientAuthorities;
 pub use peer::{PeerIdentity, PeerInfo, remote_of, require_agency, require_member};
 pub use proxy::{Proxy, ProxyError};
@@ -58,7 +61,7 @@ pub use services::{
     control_client, control_server, enrolment_client, federation_client, membership_client, routes,
     v1, with_control,
 };
-pub use sessions::{Federation, NodeFrames};
+pub use sessions::{Federation, NodeFrames, ServerFrames};
 pub use tls::install_provider;
 pub use token::{EnrolmentToken, TokenError};
 pub use tributary_wire::{AgencyName, Member, PersonName, Role};

@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use zeroize::Zeroizing;
 
+use crate::address;
 use crate::dial;
 use crate::no_proxy::is_exempt;
 
@@ -38,6 +39,8 @@ pub struct Proxy {
     port: u16,
     /// `user:password` in base64, a secret.
     basic: Option<Zeroizing<String>>,
+    /// Hosts that are reached without it, as `NO_PROXY` names them.
+    spared: String,
 }
 
 /// Why a proxy's address is refused. Never repeats a password.
@@ -53,7 +56,7 @@ pub struct ProxyError {
 impl Proxy {
     /// The proxy for an aggregator: the one that is configured, or else what the environment names, as
     /// curl reads it: `HTTPS_PROXY`, then `ALL_PROXY`, in small letters, too; none if `"none"` is
-    /// configured or `NO_PROXY` names the host. `variable` looks up the environment.
+    /// configured or `NO_PROXY` names every host. `variable` looks up the environment.
     ///
     /// # Errors
     /// [`ProxyError`] names where the address was found.
@@ -75,13 +78,16 @@ impl Proxy {
             tracing::warn!("{name} names no http:// proxy; it is ignored");
             return Ok(None);
         }
-        let uri: Option<Uri> = endpoint.parse().ok();
-        let host = uri.as_ref().and_then(Uri::host).unwrap_or_default();
-        let port = uri.as_ref().and_then(Uri::port_u16);
-        if first(&SPARED).is_some_and(|(_, list)| is_exempt(&list, host, port)) {
+        let spared = first(&SPARED).map(|(_, list)| list).unwrap_or_default();
+        let is_spared = |address: &str| {
+            let uri: Option<Uri> = address.parse().ok();
+            let host = uri.as_ref().and_then(Uri::host).unwrap_or_default();
+            is_exempt(&spared, host, uri.as_ref().and_then(Uri::port_u16))
+        };
+        if address::each(endpoint).all(is_spared) {
             return Ok(None);
         }
-        Self::parse(&text, name).map(Some)
+        Ok(Some(Self { spared, ..Self::parse(&text, name)? }))
     }
 
     fn parse(text: &str, from: &str) -> Result<Self, ProxyError> {
@@ -107,7 +113,12 @@ impl Proxy {
             port => port.parse().map_err(|_| refuse("its port is not one from 1 to 65535"))?,
         };
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        Ok(Self { host, port, basic })
+        Ok(Self { host, port, basic, spared: String::new() })
+    }
+
+    /// Whether it is the way to one of the aggregator's addresses.
+    pub(crate) fn leads_to(&self, host: &str, port: u16) -> bool {
+        !is_exempt(&self.spared, host, Some(port))
     }
 
     /// A connection to `authority` (`host:port`) through the proxy, whose own addresses go to `tried`.
@@ -250,6 +261,21 @@ mod tests {
         for other in ["example.com", "agg.example.gov:443", ""] {
             assert!(choose(None, &[env, ("NO_PROXY", other)]).is_some(), "{other}");
         }
+    }
+
+    #[test]
+    fn each_address_of_an_aggregator_is_spared_by_itself() {
+        let choose = |spared: &str| {
+            let look = |name: &str| match name {
+                "HTTPS_PROXY" => Some("proxy:1".to_owned()),
+                "NO_PROXY" => Some(spared.to_owned()),
+                _ => None,
+            };
+            Proxy::choose(None, "https://near:7443, https://far:7443", look).unwrap()
+        };
+        let proxy = choose("near").unwrap();
+        assert!(proxy.leads_to("far", 7443) && !proxy.leads_to("near", 7443));
+        assert_eq!(choose("near,far"), None);
     }
 
     #[test]

@@ -3,12 +3,14 @@
 //! The generated service would copy a sum once for every node that fetches it, and keep buffers as long as the longest
 //! message for as long as a session lasts: about a megabyte a node. Knows nothing of what is in a frame.
 
+mod client;
 mod incoming;
 mod outgoing;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use tokio_stream::Stream;
 use tonic::body::Body;
@@ -19,11 +21,17 @@ use tonic::{Request, Status};
 use tower::Service;
 use tributary_wire::v1::ServerFrame;
 
+pub use client::ServerFrames;
 pub use incoming::NodeFrames;
 use outgoing::Outgoing;
 
 const SERVICE: &str = "tributary.v1.Federation";
 const PATH: &str = "/tributary.v1.Federation/Session";
+
+/// Header by which a node asks for an empty frame every so many milliseconds, and the aggregator agrees.
+const PULSE: &str = "tributary-pulse";
+/// What it may ask for.
+const PULSE_MILLIS: (u64, u64) = (100, 3_600_000);
 
 /// Who serves the sessions of nodes.
 #[tonic::async_trait]
@@ -62,8 +70,14 @@ async fn answer(
     if request.uri().path() != PATH {
         return Err(Status::unimplemented("no such call"));
     }
+    let asked = request.headers().get(PULSE).and_then(|v| v.to_str().ok()?.parse::<u64>().ok());
+    let pulse = asked.map(|millis| millis.clamp(PULSE_MILLIS.0, PULSE_MILLIS.1));
     let frames = federation.session(Request::from_http(request.map(NodeFrames::new))).await?;
-    let mut response = http::Response::new(Body::new(Outgoing::new(frames)));
+    let outgoing = Outgoing::new(frames).with_pulse(pulse.map(Duration::from_millis));
+    let mut response = http::Response::new(Body::new(outgoing));
+    if let Some(millis) = pulse {
+        response.headers_mut().insert(PULSE, millis.into());
+    }
     response.headers_mut().insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     Ok(response)
 }

@@ -3,6 +3,7 @@
 mod access;
 mod common;
 mod enrolment;
+mod frozen;
 mod refused;
 mod renewal;
 mod sessions;

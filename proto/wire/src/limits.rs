@@ -13,6 +13,8 @@ pub const MAX_NAME_CHARS: usize = 63;
 pub const MAX_DATASETS: usize = 64;
 /// Jobs a node may name that wait for its agency.
 pub const MAX_WAITING_JOBS: usize = 128;
+/// Jobs that train which a node may be in at once.
+pub const MAX_TRAINING_JOBS: u32 = 16;
 /// Largest card of a dataset, bytes of canonical JSON.
 pub const MAX_CARD_BYTES: usize = 128 * 1024;
 /// Datasets that a node may name as withdrawn.

@@ -78,6 +78,14 @@ fn hello() {
     assert_eq!(node("hello", short), "hello.waiting_jobs");
     let many = with!(N::Hello, |m| m.waiting_jobs = vec![vec![0; 32]; MAX_WAITING_JOBS + 1]);
     assert_eq!(node("hello", many), "hello.waiting_jobs");
+    let twice = with!(N::Hello, |m| m.other_jobs = m.resume.iter().cloned().collect());
+    assert_eq!(node("hello", twice), "hello.other_jobs");
+    let many = with!(N::Hello, |m| {
+        m.other_jobs = (0..MAX_TRAINING_JOBS)
+            .map(|n| v1::Resume { job_hash: vec![100 + n as u8; 32], ..Default::default() })
+            .collect();
+    });
+    assert_eq!(node("hello", many), "hello.other_jobs");
 }
 
 #[test]

@@ -34,6 +34,15 @@ fn hello() -> impl Strategy<Value = Hello> {
             manifest_version: version % 7,
             process: (version % 2 == 0).then_some([7; 16]),
             waiting_jobs: vec![[version as u8; 32]; version as usize % 3],
+            training_jobs: 1 + version % 4,
+            other_jobs: (0..version % 3)
+                .map(|n| Resume {
+                    job: [n as u8 + 1; 32],
+                    next_round: n,
+                    epoch: None,
+                    upload: None,
+                })
+                .collect(),
             withdrawals: (0..version % 3)
                 .map(|number| Withdrawal {
                     dataset: DatasetName::new("gone").unwrap(),

@@ -527,6 +527,8 @@ impl Engine {
             withdrawals: self.withdrawals.iter().take(MAX_WITHDRAWALS).cloned().collect(),
             // The session adds it: the salt of its mark is no concern of the engine.
             book: None,
+            training_jobs: 1,
+            other_jobs: Vec::new(),
             // There is room for one job above. If others are over by now, this node has to hear of it, too: one that
             // cannot be resumed keeps it from training in any other.
             waiting_jobs: self

@@ -24,7 +24,7 @@ pub struct Enrol {
     /// The directory to create.
     #[arg(long, env = "TRIBUTARY_NODE_DIR", value_name = "DIR")]
     data_dir: PathBuf,
-    /// The aggregator, https://HOST:PORT.
+    /// The aggregator, https://HOST:PORT. Several addresses of it have commas between them.
     #[arg(long, value_name = "URL")]
     aggregator: String,
     /// File with the one-time token from the central team; `-` reads standard input.

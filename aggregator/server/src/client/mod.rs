@@ -21,7 +21,8 @@ use tonic::{Code, Status, Streaming};
 use tributary_secagg::VerifyingKey;
 use tributary_transport::v1::control_client::ControlClient;
 use tributary_transport::{
-    ClientOptions, EnrolmentToken, Member, NodeCredentials, TransportError, control_client, renew,
+    ClientOptions, EnrolmentToken, Member, NodeCredentials, TransportError, address,
+    control_client, renew,
 };
 use tributary_wire::v1;
 use tributary_wire::{Text, control::JobName};
@@ -143,6 +144,7 @@ impl Client {
         let signing_key = VerifyingKey::from_hex(&settings.aggregator_key)
             .with_context(|| format!("{}: aggregator_key", file.display()))?;
         let Settings { aggregator, member, .. } = settings;
+        let aggregator = address::each(&aggregator).next().unwrap_or_default().to_owned();
         Ok(Self {
             client: control_client(channel, Named::default()),
             aggregator,

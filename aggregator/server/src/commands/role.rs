@@ -61,7 +61,7 @@ pub enum RoleCommand {
 /// Turn a one-time token into a role's certificate, on your own machine. The key never leaves it.
 #[derive(Debug, clap::Args)]
 pub struct Connect {
-    /// The aggregator, https://HOST:PORT.
+    /// The aggregator, https://HOST:PORT. Several addresses of it have commas between them.
     #[arg(long, value_name = "URL")]
     aggregator: String,
     /// File with the one-time token from the central team; `-` reads standard input.

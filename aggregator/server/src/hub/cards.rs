@@ -132,6 +132,8 @@ mod tests {
             manifest_version: 0,
             process: None,
             waiting_jobs: Vec::new(),
+            training_jobs: 1,
+            other_jobs: Vec::new(),
             withdrawals: Vec::new(),
             book: None,
         };

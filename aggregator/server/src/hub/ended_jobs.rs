@@ -111,6 +111,8 @@ mod tests {
                 manifest_version: 0,
                 process: None,
                 waiting_jobs: asked.iter().map(|id| hash(id)).collect(),
+                training_jobs: 1,
+                other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 book: None,
             };

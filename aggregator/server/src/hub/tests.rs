@@ -150,6 +150,8 @@ impl Scene {
                 manifest_version: MANIFEST_VERSION,
                 process: None,
                 waiting_jobs: waiting_jobs.to_vec(),
+                training_jobs: 1,
+                other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 book: None,
             };

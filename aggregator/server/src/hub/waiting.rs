@@ -103,6 +103,8 @@ mod tests {
             manifest_version: tributary_job::manifest::MANIFEST_VERSION,
             process: None,
             waiting_jobs: Vec::new(),
+            training_jobs: 1,
+            other_jobs: Vec::new(),
             withdrawals: Vec::new(),
             book: None,
         };

@@ -1,10 +1,12 @@
 //! What goes to a node: short frames that are ready together in one piece, long ones from where they lie.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use http::HeaderMap;
 use http_body::{Body, Frame};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tokio_stream::Stream;
 use tonic::Status;
 use tonic::codegen::Bytes;
@@ -16,6 +18,9 @@ use super::incoming::too_long;
 /// Bytes from which on a piece is worth a write of its own.
 const LONG: usize = 16 * 1024;
 
+/// A message without content: a sign of life.
+const EMPTY: [u8; 5] = [0; 5];
+
 /// The body of a session's answer.
 pub(super) struct Outgoing<S> {
     /// `None` once they have ended.
@@ -24,11 +29,23 @@ pub(super) struct Outgoing<S> {
     rest: Option<Bytes>,
     /// How the call ends, until that is said.
     status: Option<Status>,
+    /// When signs of life are due, if the node has asked for them.
+    pulse: Option<Interval>,
 }
 
 impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
     pub(super) fn new(frames: S) -> Self {
-        Self { frames: Some(frames), rest: None, status: None }
+        Self { frames: Some(frames), rest: None, status: None, pulse: None }
+    }
+
+    /// Sends a sign of life so often, unless it is busy sending.
+    pub(super) fn with_pulse(mut self, period: Option<Duration>) -> Self {
+        self.pulse = period.map(|period| {
+            let mut pulse = interval_at(Instant::now() + period, period);
+            pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            pulse
+        });
+        self
     }
 
     /// The bytes of the frames that are ready, up to a long one.
@@ -77,7 +94,9 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Body for Outgoing<S>
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
         if self.frames.is_some() {
-            return Poll::Pending;
+            let Some(pulse) = &mut self.pulse else { return Poll::Pending };
+            ready!(pulse.poll_tick(context));
+            return Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(&EMPTY)))));
         }
         Poll::Ready(self.status.take().map(|status| {
             let mut trailers = HeaderMap::new();

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{array, book_mark, bounded, bytes};
 use crate::error::WireError;
 use crate::limits::{
-    MAX_CARD_BYTES, MAX_DATASETS, MAX_SECAGG_BYTES, MAX_SOURCE_BYTES, MAX_WAITING_JOBS,
-    MAX_WITHDRAWALS,
+    MAX_CARD_BYTES, MAX_DATASETS, MAX_SECAGG_BYTES, MAX_SOURCE_BYTES, MAX_TRAINING_JOBS,
+    MAX_WAITING_JOBS, MAX_WITHDRAWALS,
 };
 use crate::names::DatasetName;
 use crate::session::{
@@ -48,6 +48,8 @@ impl From<FromNode> for v1::NodeFrame {
                 waiting_jobs: m.waiting_jobs.iter().map(|job| job.to_vec()).collect(),
                 withdrawals: m.withdrawals.into_iter().map(Into::into).collect(),
                 book: m.book.map(Into::into),
+                training_jobs: if m.training_jobs > 1 { m.training_jobs } else { 0 },
+                other_jobs: m.other_jobs.into_iter().map(Into::into).collect(),
             }),
             FromNode::JobReply(m) => Frame::JobReply(v1::JobReply {
                 job_hash: m.job.to_vec(),
@@ -143,11 +145,13 @@ fn hello(m: v1::Hello) -> Result<Hello, WireError> {
     }
     let (field, found) = ("hello.waiting_jobs", m.waiting_jobs.len());
     let waiting = bounded(field, m.waiting_jobs, found, 0, MAX_WAITING_JOBS)?;
+    let first = m.resume.map(resume).transpose()?;
+    let other_jobs = other_jobs(m.other_jobs, first.as_ref())?;
     Ok(Hello {
         protocol_version: m.protocol_version,
         software_version: Text::parse("hello.software_version", m.software_version)?,
         datasets,
-        resume: m.resume.map(resume).transpose()?,
+        resume: first,
         manifest_version: m.manifest_version,
         process: match m.process.is_empty() {
             true => None,
@@ -160,7 +164,21 @@ fn hello(m: v1::Hello) -> Result<Hello, WireError> {
             all.into_iter().map(withdrawal).collect::<Result<_, _>>()?
         },
         book: m.book.map(|book| book_mark("hello.book.mark", &book)).transpose()?,
+        // Later software may take more.
+        training_jobs: m.training_jobs.clamp(1, MAX_TRAINING_JOBS),
+        other_jobs,
     })
+}
+
+fn other_jobs(m: Vec<v1::Resume>, first: Option<&Resume>) -> Result<Vec<Resume>, WireError> {
+    let (field, found) = ("hello.other_jobs", m.len());
+    let others = bounded(field, m, found, 0, MAX_TRAINING_JOBS as usize - 1)?;
+    let others: Vec<Resume> = others.into_iter().map(resume).collect::<Result<_, _>>()?;
+    let mut named = BTreeSet::new();
+    if !first.into_iter().chain(&others).all(|job| named.insert(job.job)) {
+        return Err(WireError::Invalid { field, problem: "has a job twice" });
+    }
+    Ok(others)
 }
 
 fn withdrawal(m: v1::Withdrawal) -> Result<Withdrawal, WireError> {

@@ -51,6 +51,11 @@ pub struct Hello {
     pub withdrawals: Vec<Withdrawal>,
     /// Where its budget book stands; absent from earlier software.
     pub book: Option<BookMark>,
+    /// How many jobs that train it takes at once, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]; 1 from earlier software.
+    pub training_jobs: u32,
+    /// The jobs that train which it is in besides the one in `resume`: distinct, and with that one at most
+    /// [`crate::limits::MAX_TRAINING_JOBS`]. They may be more than it takes by now.
+    pub other_jobs: Vec<Resume>,
 }
 
 /// A dataset that an agency has withdrawn.

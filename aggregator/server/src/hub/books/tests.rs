@@ -32,6 +32,8 @@ async fn open(hub: &mut Hub, process: u8, book: Option<BookMark>) -> mpsc::Recei
         manifest_version: 0,
         process: Some([process; 16]),
         waiting_jobs: Vec::new(),
+        training_jobs: 1,
+        other_jobs: Vec::new(),
         withdrawals: Vec::new(),
         book,
     };

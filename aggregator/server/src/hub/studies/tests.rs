@@ -44,6 +44,8 @@ async fn open_with(
         manifest_version,
         process: None,
         waiting_jobs: Vec::new(),
+        training_jobs: 1,
+        other_jobs: Vec::new(),
         withdrawals: Vec::new(),
         book: None,
     };

@@ -1,0 +1,103 @@
+//! Where an aggregator is: `https://host:port`, or several of these with commas between them for an aggregator that runs
+//! as several processes. Resolves no name.
+
+use http::Uri;
+use rustls_pki_types::ServerName;
+
+use crate::error::TransportError;
+
+/// Addresses that one aggregator may be given.
+const MOST: usize = 16;
+
+/// One address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Address {
+    /// A name, or an IP address without brackets.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    /// What the server's certificate has to name.
+    pub(crate) name: ServerName<'static>,
+}
+
+impl Address {
+    /// `host:port`.
+    pub(crate) fn authority(&self) -> String {
+        let Self { host, port, .. } = self;
+        // IPv6 addresses need their brackets back.
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    /// Of `https://host:port`, which may end in a slash.
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        let uri: Uri = text.parse().map_err(|_| "it cannot be parsed")?;
+        if uri.scheme_str() != Some("https") {
+            return Err("the scheme must be https");
+        }
+        if !matches!(uri.path_and_query().map(|p| p.as_str()), None | Some("/")) {
+            return Err("there must be nothing after the port");
+        }
+        let authority = uri.authority().ok_or("the host is missing")?;
+        if authority.as_str().contains('@') {
+            return Err("there must be no user name");
+        }
+        let port = authority.port_u16().ok_or("the port is missing")?;
+        let host = authority.host().trim_start_matches('[').trim_end_matches(']').to_owned();
+        let name = ServerName::try_from(host.clone())
+            .map_err(|_| "the host is neither a DNS name nor an IP address")?;
+        Ok(Self { host, port, name })
+    }
+}
+
+/// Each address of a text, as it is written.
+pub fn each(endpoint: &str) -> impl Iterator<Item = &str> {
+    endpoint.split(',').map(str::trim)
+}
+
+/// The addresses of a text, at least one, in their order.
+pub(crate) fn parse(endpoint: &str) -> Result<Vec<Address>, TransportError> {
+    let invalid =
+        |text: &str, problem| TransportError::Endpoint { endpoint: text.to_owned(), problem };
+    if each(endpoint).count() > MOST {
+        return Err(invalid(endpoint, "there must be at most 16 addresses"));
+    }
+    each(endpoint).map(|one| Address::parse(one).map_err(|problem| invalid(one, problem))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn authorities(endpoint: &str) -> Vec<String> {
+        parse(endpoint).unwrap().iter().map(Address::authority).collect()
+    }
+
+    #[test]
+    fn endpoints() {
+        assert_eq!(authorities("https://a.example:7443"), ["a.example:7443"]);
+        assert_eq!(authorities("https://10.0.0.1:1/"), ["10.0.0.1:1"]);
+        assert_eq!(authorities("https://[::1]:9"), ["[::1]:9"]);
+        assert_eq!(parse("https://[::1]:9").unwrap()[0].host, "::1");
+        for (wrong, problem) in [
+            ("http://a:1", "the scheme must be https"),
+            ("a:1", "the scheme must be https"),
+            ("https://a", "the port is missing"),
+            ("https://a:1/x", "there must be nothing after the port"),
+            ("https://a:1/?x", "there must be nothing after the port"),
+            ("https://me@a:1", "there must be no user name"),
+            ("https://a:99999", "the port is missing"),
+            ("", "it cannot be parsed"),
+        ] {
+            let expected = TransportError::Endpoint { endpoint: wrong.into(), problem };
+            assert_eq!(parse(wrong), Err(expected.clone()));
+            assert_eq!(parse(&format!("https://good:1,{wrong}")), Err(expected));
+        }
+    }
+
+    #[test]
+    fn several_addresses_keep_their_order_and_have_a_limit() {
+        assert_eq!(authorities("https://b:2, https://a:1,https://c:3"), ["b:2", "a:1", "c:3"]);
+        assert_eq!(authorities(&["https://a:1"; MOST].join(",")).len(), MOST);
+        let error = parse(&["https://a:1"; MOST + 1].join(",")).unwrap_err().to_string();
+        assert!(error.contains(&format!("at most {MOST} addresses")), "{error}");
+    }
+}

@@ -1,0 +1,229 @@
+//! Noticing an aggregator that is frozen, or a line that is dead, while the connection stands.
+//!
+//! Any byte that arrives is a sign of life, so a slow download is none of that. The answer to a ping is not enough: on a
+//! slow line the ping waits behind the whole upload. So a node asks for a *pulse*, empty frames in its session. An
+//! aggregator that sends none gets the longer patience.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep};
+
+/// Bytes that are read at a time while a write waits.
+const PIECE: usize = 4 * 1024;
+/// Bytes that may be read so, and not be taken.
+const AHEAD: usize = 256 * 1024;
+
+/// What the connections to one aggregator have learnt about it. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Liveness(Arc<Learnt>);
+
+#[derive(Debug, Default)]
+struct Learnt {
+    has_pulse: AtomicBool,
+    silent: Mutex<Option<Place>>,
+}
+
+/// Where a connection leads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Place {
+    /// `host:port`.
+    pub(crate) authority: String,
+    /// Which of the host's addresses; a proxy does not tell.
+    pub(crate) peer: Option<SocketAddr>,
+}
+
+/// How long a silence may last.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Patience {
+    pub(crate) with_pulse: Duration,
+    pub(crate) without: Duration,
+}
+
+impl Liveness {
+    pub(crate) fn set_pulse(&self, has_pulse: bool) {
+        self.0.has_pulse.store(has_pulse, Ordering::Relaxed);
+    }
+
+    /// The place that fell silent, if no connection was made since.
+    pub(crate) fn silent(&self) -> Option<Place> {
+        self.0.silent.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_silent(&self, place: Option<Place>) {
+        *self.0.silent.lock().unwrap_or_else(PoisonError::into_inner) = place;
+    }
+}
+
+/// A stream that fails once nothing has arrived for too long.
+pub(crate) struct Watched<S> {
+    stream: S,
+    place: Place,
+    liveness: Liveness,
+    patience: Patience,
+    heard: Instant,
+    /// Set anew only when it rings: a read costs no timer.
+    alarm: Pin<Box<Sleep>>,
+    /// What was read while a write waited.
+    ahead: Vec<u8>,
+}
+
+impl<S: AsyncRead + Unpin> Watched<S> {
+    pub(crate) fn new(stream: S, place: Place, liveness: Liveness, patience: Patience) -> Self {
+        let alarm = Box::pin(tokio::time::sleep(Duration::ZERO));
+        Self { stream, place, liveness, patience, heard: Instant::now(), alarm, ahead: Vec::new() }
+    }
+
+    /// Ready once the silence has lasted too long.
+    fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+        loop {
+            ready!(self.alarm.as_mut().poll(cx));
+            let Patience { with_pulse, without } = self.patience;
+            let has_pulse = self.liveness.0.has_pulse.load(Ordering::Relaxed);
+            let limit = if has_pulse { with_pulse } else { without };
+            let left = limit.saturating_sub(self.heard.elapsed());
+            if left.is_zero() {
+                let text = format!("{}: no sign of life for {limit:?}", self.place.authority);
+                if self.liveness.silent().as_ref() != Some(&self.place) {
+                    tracing::warn!("{text}; the aggregator is frozen, or the line is dead");
+                    self.liveness.set_silent(Some(self.place.clone()));
+                }
+                return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));
+            }
+            // A pulse may be agreed on meanwhile.
+            self.alarm.as_mut().reset(Instant::now() + left.min(with_pulse / 4));
+        }
+    }
+
+    /// Watches a write that waits. HTTP/2 may read nothing until it is through, so this listens in its place.
+    fn written(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        if written.is_ready() {
+            return written;
+        }
+        if self.heard.elapsed() >= self.patience.with_pulse / 4 {
+            let mut piece = [0; PIECE];
+            while self.ahead.len() < AHEAD {
+                let mut buf = ReadBuf::new(&mut piece);
+                if Pin::new(&mut self.stream).poll_read(cx, &mut buf)?.is_pending()
+                    || buf.filled().is_empty()
+                {
+                    break;
+                }
+                self.ahead.extend_from_slice(buf.filled());
+                self.heard = Instant::now();
+                // For whoever waits to read.
+                cx.waker().wake_by_ref();
+            }
+        }
+        self.poll_silence(cx).map(Err)
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if !self.ahead.is_empty() {
+            let length = self.ahead.len().min(buf.remaining());
+            buf.put_slice(self.ahead.drain(..length).as_slice());
+            return Poll::Ready(Ok(()));
+        }
+        let read = Pin::new(&mut self.stream).poll_read(cx, buf);
+        if read.is_pending() {
+            return self.poll_silence(cx).map(Err);
+        }
+        self.heard = Instant::now();
+        read
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, buf);
+        self.written(cx, written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
+        self.written(cx, written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_millis(400);
+
+    /// Our end and theirs, of a line that holds 16 bytes.
+    fn line(liveness: &Liveness) -> (Watched<DuplexStream>, DuplexStream) {
+        let (ours, theirs) = duplex(16);
+        let place = Place { authority: "a:1".into(), peer: None };
+        let patience = Patience { with_pulse: LIMIT, without: Duration::from_secs(3600) };
+        (Watched::new(ours, place, liveness.clone(), patience), theirs)
+    }
+
+    #[tokio::test]
+    async fn only_an_aggregator_with_a_pulse_gets_the_short_patience() {
+        let liveness = Liveness::default();
+        let (mut ours, _theirs) = line(&liveness);
+        assert!(tokio::time::timeout(2 * LIMIT, ours.read_u8()).await.is_err());
+        assert_eq!(liveness.silent(), None);
+        liveness.set_pulse(true);
+        assert_eq!(ours.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!(liveness.silent().unwrap().authority, "a:1");
+    }
+
+    #[tokio::test]
+    async fn a_write_that_waits_hears_what_nobody_reads_and_ends_in_silence() {
+        let liveness = Liveness::default();
+        liveness.set_pulse(true);
+        let (mut ours, mut theirs) = line(&liveness);
+        let pulses = async {
+            for byte in 0..12 {
+                theirs.write_u8(byte).await.unwrap();
+                tokio::time::sleep(LIMIT / 6).await;
+            }
+            theirs.read_exact(&mut [0; 32]).await.unwrap();
+        };
+        tokio::join!(async { ours.write_all(&[0; 32]).await.unwrap() }, pulses);
+        for byte in 0..12 {
+            assert_eq!(ours.read_u8().await.unwrap(), byte);
+        }
+        assert_eq!(ours.write_all(&[0; 32]).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
+}

@@ -1,0 +1,49 @@
+//! The node's end of a session, which asks for a pulse (`liveness.rs`) and keeps it from the caller.
+
+use tokio_stream::Stream;
+use tonic::transport::Channel;
+use tonic::{Request, Status, Streaming};
+use tributary_wire::v1::{NodeFrame, ServerFrame};
+
+use super::PULSE;
+use crate::client::ClientOptions;
+use crate::services::federation_client;
+
+/// Pulses that have to be missed before the aggregator counts as gone.
+const MISSED: u32 = 4;
+
+/// What the aggregator sends in a session.
+#[derive(Debug)]
+pub struct ServerFrames(Streaming<ServerFrame>);
+
+impl ServerFrames {
+    /// Opens a session over a channel that was made with these options.
+    ///
+    /// # Errors
+    /// The aggregator's refusal, or what ended the connection.
+    pub async fn open(
+        channel: Channel,
+        frames: impl Stream<Item = NodeFrame> + Send + 'static,
+        options: &ClientOptions,
+    ) -> Result<Self, Status> {
+        let millis = u64::try_from((options.silence_limit / MISSED).as_millis());
+        let mut request = Request::new(frames);
+        request.metadata_mut().insert(PULSE, millis.unwrap_or(u64::MAX).into());
+        let response = federation_client(channel).session(request).await?;
+        options.liveness.set_pulse(response.metadata().contains_key(PULSE));
+        Ok(Self(response.into_inner()))
+    }
+
+    /// The next frame; `None` once the aggregator has ended the call. Nothing is lost if the wait is given up.
+    ///
+    /// # Errors
+    /// Why the session is over.
+    pub async fn message(&mut self) -> Result<Option<ServerFrame>, Status> {
+        loop {
+            match self.0.message().await? {
+                Some(ServerFrame { frame: None }) => {}
+                next => return Ok(next),
+            }
+        }
+    }
+}

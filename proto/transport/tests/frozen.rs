@@ -1,0 +1,172 @@
+//! An aggregator with several addresses, behind one of which a process is frozen: it takes connections and stays mute.
+
+#![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
+
+use crate::common;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use common::*;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tributary_transport::*;
+use tributary_wire::session::{FromNode, Secagg, ToNode};
+use tributary_wire::v1::NodeFrame;
+
+const NAP: Duration = Duration::from_millis(20);
+const SILENCE: Duration = Duration::from_millis(1200);
+
+/// A way to the server.
+#[derive(Default)]
+struct Way {
+    connections: AtomicUsize,
+    /// So many of the first connections pass nothing.
+    frozen: AtomicUsize,
+    /// Towards the server 4 kB pass in a nap.
+    is_slow: AtomicBool,
+}
+
+impl Way {
+    async fn to(world: &World) -> (Arc<Self>, SocketAddr) {
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+        let (way, address) = (Arc::new(Self::default()), listener.local_addr().unwrap());
+        let (shared, port) = (way.clone(), world.port);
+        tokio::spawn(async move {
+            while let Ok((near, _)) = listener.accept().await {
+                let number = shared.connections.fetch_add(1, SeqCst);
+                let far = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+                let ((from_near, to_near), (from_far, to_far)) =
+                    (near.into_split(), far.into_split());
+                tokio::spawn(shared.clone().pass(from_near, to_far, number, true));
+                tokio::spawn(shared.clone().pass(from_far, to_near, number, false));
+            }
+        });
+        (way, address)
+    }
+
+    async fn pass(
+        self: Arc<Self>,
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+        number: usize,
+        is_upwards: bool,
+    ) {
+        let mut piece = vec![0; 4096];
+        while let Ok(length @ 1..) = from.read(&mut piece).await {
+            if number < self.frozen.load(SeqCst) {
+                std::future::pending::<()>().await;
+            }
+            if is_upwards && self.is_slow.load(SeqCst) {
+                sleep(NAP).await;
+            }
+            if to.write_all(&piece[..length]).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Nothing but the watch for silence ends a wait.
+fn options() -> ClientOptions {
+    ClientOptions { handshake_timeout: HOUR, silence_limit: SILENCE, ..ClientOptions::default() }
+}
+
+/// A session that is past its welcome.
+async fn session(
+    world: &World,
+    endpoint: &str,
+    options: &ClientOptions,
+) -> (mpsc::Sender<NodeFrame>, ServerFrames) {
+    let channel = timeout(SOON, connect(endpoint, &world.node("north"), options)).await;
+    let (to_server, frames) = mpsc::channel(4);
+    let frames = ReceiverStream::new(frames);
+    let mut answers = ServerFrames::open(channel.unwrap().unwrap(), frames, options).await.unwrap();
+    assert!(answers.message().await.unwrap().is_some());
+    (to_server, answers)
+}
+
+#[tokio::test]
+async fn an_address_that_accepts_and_stays_mute_is_passed_over() {
+    let world = World::start().await;
+    let mute = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+    let mute = mute.local_addr().unwrap();
+    session(&world, &format!("https://{mute},{}", world.endpoint), &options()).await;
+    let endpoint = format!("https://{mute},https://localhost:{}", world.port);
+    let options = options();
+    let enrolling = connect_for_enrolment(&endpoint, world.ca.fingerprint(), &options);
+    timeout(SOON, enrolling).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn an_error_names_every_address_unless_one_of_them_knows_better() {
+    let world = World::start().await;
+    let mute = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+    let mute = mute.local_addr().unwrap();
+    let deserted = TcpListener::bind(("127.0.0.1", 0)).await.unwrap().local_addr().unwrap();
+    let options = ClientOptions { handshake_timeout: 10 * NAP, ..ClientOptions::default() };
+    let endpoint = format!("https://{mute},https://{deserted}");
+    let error = connect(&endpoint, &world.node("north"), &options).await.unwrap_err();
+    let text = error.to_string();
+    assert!(error.is_transient() && text.contains(&format!("{mute}: the TLS handshake")), "{text}");
+    assert!(text.contains(&format!("{deserted}: connection refused")), "{text}");
+    // Another federation's server is no reason to stay away from one's own.
+    let (other, north) = (World::start().await, world.node("north"));
+    let options = ClientOptions::default();
+    let endpoint = format!("https://{deserted},{}", other.endpoint);
+    let error = connect(&endpoint, &north, &options).await.unwrap_err();
+    assert_eq!(error, TransportError::ForeignServer { endpoint: other.address() });
+    connect(&format!("{endpoint},{}", world.endpoint), &north, &options).await.unwrap();
+}
+
+#[tokio::test]
+async fn after_a_silence_the_other_address_comes_first() {
+    let world = World::start().await;
+    let ((first, one), (second, other)) = (Way::to(&world).await, Way::to(&world).await);
+    let (endpoint, options) = (format!("https://{one},https://{other}"), options());
+    second.frozen.store(usize::MAX, SeqCst);
+    let (_to_server, mut answers) = session(&world, &endpoint, &options).await;
+    assert!(timeout(2 * SILENCE, answers.message()).await.is_err(), "idle is not silent");
+    second.frozen.store(0, SeqCst);
+    let before = second.connections.load(SeqCst);
+    // The connection that stands, and no later one: the first address would win again.
+    first.frozen.store(1, SeqCst);
+    timeout(SOON, answers.message()).await.unwrap().unwrap_err();
+    session(&world, &endpoint, &options).await;
+    assert!(second.connections.load(SeqCst) > before);
+}
+
+#[tokio::test]
+async fn a_balancer_that_leads_to_the_frozen_process_again_is_asked_once_more() {
+    let world = World::start().await;
+    let (way, address) = Way::to(&world).await;
+    let (endpoint, options) = (format!("https://{address}"), options());
+    let (to_server, mut answers) = session(&world, &endpoint, &options).await;
+    way.frozen.store(2, SeqCst);
+    // In the middle of an upload.
+    to_server.send(upload(3_000_000)).await.unwrap();
+    timeout(SOON, answers.message()).await.unwrap().unwrap_err();
+    session(&world, &endpoint, &options).await;
+    assert!(way.connections.load(SeqCst) >= 3);
+}
+
+#[tokio::test]
+async fn an_upload_that_takes_longer_than_any_silence_is_not_cut_off() {
+    let world = World::start().await;
+    let (way, address) = Way::to(&world).await;
+    let (to_server, mut answers) = session(&world, &format!("https://{address}"), &options()).await;
+    way.is_slow.store(true, SeqCst);
+    // At least 3 s, in which no ping gets through.
+    to_server.send(upload(150 * 4096)).await.unwrap();
+    let echo = answers.message().await.unwrap().unwrap();
+    assert!(matches!(ToNode::try_from(echo), Ok(ToNode::Secagg(_))));
+}
+
+fn upload(bytes: usize) -> NodeFrame {
+    FromNode::Secagg(Secagg { job: [1; 32], frame: vec![7; bytes].into() }).into()
+}
