@@ -39,7 +39,7 @@ pub use clip::{add_clipped, clip_factor, clip_in_place, norm_upper, summation_er
 pub use error::DpError;
 pub use lanes::{from_lanes, from_narrow_lanes, to_lanes, to_narrow_lanes};
 pub use mechanism::{
-    Compact, Grid, NoiseScope, PlainRelease, Release, ReleaseParameters, discrete_sum_tau,
+    Compact, Encoding, Grid, Mechanism, NoiseScope, Release, ReleaseParameters, discrete_sum_tau,
     sampled_at_most,
 };
 pub use noise::{DiscreteGaussian, PreparedNoise, total_variation_bound};

@@ -129,14 +129,14 @@ impl PlanReport {
         let sent = if sends_sums { main.vector_len as usize } else { d };
         let noise = |operation: &OperationPlan| {
             let divisor = if operation.operation.trains() { plan.batch } else { 1.0 };
-            operation.release.as_ref().map(|release| NoiseReport {
+            operation.release().map(|release| NoiseReport {
                 noise_multiplier: release.parameters.noise_multiplier,
                 sigma_local: release.sigma_local,
                 sigma_average: release.sigma_local * f64::from(t.n).sqrt()
                     / (release.scale * divisor),
                 scale: release.scale,
                 sensitivity: release.sensitivity,
-                sampling_rate: operation.sampling_rate,
+                sampling_rate: operation.sampling_rate(),
             })
         };
         let against = |adversary: Adversary| {

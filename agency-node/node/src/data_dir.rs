@@ -199,7 +199,7 @@ impl DataDir {
                 .collect::<BTreeMap<_, _>>(),
             trainers,
             threads,
-            steady: true,
+            constant_time: true,
             simulated: false,
             randomness: Box::new(|| SecretRng::from_os().map_err(|e| e.to_string())),
         })
@@ -308,7 +308,7 @@ mod tests {
         let mut rng = SecretRng::danger_deterministic([1; 32]);
         let mut ask = |hidden: &[String]| {
             let job = crate::fixtures::questions::job();
-            let grid = job.plan().main().release.as_ref().unwrap().grid().unwrap();
+            let grid = job.plan().main().release().unwrap().grid().unwrap();
             let sums = (source.count)(job.spec().query.as_ref().unwrap(), hidden, grid, &mut rng);
             sums.map(|sums| {
                 sums.iter().step_by(3).map(|sum| sum / grid.steps()).collect::<Vec<_>>()

@@ -102,25 +102,6 @@ impl Target {
         matches!(self.kind, Kind::Binary | Kind::Classes(_))
     }
 
-    /// Largest L2 norm that a [bounded](Target::bounded) gradient of one record has: p - y of two values, and of several at
-    /// most `sqrt 2`, where one is predicted for certain and another is right.
-    #[must_use]
-    pub fn gradient_norm(&self) -> f64 {
-        if matches!(self.kind, Kind::Classes(_)) { std::f64::consts::SQRT_2 } else { 1.0 }
-    }
-
-    /// Largest L2 norm that the curvature of one record has. Of several classes `sum p^2 (1-p)^2` is at most 4/27, since
-    /// `p (1-p)^2` is, and the p add up to 1.
-    #[must_use]
-    pub fn curvature_norm(&self) -> f64 {
-        match self.kind {
-            Kind::Binary => 0.25,
-            Kind::Number => f64::from(1.0 / self.reach()),
-            Kind::Classes(_) => (4.0_f64 / 27.0).sqrt(),
-            Kind::Count | Kind::Event => 1.0,
-        }
-    }
-
     /// Replaces a record's outputs with the gradient of its loss by them; NaN where the label is none, or an output is not
     /// finite.
     pub fn gradient(&self, outputs: &mut [f32], label: &[f32]) {
@@ -283,6 +264,23 @@ mod tests {
         }
     }
 
+    /// Largest L2 norm of one record's bounded gradient: p - y of two values, and of several at most `sqrt 2`, where one
+    /// is predicted for certain and another is right.
+    fn gradient_norm(target: &Target) -> f64 {
+        if matches!(target.kind, Kind::Classes(_)) { std::f64::consts::SQRT_2 } else { 1.0 }
+    }
+
+    /// Largest L2 norm of one record's curvature. Of several classes `sum p^2 (1-p)^2` is at most 4/27, since
+    /// `p (1-p)^2` is, and the p add up to 1.
+    fn curvature_norm(target: &Target) -> f64 {
+        match target.kind {
+            Kind::Binary => 0.25,
+            Kind::Number => f64::from(1.0 / target.reach()),
+            Kind::Classes(_) => (4.0_f64 / 27.0).sqrt(),
+            Kind::Count | Kind::Event => 1.0,
+        }
+    }
+
     #[test]
     fn no_record_adds_more_than_the_bounds_say() {
         for (target, mut labels) in all() {
@@ -302,9 +300,9 @@ mod tests {
                         f(&target, &mut values, label);
                         values.iter().map(|v| f64::from(*v).powi(2)).sum::<f64>().sqrt()
                     };
-                    assert!(norm(Target::gradient) <= target.gradient_norm() + 1e-6, "{target:?}");
+                    assert!(norm(Target::gradient) <= gradient_norm(&target) + 1e-6, "{target:?}");
                     assert!(
-                        norm(Target::curvature) <= target.curvature_norm() + 1e-6,
+                        norm(Target::curvature) <= curvature_norm(&target) + 1e-6,
                         "{target:?}"
                     );
                 }

@@ -242,7 +242,7 @@ impl Step<'_> {
     fn lanes(&self, sum: &[u8]) -> Result<Lanes, String> {
         let operation = self.operation()?;
         operation.unpack(sum).ok_or_else(|| {
-            let (length, bits) = (operation.vector_len, operation.lane_bits);
+            let (length, bits) = (operation.vector_len, operation.lane_bits());
             format!("the sum's {} bytes are not {length} lanes of {bits} bits", sum.len())
         })
     }

@@ -101,7 +101,7 @@ pub async fn submit(
              sums of at least {} agencies",
             epsilon.epsilon,
             epsilon.delta,
-            plan.main().release.as_ref().map_or(0.0, |r| r.parameters.noise_multiplier),
+            plan.main().release().map_or(0.0, |r| r.parameters.noise_multiplier),
             plan.rounds,
             plan.thresholds.u_min
         ));

@@ -73,7 +73,7 @@ mod tests {
         let ResourceEstimate { memory, disk } =
             ResourceEstimate::of(plan, &job.spec().training, uploads);
         let vectors = f64::from(plan.rounds + 2) + uploads.get() as f64;
-        let sums = vectors * f64::from(plan.main().lane_bits) / 8.0;
+        let sums = vectors * f64::from(plan.main().lane_bits()) / 8.0;
         let memory = (memory as f64 / parameters).round() as u64;
         (memory, (disk as f64 / parameters - sums).round() as u64)
     }

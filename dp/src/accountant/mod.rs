@@ -12,7 +12,6 @@ pub(crate) mod functions;
 mod gaussian;
 mod log_binomial;
 mod orders;
-mod other;
 mod pld;
 mod solve;
 
@@ -21,7 +20,6 @@ pub use convert::{Epsilon, epsilon};
 pub use curve::RdpCurve;
 pub use gaussian::{discrete_correction, subsampled_gaussian};
 pub use orders::{ORDERS, orders};
-pub use other::{laplace, sampled_without_replacement, tree_aggregation, zero_concentrated};
 pub use pld::{
     GaussianLimit, LossMechanism, PLD_LABEL, Price, SampledNoise, WholeLoss, pld_epsilon,
 };

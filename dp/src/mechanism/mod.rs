@@ -3,16 +3,16 @@
 
 mod bits;
 mod compact;
+mod encoding;
 mod exact;
 mod parameters;
-mod plain;
 mod release;
 mod tau;
 
 pub use compact::{Compact, sampled_at_most};
+pub use encoding::{Encoding, Mechanism};
 pub use exact::Grid;
 pub use parameters::{NoiseScope, ReleaseParameters};
-pub use plain::PlainRelease;
 pub use release::Release;
 pub use tau::discrete_sum_tau;
 

@@ -73,7 +73,7 @@ impl Release {
     /// The clamp is the smaller of what a batch can reach at most (`s C (1 + eta)
     /// max_units_per_node`) and of the largest L with `n L + kappa sigma_local sqrt(n) < 2^31`,
     /// `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case nothing is ever clamped; in the second
-    /// [`Release::units_before_clamp`] says how many units it takes. A clamp below both would trade
+    /// it takes `L / (s C)` units that point along one coordinate. A clamp below both would trade
     /// truth for bandwidth, and how much can only be said by looking at data; so lanes are narrow
     /// exactly where `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a
     /// generous cap. In compact encoding the first is `kappa s C (1 + eta) m / sqrt(block)`, m the most
@@ -224,13 +224,6 @@ impl Release {
         let kept = (1.0 - ROUNDED / variance).sqrt() * (1.0 - SLACK);
         let noise_multiplier = self.noise_multiplier_with(honest)? * kept;
         Ok(SampledNoise { sampling_rate: self.parameters.sampling_rate, noise_multiplier })
-    }
-
-    /// How many clipped units, all pointing along one coordinate, a node's sum may hold before it is
-    /// clamped. At least `max_units_per_node` if no batch is ever clamped. In compact encoding nothing
-    /// stays in one coordinate, and the number says little.
-    pub fn units_before_clamp(&self) -> f64 {
-        self.clamp as f64 / (self.scale * self.parameters.clip_norm)
     }
 
     /// The sampler of one node's noise share. Building it takes milliseconds: keep it for the job.

@@ -65,7 +65,8 @@ fn continuous_noise_is_a_little_less_than_the_discrete() {
 fn clamp_is_as_large_as_useful() {
     let small = ReleaseParameters { max_units_per_node: 100, ..parameters() };
     let release = Release::derive(&small).unwrap();
-    assert!(release.units_before_clamp() >= 100.0 && release.units_before_clamp() < 100.1);
+    let units = release.clamp as f64 / (release.scale * small.clip_norm);
+    assert!((100.0..100.1).contains(&units), "{units}");
     let large = ReleaseParameters { max_units_per_node: 1 << 26, ..parameters() };
     let release = Release::derive(&large).unwrap();
     let beyond = 20.0 * (release.clamp + 1) as f64 + release.noise_tail;

@@ -40,7 +40,7 @@ const SHARES: [(Operation, f64); 5] = [
 /// What is said of a round to whose first value every agency adds as much as it can, or nothing.
 fn said(operation: &OperationPlan, agencies: usize, is_full: bool) -> Option<String> {
     let mut sum = vec![0; operation.vector_len as usize];
-    sum[0] = if is_full { agencies as i64 * operation.clamp } else { 0 };
+    sum[0] = if is_full { agencies as i64 * operation.clamp() } else { 0 };
     operation.cut_off(&operation.to_lanes(&sum))
 }
 
@@ -75,7 +75,7 @@ fn jobs_that_protect_agencies_or_nothing_need_no_other_version() {
         let plan = plan(&spec, records, Version::NEWEST_WITH_GROUPS);
         for planned in SHARES.map(|(kind, _)| plan.of(kind).unwrap()) {
             let kind = planned.operation;
-            assert!(planned.clamp as f64 >= planned.scale * most, "{mode:?}: {kind:?}");
+            assert!(planned.clamp() as f64 >= planned.scale() * most, "{mode:?}: {kind:?}");
             assert_eq!(said(planned, 2000, true), None, "{mode:?}: {kind:?}");
         }
         let newest = Version::newest_for(&spec, &[records; 2000], false);
@@ -135,11 +135,11 @@ proptest! {
         let plan = plan(&spec, records, Version::WITH_ROOM);
         for (kind, share) in SHARES {
             let planned = plan.of(kind).unwrap();
-            let mean = share * planned.sampling_rate * records as f64;
+            let mean = share * planned.sampling_rate() * records as f64;
             // A person's records come together, up to the norm.
-            let each = if persons { planned.clip_norm } else { 1.0 };
+            let each = if persons { planned.clip_norm() } else { 1.0 };
             let most = (mean + 6.0 * (each * mean).sqrt()).min(records as f64);
-            let room = planned.clamp as f64 / planned.scale;
+            let room = planned.clamp() as f64 / planned.scale();
             prop_assert!(room >= most, "{kind:?}: {room} for {most}");
             prop_assert_eq!(said(planned, agencies, true), None);
         }

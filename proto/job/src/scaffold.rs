@@ -161,7 +161,7 @@ pub(crate) mod tests {
         state.completed = 1;
         state.control.as_mut().unwrap()[..2].fill(0.5);
         assert_eq!(plan.operation(1).unwrap().operation, Operation::Training);
-        let units = (plan.main().scale * 5.0 * 7.5) as i64;
+        let units = (plan.main().scale() * 5.0 * 7.5) as i64;
         let mut sum = vec![0; d];
         sum[0] = units;
         let next = job.apply(&state, &sum, 3).unwrap();

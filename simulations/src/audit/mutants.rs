@@ -138,7 +138,7 @@ impl Broken {
         noise: Seed,
         repeat: bool,
     ) -> Result<Lanes, SimulationError> {
-        let operation = OperationPlan { release: None, ..call.operation.clone() };
+        let operation = call.operation.without_noise();
         let bare = Call { operation: &operation, noise: None, seed: vector, ..*call };
         let lanes = self.pipeline.vector(&bare, trainer)?;
         let Some(sampler) = call.noise else { return Ok(lanes) };
@@ -168,7 +168,7 @@ impl Broken {
         let draw = SecretRng::danger_deterministic(key).next_u64() >> 11;
         let draw = draw as f64 / (1_u64 << 53) as f64;
         let plain = OperationPlan { rotation_key: None, ..call.operation.clone() };
-        let fault = Fault::Together(call.operation.scale, rotation, draw);
+        let fault = Fault::Together(call.operation.scale(), rotation, draw);
         self.with_trainer(&Call { operation: &plain, ..*call }, trainer, fault)
     }
 
@@ -194,18 +194,22 @@ impl Mechanism for Broken {
         trainer: &mut dyn Trainer,
     ) -> Result<Lanes, SimulationError> {
         let seed = call.seed;
-        let all = OperationPlan { sampling_rate: 1.0, ..call.operation.clone() };
+        let mut all = call.operation.clone();
+        match &mut all.mechanism {
+            tributary_dp::Mechanism::Private(release) => release.parameters.sampling_rate = 1.0,
+            tributary_dp::Mechanism::Plain(encoding) => encoding.sampling_rate = 1.0,
+        }
         let everybody = Call { operation: &all, ..*call };
-        let scale = call.operation.scale;
+        let scale = call.operation.scale();
         match self.mutant {
             Mutant::ShareMissing if seed.node == 0 => {
-                let operation = OperationPlan { release: None, ..call.operation.clone() };
+                let operation = call.operation.without_noise();
                 let bare = Call { operation: &operation, noise: None, ..*call };
                 self.pipeline.vector(&bare, trainer)
             }
             Mutant::ShareMissing => self.pipeline.vector(call, trainer),
             Mutant::SharesTooSmall => {
-                let honest = call.operation.release.as_ref().map_or(1, |r| r.honest_survivors);
+                let honest = call.operation.release().map_or(1, |r| r.honest_survivors);
                 self.with_sigma(call, trainer, 1.0 / f64::from(honest).sqrt())
             }
             Mutant::HalfSigma => self.with_sigma(call, trainer, 0.5),
@@ -227,7 +231,7 @@ impl Mechanism for Broken {
             }
             Mutant::AlwaysIn => self.pipeline.vector(&everybody, trainer),
             Mutant::FixedSize => {
-                let size = call.operation.sampling_rate * call.data.len() as f64;
+                let size = call.operation.sampling_rate() * call.data.len() as f64;
                 let key = Seed { world: seed.world + 99, ..seed }.key();
                 let fault = Fault::Draw(size.round() as usize, key);
                 self.with_trainer(&everybody, trainer, fault)
@@ -258,8 +262,8 @@ impl Mechanism for Broken {
             | Mutant::PersonsUnbounded
             | Mutant::PartsMixed => self.pipeline.vector(call, trainer),
             Mutant::RoundingUncounted => {
-                let reach = scale * call.operation.clip_norm;
-                let planned = call.operation.release.as_ref().map_or(reach, |r| r.sensitivity);
+                let reach = scale * call.operation.clip_norm();
+                let planned = call.operation.release().map_or(reach, |r| r.sensitivity);
                 self.with_sigma(call, trainer, reach / planned)
             }
         }

@@ -64,7 +64,7 @@ impl Runner<'_> {
         let mut moments = Moments::default();
         let worlds = self.releases(&mut setting, &pair, Stream::Full, "noise", &mut moments)?;
         checks.extend(noise_checks(&setting, &moments));
-        let clipped = norm(&gradient) / setting.operation.clip_norm;
+        let clipped = norm(&gradient) / setting.operation.clip_norm();
         self.epsilon(checks, "all-records", &setting, &worlds, clipped)
     }
 
@@ -78,7 +78,7 @@ impl Runner<'_> {
         let pair = neighbours(&setting, &canary, &[], &gradient)?;
         let mut unused = Moments::default();
         let worlds = self.releases(&mut setting, &pair, Stream::Sampled, "sampled", &mut unused)?;
-        let clipped = norm(&gradient) / setting.operation.clip_norm;
+        let clipped = norm(&gradient) / setting.operation.clip_norm();
         self.epsilon(checks, "sampled", &setting, &worlds, clipped)
     }
 
@@ -118,7 +118,7 @@ impl Runner<'_> {
         let mut rng = choices(self.seed, Stream::Rounding as u32);
         let records: Vec<_> = (0..COMPANY).map(|_| setting.extreme(&mut rng)).collect();
         let data = setting.dataset(&records)?;
-        let scale = setting.operation.scale;
+        let scale = setting.operation.scale();
         let exact = setting.clipped_sum(&data)?;
         let exact: Vec<f64> = setting.turned(&exact).iter().map(|s| s * scale).collect();
         let between = |exact: f64| (0.05..0.95).contains(&(exact - exact.floor()));
@@ -281,7 +281,7 @@ impl Runner<'_> {
             ));
             at_job = bound;
         }
-        let q = setting.operation.sampling_rate;
+        let q = setting.operation.sampling_rate();
         let mu = fitted(worlds) / q;
         checks.push(Check::estimate(
             format!("black-box.{name}.fit"),

@@ -127,7 +127,7 @@ fn table(setting: &Setting, node: usize, crowd: usize) -> Result<Dataset, Simula
 
 /// How far one record that sets an input moves its coordinate, in integer units, for every input.
 fn steps(setting: &mut Setting) -> Result<Vec<f64>, SimulationError> {
-    let (scale, clip) = (setting.operation.scale, setting.operation.clip_norm);
+    let (scale, clip) = (setting.operation.scale(), setting.operation.clip_norm());
     let mut steps = Vec::new();
     for input in 0..2 * NODES {
         let record = Record::of_laboratory(2 * NODES, input, 1.0, false);

@@ -72,7 +72,7 @@ impl Subject {
         }
         let job = job.settled(declared);
         let plan = Plan::expected(&job, declared, false).map_err(|e| settings(&e))?;
-        let release = plan.main().release.clone();
+        let release = plan.main().release().cloned();
         let release = release.ok_or_else(|| settings(&"the training release has no noise"))?;
         Ok(Self { job, declared: declared.to_vec(), trainer, release })
     }
@@ -172,7 +172,7 @@ impl Setting {
         let plan = Plan::expected(&job, declared, false).map_err(|e| settings(&e))?;
         let mut state = plan.initial_state(&job.training);
         state.normalisation.inverse_sd.fill(EXTREME);
-        let release = plan.main().release.clone();
+        let release = plan.main().release().cloned();
         let release = release.ok_or_else(|| settings(&"the training release has no noise"))?;
         let model = trainers::make(trainer, (&job.model, &job.data), &Assets::none());
         Ok(Self {
@@ -215,7 +215,7 @@ impl Setting {
     #[must_use]
     pub fn reach(&self) -> f64 {
         let Self { operation, release, .. } = self;
-        let unit = operation.scale * operation.clip_norm;
+        let unit = operation.scale() * operation.clip_norm();
         let error = release.parameters.effective_float_error().unwrap_or_default();
         match release.parameters.compact {
             Some(_) => release.sensitivity.min(unit * (1.0 + error)),
@@ -246,7 +246,7 @@ impl Setting {
     /// Leaves the noise off, to look at what happens before it.
     #[must_use]
     pub fn without_noise(mut self) -> Self {
-        self.operation.release = None;
+        self.operation = self.operation.without_noise();
         self.noise = None;
         self
     }
@@ -305,7 +305,7 @@ impl Setting {
     /// # Errors
     /// From the trainer.
     pub fn clipped_sum(&mut self, data: &Dataset) -> Result<Vec<f64>, SimulationError> {
-        let clip = self.operation.clip_norm;
+        let clip = self.operation.clip_norm();
         self.over_all(data, |trainer, parameters, batch| {
             Ok(trainer.clipped_gradient_sum(parameters, batch, clip)?.sum)
         })

@@ -221,7 +221,7 @@ impl Runner<'_> {
             run.backdoor_success =
                 measure(state.released(), &state.normalisation, &triggered)?.accuracy;
         }
-        let release = plan.main().release.as_ref();
+        let release = plan.main().release();
         (run.target, run.epsilon, run.curve) = (privacy.epsilon, trained.epsilon, curve);
         run.noise_multiplier = release.map(|release| release.parameters.noise_multiplier);
         (run.rounds, run.momentum) = (training.rounds, training.momentum);

@@ -195,7 +195,7 @@ impl VirtualNode {
                 NewTrainer::Made(trainers::make(trainer, (model, data), &assets))
             }),
             threads: std::num::NonZeroUsize::MIN,
-            steady: false,
+            constant_time: false,
             simulated: true,
             randomness: Box::new(move || {
                 // The count goes on over restarts: noise is never drawn twice.

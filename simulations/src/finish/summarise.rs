@@ -125,11 +125,7 @@ pub(super) fn summarise(
             })
             .collect(),
         epsilon_by_round: epsilon_by_round(record, plan).map_err(refuse)?,
-        noise_multiplier: plan
-            .main()
-            .release
-            .as_ref()
-            .map(|release| release.parameters.noise_multiplier),
+        noise_multiplier: plan.main().release().map(|release| release.parameters.noise_multiplier),
         sampling_rate: spec.privacy.sampling_rate,
         clip_norm: spec.privacy.clip_norm,
         parameters: plan.whole().total() as u64,

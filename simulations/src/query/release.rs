@@ -37,6 +37,6 @@ pub(super) fn release(
     let job = JobSpec::question(spec.clone(), "table", &names, DELTA);
     let job = job.map_err(|e| settings(e.to_string()))?;
     let plan = Plan::expected(&job, &declared, false).map_err(|e| settings(e.to_string()))?;
-    let release = plan.main().release.clone();
+    let release = plan.main().release().cloned();
     release.ok_or_else(|| settings("a question without noise has no release".to_owned()))
 }

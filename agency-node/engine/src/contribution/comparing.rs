@@ -61,7 +61,7 @@ pub(super) fn sum(
                     let of_unit = records.by_ref().take(length as usize);
                     of_unit.for_each(|record| add(&record, &mut own));
                     own.iter_mut().for_each(|value| *value /= f64::from(length.max(1)));
-                    tributary_dp::add_clipped(&own, operation.clip_norm, &mut sum)
+                    tributary_dp::add_clipped(&own, operation.clip_norm(), &mut sum)
                         .map_err(|e| e.to_string())?;
                 }
             }

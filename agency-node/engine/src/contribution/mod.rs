@@ -38,7 +38,7 @@ pub(crate) trait Contribution {
 
     /// Rows whose gradients each attempt computes at an agency with so many, whatever is drawn; 0 if how long it takes
     /// shows no sample.
-    fn steady_rows(&self, _: &JobSpec, _: &OperationPlan, _table: u64) -> usize {
+    fn constant_time_rows(&self, _: &JobSpec, _: &OperationPlan, _table: u64) -> usize {
         0
     }
 }
@@ -170,10 +170,10 @@ pub(crate) fn vector(
     noise: Option<PreparedNoise>,
     rng: &mut SecretRng,
 ) -> Result<Vector, String> {
-    if operation.release.is_some() && noise.is_none() {
+    if operation.release().is_some() && noise.is_none() {
         return Err("a private release without its noise".into());
     }
-    if operation.release.is_some() && operation.local_steps.is_some() {
+    if operation.release().is_some() && operation.local_steps.is_some() {
         return Err(
             "a private release with control variates, in which its noise would add up".into()
         );
@@ -182,7 +182,7 @@ pub(crate) fn vector(
     let whole = personal::whole(operation, state, client_state)?;
     // A table with persons leaves out what is beyond a person's maximum; one record more could push
     // another one out, which a release that protects single records does not cover.
-    if operation.release.is_some() && operation.unit == Unit::Record && data.persons().is_some() {
+    if operation.release().is_some() && operation.unit == Unit::Record && data.persons().is_some() {
         return Err("the job names persons, but its release protects single records".into());
     }
     let persons = groups_of(operation, data)?;
@@ -190,7 +190,7 @@ pub(crate) fn vector(
     // is twice what the noise covers. So a private sum has all units that a node may hold, which the
     // rounding bound covers; beyond the declared count the clamp or the lanes may bite, which costs
     // truth and not privacy. Without noise the lanes alone decide.
-    let most = match operation.release {
+    let most = match operation.release() {
         Some(_) => data.most_records(),
         None => operation.max_records.min(data.most_records()),
     };
@@ -216,9 +216,9 @@ pub(crate) fn vector(
         rotation.forward(&mut values);
     }
     let scale = operation.scale_at(state);
-    let mut integers = tributary_dp::quantise(&values, scale, operation.clamp, rng);
-    if let Some(unit) = operation.count_scale {
-        integers.extend(tributary_dp::quantise(&[count], unit, operation.clamp, rng));
+    let mut integers = tributary_dp::quantise(&values, scale, operation.clamp(), rng);
+    if let Some(unit) = operation.count_scale() {
+        integers.extend(tributary_dp::quantise(&[count], unit, operation.clamp(), rng));
     }
     if integers.len() != operation.vector_len as usize {
         let (found, planned) = (integers.len(), operation.vector_len);
@@ -239,7 +239,7 @@ impl<'a> RoundInput<'a> {
 
     /// The units of this attempt, each drawn by itself.
     fn sample(&mut self) -> Result<Vec<u32>, String> {
-        let rate = self.operation.sampling_rate;
+        let rate = self.operation.sampling_rate();
         let drawn = tributary_dp::poisson_sample(self.units, rate, self.rng);
         Ok(self.own_part(drawn.map_err(|e| e.to_string())?))
     }
@@ -254,8 +254,8 @@ impl<'a> RoundInput<'a> {
             Part::Trained => units.retain(|unit| !self.is_held_out(*unit)),
             Part::HeldOut => units.retain(|unit| self.is_held_out(*unit)),
         }
-        let OperationPlan { release, unit, version, holdout, .. } = self.operation;
-        let counts = release.is_some() && version.tells_parts_apart() && *holdout > 0.0;
+        let OperationPlan { mechanism, unit, version, holdout, .. } = self.operation;
+        let counts = mechanism.release().is_some() && version.tells_parts_apart() && *holdout > 0.0;
         if counts && *unit == Unit::Record {
             self.data.sort_by_content(&mut units);
         }
@@ -282,7 +282,9 @@ pub(crate) fn groups_of<'a>(
     data: &'a Dataset,
 ) -> Result<Option<&'a Persons>, String> {
     match (operation.unit, data.persons()) {
-        (Unit::Record, _) if operation.release.is_some() && operation.version.protects_texts() => {
+        (Unit::Record, _)
+            if operation.release().is_some() && operation.version.protects_texts() =>
+        {
             Ok(data.texts())
         }
         (Unit::Record | Unit::Silo, _) => Ok(None),

@@ -32,7 +32,7 @@ pub(crate) fn counted(
     sums: &[i64],
     noise: Option<PreparedNoise>,
 ) -> Result<Lanes, String> {
-    let (Some(release), Some(noise)) = (&operation.release, noise) else {
+    let (Some(release), Some(noise)) = (operation.release(), noise) else {
         return Err("a private release without its noise".into());
     };
     if sums.len() != operation.vector_len as usize {
@@ -56,7 +56,7 @@ mod tests {
     fn what_leaves_is_clamped_and_has_noise_that_is_drawn_each_time() {
         let job = questions::job();
         let operation = job.plan().main();
-        let release = operation.release.as_ref().unwrap();
+        let release = operation.release().unwrap();
         let mut rng = SecretRng::danger_deterministic([5; 32]);
         let sampler = release.sampler().unwrap();
         let length = operation.vector_len as usize;

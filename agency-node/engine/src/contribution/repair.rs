@@ -53,7 +53,6 @@ mod tests {
     use crate::contribution::gradients::Group;
     use crate::contribution::{Attempt, make};
     use crate::fixtures::groups::{Table, data, federation, job};
-    use tributary_job::OperationPlan;
     use tributary_training::ReferenceTrainer;
 
     /// In the table nine of ten women are negative and nine of ten men positive: 0.505 of the records stay.
@@ -64,7 +63,7 @@ mod tests {
     fn samples_have_the_planned_rate() {
         let federation = federation(&job(REPAIR), [Table::Apart; 5]);
         let (job, data) = (&federation.job, data(&federation, 0));
-        let operation = OperationPlan { release: None, ..job.plan().main().clone() };
+        let operation = job.plan().main().without_noise();
         let mut trainer = ReferenceTrainer::new(&job.spec().model, 1, 1);
         let mut rng = SecretRng::danger_deterministic([6; 32]);
         let state = job.initial_state();

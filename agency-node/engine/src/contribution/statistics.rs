@@ -17,7 +17,7 @@ impl Contribution for Statistics {
         let mut chosen = ChosenUnits::default();
         let whole = if at.trainer.sums_tables() { groups(persons, &all) } else { Vec::new() };
         whole.iter().for_each(|group| chosen.add(&group.rows, group.lengths.as_deref()));
-        let counts = at.trainer.table_counts(data, &chosen, operation.clip_norm);
+        let counts = at.trainer.table_counts(data, &chosen, operation.clip_norm());
         if let Some(values) = counts.map_err(|e| e.to_string())? {
             return Ok(Sum { values, ..Sum::default() });
         }
@@ -25,7 +25,7 @@ impl Contribution for Statistics {
             None if operation.unit == Unit::Silo => mean(data.statistics_contribution(&all), units),
             None => data.statistics_contribution(&all),
             Some(_) => data
-                .statistics_contribution_of_persons(&all, operation.clip_norm)
+                .statistics_contribution_of_persons(&all, operation.clip_norm())
                 .map_err(|e| e.to_string())?,
         };
         Ok(Sum { values, ..Sum::default() })

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fixtures::{Federation, JOB};
-use tributary_dp::{DiscreteGaussian, NoiseScope, Release, ReleaseParameters};
+use tributary_dp::{DiscreteGaussian, Encoding, Mechanism, NoiseScope, Release, ReleaseParameters};
 use tributary_job::family;
 use tributary_job::plan::{FLOAT_ERROR, MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
 use tributary_job::spec::{
@@ -67,20 +67,23 @@ impl Trainer for Watched {
     }
 }
 
+const PLAIN: Encoding = Encoding {
+    sampling_rate: 1.0,
+    clip_norm: 0.5,
+    scale: 1000.0,
+    count_scale: None,
+    clamp: 1 << 30,
+    lane_bits: 32,
+};
+
 fn operation(layout: &ParameterLayout) -> OperationPlan {
     OperationPlan {
         operation: Operation::Training,
         vector_len: layout.total() as u32,
-        clip_norm: 0.5,
-        scale: 1000.0,
-        count_scale: None,
-        clamp: 1 << 30,
-        lane_bits: 32,
+        mechanism: Mechanism::Plain(PLAIN),
         max_records: MAX_RECORDS_PER_NODE,
-        sampling_rate: 1.0,
         unit: Unit::Record,
         local: None,
-        release: None,
         room: None,
         rotation_key: None,
         attempts: 1,
@@ -110,7 +113,7 @@ fn a_text_is_clipped_as_one_whatever_its_length() {
     assert_eq!(group.lengths, Some(vec![data.len() as u32 - 1, 1]));
     assert!(data.len() > 2);
     let first = OperationPlan { version: Version::new(1).unwrap(), ..private.clone() };
-    let exact = OperationPlan { release: None, ..private };
+    let exact = private.without_noise();
     assert!(
         groups_of(&first, &data).unwrap().is_none() && groups_of(&exact, &data).unwrap().is_none()
     );
@@ -169,7 +172,10 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![3] });
     let layout = ParameterLayout::of(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
-    let operation = OperationPlan { clip_norm: 1e-3, ..operation(&layout) };
+    let operation = OperationPlan {
+        mechanism: Mechanism::Plain(Encoding { clip_norm: 1e-3, ..PLAIN }),
+        ..operation(&layout)
+    };
     let mut trainer = Watched(ReferenceTrainer::new(&model, 1, 1), Vec::new());
     let all: Vec<u32> = (0..600).collect();
     let mut run = |sample: &[u32]| {
@@ -203,14 +209,14 @@ fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
     let statistics = OperationPlan {
         operation: Operation::Statistics,
         vector_len: 3,
-        clip_norm: 3f64.sqrt(),
+        mechanism: Mechanism::Plain(Encoding { clip_norm: 3f64.sqrt(), ..PLAIN }),
         ..operation(&layout)
     };
     let mut rng = SecretRng::danger_deterministic([1; 32]);
     let mut count = |unit, data: &Dataset, operation: &OperationPlan| {
         let operation = OperationPlan { unit, ..operation.clone() };
         let made = make((&operation, 0), data, &mut trainer, &state, None, None, &mut rng)?;
-        Ok::<_, String>(operation.from_lanes(&made.lanes)[0] as f64 / operation.scale)
+        Ok::<_, String>(operation.from_lanes(&made.lanes)[0] as f64 / operation.scale())
     };
     let records = count(Unit::Record, &data, &statistics).unwrap();
     assert!((records - data.len() as f64).abs() < 1.0);
@@ -249,13 +255,7 @@ fn a_release_for_single_records_refuses_a_table_that_leaves_out_rows_of_persons(
     });
     let release = release.unwrap();
     let noise = DiscreteGaussian::new(release.sigma_local).unwrap();
-    let operation = OperationPlan {
-        scale: release.scale,
-        clamp: release.clamp,
-        lane_bits: release.lane_bits,
-        release: Some(release),
-        ..operation(&layout)
-    };
+    let operation = OperationPlan { mechanism: Mechanism::Private(release), ..operation(&layout) };
     let mut rng = SecretRng::danger_deterministic([1; 32]);
     let mut run = |unit| {
         let operation = OperationPlan { unit, ..operation.clone() };
@@ -300,8 +300,7 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
     };
     let mut change = |local: LocalSpec, clip_norm: f64| {
         let operation = OperationPlan {
-            clip_norm,
-            scale: 1e6,
+            mechanism: Mechanism::Plain(Encoding { clip_norm, scale: 1e6, ..PLAIN }),
             unit: Unit::Silo,
             local: Some(local),
             ..operation(&layout)
@@ -309,7 +308,7 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
         let made =
             make((&operation, 0), &data, &mut trainer, &state, None, None, &mut rng).unwrap();
         let sum = operation.from_lanes(&made.lanes);
-        let sum: Vec<f64> = sum.iter().map(|v| *v as f64 / operation.scale).collect();
+        let sum: Vec<f64> = sum.iter().map(|v| *v as f64 / operation.scale()).collect();
         (sum.iter().map(|v| v * v).sum::<f64>().sqrt(), made.non_finite)
     };
     let (free, _) = change(local, 1000.0);
@@ -326,14 +325,14 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
     let statistics = OperationPlan {
         operation: Operation::Statistics,
         vector_len: 3,
-        clip_norm: 3f64.sqrt(),
+        mechanism: Mechanism::Plain(Encoding { clip_norm: 3f64.sqrt(), ..PLAIN }),
         unit: Unit::Silo,
         ..operation(&layout)
     };
     let made = make((&statistics, 0), &data, &mut trainer, &state, None, None, &mut rng).unwrap();
     let sum = statistics.from_lanes(&made.lanes);
-    assert_eq!(sum[0], statistics.scale as i64, "every cell present: one");
-    assert!(sum.iter().all(|v| v.unsigned_abs() <= statistics.scale as u64 + 1));
+    assert_eq!(sum[0], statistics.scale() as i64, "every cell present: one");
+    assert!(sum.iter().all(|v| v.unsigned_abs() <= statistics.scale() as u64 + 1));
 }
 
 /// With a wider clip norm the same integers say the same share of it: what a unit weighs in integers
@@ -350,9 +349,12 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     let mut trainer = ReferenceTrainer::new(&model, 1, 1);
     let mut rng = SecretRng::danger_deterministic([4; 32]);
     let operation = OperationPlan {
-        clip_norm: 1e-4,
-        scale: 1e7,
-        count_scale: Some(100.0),
+        mechanism: Mechanism::Plain(Encoding {
+            clip_norm: 1e-4,
+            scale: 1e7,
+            count_scale: Some(100.0),
+            ..PLAIN
+        }),
         vector_len: layout.total() as u32 + 1,
         ..operation(&layout)
     };
@@ -378,7 +380,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     let batch = Batch::new(Rows::new(&features, 1).unwrap(), &labels).unwrap();
     let whole = trainer.gradient_sum(&state.parameters, &batch).unwrap();
     for (found, sum) in widest.iter().zip(&whole) {
-        assert!((*found as f64 - sum * operation.scale / 1e5).abs() <= 1.0, "{found} {sum}");
+        assert!((*found as f64 - sum * operation.scale() / 1e5).abs() <= 1.0, "{found} {sum}");
     }
 }
 
@@ -408,7 +410,8 @@ fn a_unit_more_pushes_no_other_out_of_a_private_sum() {
         apart: false,
         room: None,
     });
-    let release = release.unwrap();
+    let mut release = release.unwrap();
+    (release.clamp, release.lane_bits) = (1 << 30, 32);
     for persons in [false, true] {
         let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
         let mut spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
@@ -419,12 +422,9 @@ fn a_unit_more_pushes_no_other_out_of_a_private_sum() {
             Dataset::read_csv(text.as_bytes(), &spec).unwrap()
         };
         let operation = OperationPlan {
-            clip_norm: clip,
-            scale: release.scale,
-            clamp: 1 << 30,
             max_records: 20,
             unit: if persons { Unit::Person } else { Unit::Record },
-            release: Some(release.clone()),
+            mechanism: Mechanism::Private(release.clone()),
             ..operation(&layout)
         };
         let mut sum = |data: &Dataset| {

@@ -19,7 +19,7 @@ pub(super) struct Training;
 impl Contribution for Training {
     fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, String> {
         let RoundInput { operation, job, data, persons, units, state, .. } = *at;
-        let sample: Vec<u32> = match (&operation.local, &operation.release) {
+        let sample: Vec<u32> = match (&operation.local, operation.release()) {
             // An agency that is one unit trains on all that it has.
             (Some(_), Some(_)) => at.own_part((0..units as u32).collect()),
             _ => at.sample()?,
@@ -45,11 +45,11 @@ impl Contribution for Training {
     }
 
     /// The rows of a sample are a sum of independent draws of at most r rows each, with a variance of at most `q N r`.
-    fn steady_rows(&self, spec: &JobSpec, operation: &OperationPlan, table: u64) -> usize {
-        let rate = operation.sampling_rate;
+    fn constant_time_rows(&self, spec: &JobSpec, operation: &OperationPlan, table: u64) -> usize {
+        let rate = operation.sampling_rate();
         // Also of a whole table `[repair]` takes a sample.
         let is_whole = rate >= 1.0 && spec.repair.is_none();
-        if operation.release.is_none() || operation.local.is_some() || is_whole {
+        if operation.release().is_none() || operation.local.is_some() || is_whole {
             return 0;
         }
         let most = match operation.unit {
@@ -123,22 +123,22 @@ mod tests {
     fn hardly_any_sample_is_larger_than_what_every_round_computes() {
         let federation = Federation::new(JOB);
         let (spec, training) = (federation.job.spec(), federation.job.plan().main());
-        assert!(training.sampling_rate < 1.0);
+        assert!(training.sampling_rate() < 1.0);
         let mut rng = SecretRng::danger_deterministic([3; 32]);
         for declared in [100, 3000, 40_000] {
-            let planned = Training.steady_rows(spec, training, declared);
-            let mean = training.sampling_rate * declared as f64;
+            let planned = Training.constant_time_rows(spec, training, declared);
+            let mean = training.sampling_rate() * declared as f64;
             assert!(planned as f64 <= 1.5 * mean + 600.0, "{declared}: {planned}");
             for _ in 0..200 {
                 let drawn = tributary_dp::poisson_sample(
                     declared as usize,
-                    training.sampling_rate,
+                    training.sampling_rate(),
                     &mut rng,
                 );
                 assert!(drawn.unwrap().len() <= planned);
             }
         }
         let exact = Federation::new(&job_without_noise());
-        assert_eq!(Training.steady_rows(exact.job.spec(), exact.job.plan().main(), 3000), 0);
+        assert_eq!(Training.constant_time_rows(exact.job.spec(), exact.job.plan().main(), 3000), 0);
     }
 }

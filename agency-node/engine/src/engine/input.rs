@@ -129,7 +129,7 @@ fn count(
     (job, query): (&Job, &QuerySpec),
     hidden: &[String],
 ) -> Result<(Zeroizing<Vec<i64>>, String), DatasetProblem> {
-    let release = job.plan().main().release.as_ref();
+    let release = job.plan().main().release();
     of_one_version(source, || {
         let grid = release.and_then(Release::grid);
         let grid = grid.ok_or_else(|| "a question without its grid".to_owned())?;

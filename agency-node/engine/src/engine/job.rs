@@ -315,7 +315,7 @@ pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
 }
 
 pub(super) fn samplers(plan: &Plan) -> Result<Noise, Refusal> {
-    let private = plan.releases().filter_map(|o| Some((o.operation, o.release.as_ref()?)));
+    let private = plan.releases().filter_map(|o| Some((o.operation, o.release()?)));
     private
         .map(|(kind, release)| Ok((kind, DiscreteGaussian::new(release.sigma_local)?)))
         .collect::<Result<Noise, DpError>>()

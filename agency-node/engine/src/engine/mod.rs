@@ -73,7 +73,7 @@ pub struct Setup {
     /// Threads that mask and hash a vector.
     pub threads: NonZeroUsize,
     /// Whether a round of training takes as long whatever was drawn. A simulation has nobody who looks at the time.
-    pub steady: bool,
+    pub constant_time: bool,
     /// Whether this is an agency of a simulation. No other takes part in a job that calls itself one: its evidence needs no
     /// agency's signature.
     pub simulated: bool,

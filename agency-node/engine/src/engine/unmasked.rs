@@ -87,7 +87,7 @@ impl UnmaskedJob {
         let plan = self.job.plan();
         let operation = plan.next(state).ok_or("the job has no further round")?;
         let (mut rng, noise) = randomness;
-        if operation.release.is_none() && operation.version.repeats_exact_rounds() {
+        if operation.release().is_none() && operation.version.repeats_exact_rounds() {
             rng = exact::randomness(exact::seed(agency.identity, &self.job.hash(), hash));
         }
         let sampler = self.noise.get(&operation.operation).zip(noise);

@@ -147,7 +147,7 @@ fn parts(
     let mean = job.mean_score(state).context("nobody's records stand out of the noise")?;
     let (mean, mut all) = mean;
     let planned = job.plan().releases().find(|planned| planned.operation.is_by_agency());
-    let rate = planned.map_or(1.0, |planned| planned.sampling_rate);
+    let rate = planned.map_or(1.0, |planned| planned.sampling_rate());
     let own = rate * scores.iter().map(|scored| scored.share).sum::<f64>();
     if !is_there {
         all += own;

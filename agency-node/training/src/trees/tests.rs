@@ -68,8 +68,9 @@ fn grown(text: &str, count: usize) -> (Job, TreesTrainer, Vec<f32>) {
         let operation = job.plan().next(&state).unwrap();
         let mut sum = vec![0; operation.vector_len as usize];
         if operation.operation.trains() {
-            let told = trainer.clipped_gradient_sum(&state.parameters, &batch, operation.clip_norm);
-            sum = told.unwrap().sum.iter().map(|v| (v * operation.scale) as i64).collect();
+            let told =
+                trainer.clipped_gradient_sum(&state.parameters, &batch, operation.clip_norm());
+            sum = told.unwrap().sum.iter().map(|v| (v * operation.scale()) as i64).collect();
         }
         state = job.apply(&state, &sum, 3).unwrap();
     }
@@ -162,7 +163,7 @@ fn no_record_counts_more_in_the_first_round_than_is_planned() {
         let job = job(&text);
         let spec = &job.spec().data;
         let mut trainer = TreesTrainer::new(trees(&job), spec);
-        let planned = job.plan().of(tributary_job::Operation::Statistics).unwrap().clip_norm;
+        let planned = job.plan().of(tributary_job::Operation::Statistics).unwrap().clip_norm();
         for (x, k, y, days) in [
             ("0", "p", "1", "0"),
             ("10", "", "0", "99"),
@@ -212,7 +213,7 @@ fn hazards_are_learned_from_the_baseline_on() {
         };
         let (mut before, norm) = (None, Normalisation::identity(0));
         while let Some(operation) = job.plan().next(&state) {
-            let clip = operation.clip_norm;
+            let clip = operation.clip_norm();
             let sum = match operation.operation.trains() {
                 true => {
                     let sum = trainer.table_sum(&state.parameters, (&table, &norm), &units, clip);
@@ -220,7 +221,7 @@ fn hazards_are_learned_from_the_baseline_on() {
                 }
                 false => trainer.table_counts(&table, &units, clip).unwrap().unwrap(),
             };
-            let sum: Vec<i64> = sum.iter().map(|v| (v * operation.scale) as i64).collect();
+            let sum: Vec<i64> = sum.iter().map(|v| (v * operation.scale()) as i64).collect();
             state = job.apply(&state, &sum, 3).unwrap();
             before.get_or_insert_with(|| evaluate(&mut trainer, &state.parameters));
         }
@@ -243,7 +244,7 @@ fn one_unit_moves_the_sum_by_its_own_part_alone() {
     let of_times = of_times();
     for text in [JOB.to_owned(), without_noise(JOB), of_times.clone(), without_noise(&of_times)] {
         let (job, mut trainer, parameters) = grown(&text, 300);
-        let norm = job.plan().main().clip_norm;
+        let norm = job.plan().main().clip_norm();
         let (inputs, mut labels) = rows(300);
         if job.spec().data.label.duration.is_some() {
             labels = times(&labels);

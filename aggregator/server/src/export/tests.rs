@@ -165,7 +165,7 @@ async fn a_card_is_that_of_the_release_and_needs_no_model() {
     for round in 0..5 {
         let operation = planned.plan().operation(round).unwrap();
         let records = if operation.operation.measures() { 50.0 } else { 0.0 };
-        let sum = vec![(records * operation.scale) as i64; operation.vector_len as usize];
+        let sum = vec![(records * operation.scale()) as i64; operation.vector_len as usize];
         state = planned.apply(&state, &sum, 5).unwrap();
         let body = json!({"round": round, "attempt": 0, "operation": "", "cohort": [], "survivors": [],
             "dropped": [], "ctx": "", "sum_root": "", "state_hash": "", "certificate": "",

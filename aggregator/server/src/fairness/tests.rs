@@ -64,7 +64,7 @@ async fn add_of(
                 kind => explained(&job, &state, kind, sum),
             };
         }
-        let sum: Vec<i64> = sum.iter().map(|value| (value * operation.scale) as i64).collect();
+        let sum: Vec<i64> = sum.iter().map(|value| (value * operation.scale()) as i64).collect();
         let lanes = operation.pack(&operation.to_lanes(&sum));
         state = job.apply(&state, &sum, 5).unwrap();
         let body = json!({"round": round, "attempt": 0, "operation": "", "cohort": [], "survivors": [],

@@ -65,7 +65,7 @@ impl Answered {
     /// # Errors
     /// From the accountant.
     pub fn cost(&self) -> anyhow::Result<Option<Cost>> {
-        let release = self.replay.job.plan().main().release.as_ref();
+        let release = self.replay.job.plan().main().release();
         Ok(release.map(Cost::of).transpose()?)
     }
 

@@ -296,7 +296,7 @@ impl Inquiry {
         };
         let declared: Vec<u64> = agencies.iter().map(records).collect();
         let plan = Plan::expected(&job, &declared, false)?;
-        plan.main().release.clone().context("a question without noise")
+        plan.main().release().cloned().context("a question without noise")
     }
 }
 

@@ -133,7 +133,7 @@ mod tests {
                 cells.add(&[sex, age], label, p, &mut sum);
                 let norm = sum.iter().map(|v| v * v).sum::<f64>().sqrt();
                 assert!(
-                    norm <= planned.clip_norm && norm >= 1.0,
+                    norm <= planned.clip_norm() && norm >= 1.0,
                     "{sex} {age} {label} {p}: {norm}"
                 );
             }

@@ -24,7 +24,7 @@ const CLIPPING: Option<Clipping> = Some(Clipping { norm: 1.0, features: 3 });
 fn no_record_adds_more_than_the_release_counts_on() {
     let planned = job("attribution = true\n").plan().clone();
     let round = planned.releases().find(|planned| planned.operation.name() == "direction");
-    assert_eq!(round.unwrap().clip_norm, 1.0);
+    assert_eq!(round.unwrap().clip_norm(), 1.0);
     let whole = direction([300.0, 1000.0]);
     let clipped = Direction { clipping: CLIPPING, ..whole.clone() };
     for direction in [whole, clipped] {

@@ -134,7 +134,7 @@ fn check_what_is_predicted(clip_norm: f64) {
             }
             _ => {}
         }
-        let sum: Vec<i64> = sum.iter().map(|v| (v * planned.scale).round() as i64).collect();
+        let sum: Vec<i64> = sum.iter().map(|v| (v * planned.scale()).round() as i64).collect();
         state = job.apply(&state, &sum, 5).unwrap();
     }
     assert_ne!(job.fairness(&state).unwrap().verdict, Verdict::Pass);
@@ -214,7 +214,7 @@ fn before_attribution(job: &Job) -> ModelState {
         if planned.operation.name() == "fairness" {
             // Of 5000 each, half of the positive women are chosen, and nearly all such men.
             let records = [0.0, 0.0, 2500.0, 2500.0, 2500.0, 0.0, 0.0, 500.0, 4500.0, 4500.0];
-            let records = records.map(|records| (records * planned.scale) as i64);
+            let records = records.map(|records| (records * planned.scale()) as i64);
             sum.iter_mut().zip(records).for_each(|(to, records)| *to = records);
         }
         state = job.apply(&state, &sum, 5).unwrap();
@@ -226,7 +226,7 @@ fn before_attribution(job: &Job) -> ModelState {
 fn no_record_adds_more_than_the_release_counts_on() {
     let job = job(&text("attribution = true\n"));
     let round = job.plan().releases().find(|planned| planned.operation.is_by_agency()).unwrap();
-    assert_eq!((round.clip_norm, round.vector_len as usize), (1.0, Scores::coordinates(5)));
+    assert_eq!((round.clip_norm(), round.vector_len as usize), (1.0, Scores::coordinates(5)));
     let state = before_attribution(&job);
     // A sum of nothing gives no direction, and any direction may follow from another.
     let mut scores = Scores::of(&job, &state).unwrap();

@@ -49,7 +49,7 @@ fn counted(job: &Job, found: [f64; 2]) -> Vec<i64> {
             sum.iter_mut().zip(one).for_each(|(sum, one)| *sum += records * one);
         }
     }
-    sum.iter().map(|value| (value * planned.scale) as i64).collect()
+    sum.iter().map(|value| (value * planned.scale()) as i64).collect()
 }
 
 /// Goes through the job with these sums in the rounds that compare groups, as far as they go.
@@ -120,7 +120,7 @@ fn what_an_agency_counts_of_its_own_records_fits_however_many_agencies_there_are
     spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
     let plan = Plan::expected(&spec, &[100_000; 100], false).unwrap();
     let own = plan.of(Operation::Attribution).unwrap();
-    assert!(own.clamp as f64 > 100_000.0 * own.scale, "{} of {}", own.clamp, own.scale);
+    assert!(own.clamp() as f64 > 100_000.0 * own.scale(), "{} of {}", own.clamp(), own.scale());
 }
 
 #[test]

@@ -11,7 +11,7 @@ impl Job {
     /// If the job asks nothing, or this is not a sum of its round.
     pub fn answer(&self, sum: &[u8], survivors: usize) -> Result<Answer, SpecError> {
         let operation = self.plan.main();
-        let asked = self.spec().query.as_ref().zip(operation.release.as_ref());
+        let asked = self.spec().query.as_ref().zip(operation.release());
         let (query, release) = asked
             .ok_or_else(|| SpecError::new("query", "this job trains a model and asks nothing"))?;
         let lanes = operation.unpack(sum).ok_or_else(|| {

@@ -22,7 +22,7 @@ fn a_question_is_one_round_and_every_attempt_is_paid_for() {
     assert_eq!((plan.rounds, plan.releases().count()), (1, 1));
     assert_eq!((operation.operation, operation.vector_len), (Operation::Query, 3));
     assert_eq!((charged(plan, "query"), operation.attempts), (3, 3));
-    let release = operation.release.as_ref().unwrap();
+    let release = operation.release().unwrap();
     assert!(release.parameters.exact && release.parameters.noise_multiplier == 20.0);
     let epsilon = plan.epsilon().unwrap().unwrap().epsilon;
     assert!((0.2..0.5).contains(&epsilon), "{epsilon}");
@@ -37,7 +37,7 @@ fn its_state_is_empty_and_its_sum_says_the_answer() {
     let job = asking();
     let (first, operation) = (job.initial_state(), job.plan().main());
     assert!(first.parameters.is_empty());
-    let scale = operation.scale as i64;
+    let scale = operation.scale() as i64;
     // 4,000 rows, 100 of them without x, whose sum is 10 above the middle in units of half its bounds.
     let sum = [4000 * scale, 100 * scale, 10 * scale];
     let last = job.apply(&first, &sum, 5).unwrap();

@@ -50,6 +50,7 @@ impl Job {
     #[must_use]
     pub fn attributes_by_clip_norm(&self) -> bool {
         let asks = self.spec().fairness.as_ref().is_some_and(|fairness| fairness.attribution);
-        asks && self.plan().main().count_scale.is_some() && goes_by_record(self.spec(), self.plan())
+        asks && self.plan().main().count_scale().is_some()
+            && goes_by_record(self.spec(), self.plan())
     }
 }

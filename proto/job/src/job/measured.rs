@@ -65,5 +65,5 @@ impl Job {
 /// A sum in real units.
 fn values(operation: &OperationPlan, lanes: &[u8]) -> Option<Vec<f64>> {
     let values = operation.from_lanes(&operation.unpack(lanes)?);
-    Some(values.iter().map(|v| *v as f64 / operation.scale).collect())
+    Some(values.iter().map(|v| *v as f64 / operation.scale()).collect())
 }

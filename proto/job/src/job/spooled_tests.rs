@@ -14,7 +14,7 @@ fn both_ways(text: &str) -> (ModelState, Vec<Operation>) {
     while let Some(operation) = job.plan().next(&whole) {
         let value = |i: u32| i64::from((i + whole.completed + 1).wrapping_mul(2_654_435_761) >> 22);
         let unit =
-            if operation.operation == Operation::Training { 1 } else { operation.scale as i64 };
+            if operation.operation == Operation::Training { 1 } else { operation.scale() as i64 };
         let shift = if operation.operation == Operation::Training { 500 } else { 0 };
         let values: Vec<i64> = (0..operation.vector_len).map(|i| value(i) * unit - shift).collect();
         let sum = PackedSum::of(operation.lanes(), &operation.to_lanes(&values));

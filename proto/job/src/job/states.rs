@@ -33,7 +33,7 @@ impl Job {
     ) -> Result<(ModelState, ResultQc), StateError> {
         let refuse = |text: String| Err(StateError(text));
         let state = self.plan.read_state(state)?;
-        if state.clip_factor.is_some() && self.plan.main().count_scale.is_none() {
+        if state.clip_factor.is_some() && self.plan.main().count_scale().is_none() {
             return refuse("a clip norm of its own, in a job whose norm is fixed".to_owned());
         }
         if (state.second_moment.is_some(), state.control.is_some()) != memory(&self.spec().training)
@@ -65,7 +65,7 @@ impl Plan {
         let third = memory(training) != (false, false);
         let least = fixed_len(parameters, third, self.numeric_features);
         // A clip norm that has moved travels at the end, and then the sums that decide about further rounds.
-        let clip = if self.main().count_scale.is_some() { 8 } else { 0 };
+        let clip = if self.main().count_scale().is_some() { 8 } else { 0 };
         let evaluations = match (&self.rules, self.evaluation()) {
             (Some(_), Some(evaluation)) => {
                 let count = self.schedule.evaluations;

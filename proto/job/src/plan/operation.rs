@@ -1,7 +1,7 @@
 //! What one kind of secure round computes, with everything public about it.
 
 use serde::Serialize;
-use tributary_dp::{Release, Rotation, Unit};
+use tributary_dp::{Mechanism, Release, Rotation, Unit};
 use tributary_secagg::{LaneBits, Lanes};
 
 use crate::operation::Operation;
@@ -18,22 +18,12 @@ pub struct OperationPlan {
     pub operation: Operation,
     /// Coordinates of a vector.
     pub vector_len: u32,
-    /// L2 bound of one record's contribution.
-    pub clip_norm: f64,
-    /// Integer units per real unit.
-    pub scale: f64,
-    /// Integer units per unit counted in the last coordinate; absent without adaptive clipping. A
-    /// round's clip norm is then `clip_norm` times the state's factor, and its scale `scale` over it.
-    pub count_scale: Option<f64>,
-    /// Bound of a node's coordinate before noise, in integer units.
-    pub clamp: i64,
-    /// Bits of a lane of the vectors: the sum over all nodes fits, whatever the data.
-    pub lane_bits: u8,
+    /// Sampling, clipping, integers and noise.
+    #[serde(flatten)]
+    pub mechanism: Mechanism,
     /// Most records a node has declared: clamp and lanes are made for so many. Without noise a node
     /// leaves out what is above.
     pub max_records: u64,
-    /// Poisson sampling rate of units.
-    pub sampling_rate: f64,
     /// Share of the units that is held out: training leaves them out, evaluation takes them alone.
     #[serde(skip_serializing_if = "is_zero")]
     pub holdout: f64,
@@ -52,8 +42,6 @@ pub struct OperationPlan {
     /// travel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub personal: Option<Personal>,
-    /// The private release; absent in mode `none`.
-    pub release: Option<Release>,
     /// The most that an agency's records come to in one value, in real units, where they are measured. The job's hash
     /// covers what it follows from.
     #[serde(skip)]
@@ -75,30 +63,79 @@ fn is_zero(share: &f64) -> bool {
 }
 
 impl OperationPlan {
+    /// The private release; absent in mode `none`.
+    #[must_use]
+    pub fn release(&self) -> Option<&Release> {
+        self.mechanism.release()
+    }
+
+    /// The same round with the noise left off: for audits and tests, which look at what happens before it.
+    #[must_use]
+    pub fn without_noise(&self) -> Self {
+        Self { mechanism: Mechanism::Plain(self.mechanism.encoding()), ..self.clone() }
+    }
+
+    /// Poisson sampling rate of units.
+    #[must_use]
+    pub fn sampling_rate(&self) -> f64 {
+        self.mechanism.encoding().sampling_rate
+    }
+
+    /// L2 bound of one unit's contribution.
+    #[must_use]
+    pub fn clip_norm(&self) -> f64 {
+        self.mechanism.encoding().clip_norm
+    }
+
+    /// Integer units per real unit.
+    #[must_use]
+    pub fn scale(&self) -> f64 {
+        self.mechanism.encoding().scale
+    }
+
+    /// Integer units per unit counted in the last coordinate; absent without adaptive clipping. A round's clip norm is
+    /// then `clip_norm` times the state's factor, and its scale `scale` over it.
+    #[must_use]
+    pub fn count_scale(&self) -> Option<f64> {
+        self.mechanism.encoding().count_scale
+    }
+
+    /// Bound of a node's coordinate before noise, in integer units.
+    #[must_use]
+    pub fn clamp(&self) -> i64 {
+        self.mechanism.encoding().clamp
+    }
+
+    /// Bits of a lane of the vectors.
+    #[must_use]
+    pub fn lane_bits(&self) -> u8 {
+        self.mechanism.encoding().lane_bits
+    }
+
     /// Width of a lane.
     #[must_use]
     pub fn lanes(&self) -> LaneBits {
-        LaneBits::new(self.lane_bits).unwrap_or(LaneBits::FULL)
+        LaneBits::new(self.lane_bits()).unwrap_or(LaneBits::FULL)
     }
 
     /// Clip norm of a round of training that starts from `state`.
     #[must_use]
     pub fn clip_norm_at(&self, state: &ModelState) -> f64 {
-        self.clip_norm * state.clip_factor()
+        self.clip_norm() * state.clip_factor()
     }
 
     /// Integer units per real unit in a round that starts from `state`: what a clipped unit weighs
     /// in integers, and so the sensitivity, is the same in every round.
     #[must_use]
     pub fn scale_at(&self, state: &ModelState) -> f64 {
-        if self.operation.trains() { self.scale / state.clip_factor() } else { self.scale }
+        if self.operation.trains() { self.scale() / state.clip_factor() } else { self.scale() }
     }
 
     /// Standard deviation of the noise of so many agencies in each value of a sum, in real units.
     #[must_use]
     pub fn noise_in_units(&self, survivors: usize) -> f64 {
-        let noise = self.release.as_ref().map_or(0.0, |r| r.sigma_local);
-        noise * (survivors as f64).sqrt() / self.scale
+        let noise = self.release().map_or(0.0, |r| r.sigma_local);
+        noise * (survivors as f64).sqrt() / self.scale()
     }
 
     /// What is known of the noise in the sum of a statistics round. Rounding to integers adds half a unit an agency at
@@ -108,7 +145,7 @@ impl OperationPlan {
             return Noise::AsInVersion1;
         }
         let (noise, rounding) =
-            (self.noise_in_units(survivors), 0.5 * (survivors as f64).sqrt() / self.scale);
+            (self.noise_in_units(survivors), 0.5 * (survivors as f64).sqrt() / self.scale());
         Noise::InSums((noise * noise + rounding * rounding).sqrt())
     }
 
@@ -117,7 +154,7 @@ impl OperationPlan {
     #[must_use]
     pub fn rotation(&self, round: u32) -> Option<Rotation> {
         let key = self.rotation_key?;
-        let turned = (self.vector_len as usize).saturating_sub(self.count_scale.map_or(0, |_| 1));
+        let turned = (self.vector_len as usize).saturating_sub(self.count_scale().map_or(0, |_| 1));
         let seed = tributary_secagg::hash("tributary/rotation/v1", &[&key, &round.to_le_bytes()]);
         Some(Rotation::new(turned, seed.0))
     }
@@ -144,8 +181,8 @@ impl OperationPlan {
     #[must_use]
     pub fn from_lanes(&self, sum: &Lanes) -> Vec<i64> {
         match sum {
-            Lanes::Narrow(words) => tributary_dp::from_narrow_lanes(words, self.lane_bits),
-            Lanes::Wide(words) => tributary_dp::from_lanes(words, self.lane_bits),
+            Lanes::Narrow(words) => tributary_dp::from_narrow_lanes(words, self.lane_bits()),
+            Lanes::Wide(words) => tributary_dp::from_lanes(words, self.lane_bits()),
         }
     }
 

@@ -90,7 +90,7 @@ fn the_range_cannot_wrap_whatever_the_data() {
     let plan = plan(JOB);
     assert_eq!(plan.releases().count(), 2);
     for kind in plan.releases() {
-        assert!(kind.clamp * 5 < 1 << 31, "{kind:?}");
+        assert!(kind.clamp() * 5 < 1 << 31, "{kind:?}");
     }
 }
 
@@ -208,7 +208,7 @@ fn mode_none_has_no_noise_and_no_epsilon() {
         .replace("[data]", "[data]\nperson_column = \"who\"");
     let plan = plan(&text);
     assert!(plan.epsilon().unwrap().is_none());
-    assert!(plan.main().release.is_none());
+    assert!(plan.main().release().is_none());
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn a_language_models_evaluation_counts_tokens_and_is_charged_in_advance() {
     assert_eq!(charged(&plan, "evaluation"), 6);
     assert!(privacy.epsilon().unwrap().epsilon <= 8.0);
     let without = self::plan(LANGUAGE);
-    let noise = |plan: &Plan| plan.main().release.as_ref().unwrap().parameters.noise_multiplier;
+    let noise = |plan: &Plan| plan.main().release().unwrap().parameters.noise_multiplier;
     let ratio = noise(&plan) / noise(&without);
     assert!((ratio - 1.0).abs() < 0.01, "held-out persons pay for it: {ratio}");
     let bins = JobSpec::from_toml(&evaluated.replace("every", "bins = 10\nevery")).unwrap_err();

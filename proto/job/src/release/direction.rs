@@ -1,9 +1,10 @@
 //! A round of direction: how the gap between two groups moves with what the model was trained on.
 
 use super::fairness::keep;
-use super::outline::{Draft, Outline};
+use super::outline::{Derived, Outline};
 use super::{Kind, Reach, Round};
 use crate::fairness::{Direction as Sum, FURTHER_NOISE, MAIN};
+use crate::operation::Operation;
 use crate::plan::Plan;
 use crate::state::ModelState;
 
@@ -11,10 +12,10 @@ pub(super) struct Direction;
 
 impl Kind for Direction {
     /// All units take part, those that are held out, too.
-    fn draft(&self, job: &Outline<'_>) -> Option<Draft> {
+    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let noise = job.spec.fairness.as_ref()?.noise_multiplier * FURTHER_NOISE;
         let (dimension, attempts) = (Sum::coordinates(job.spec)?, u32::from(job.max_attempts));
-        Some(job.measuring(dimension, 1.0, noise, attempts, MAIN))
+        Some(job.measuring(Operation::Direction, job.wide(dimension, 1.0, noise), attempts, MAIN))
     }
 
     fn reach(&self, _: &Plan) -> Reach {

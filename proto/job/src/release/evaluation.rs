@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
 
-use super::outline::{Draft, Outline};
+use super::outline::{Derived, Outline};
 use super::{Kind, Operation, Reach, Round};
 use crate::evaluation::{Bins, Keep, Measured, Metric, RECORD_NORM, Rules};
 use crate::history::Best;
@@ -49,14 +49,15 @@ const MANY: f64 = 5000.0;
 pub(super) struct Evaluation;
 
 impl Kind for Evaluation {
-    fn draft(&self, job: &Outline<'_>) -> Option<Draft> {
+    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let asked = job.spec.evaluation?;
         let (dimension, z) = (asked.vector_len(job.spec, job.version), asked.noise_multiplier);
         let spare = job.spec.secure_aggregation.spare_attempts;
         let attempts = job.schedule.evaluation_attempts(job.max_attempts, spare);
         let (holdout, personal) = (asked.holdout, job.personal.cloned());
-        let measuring = job.measuring(dimension, RECORD_NORM, z, attempts, holdout);
-        Some(Draft { holdout, personal, ..measuring })
+        let wide = job.wide(dimension, RECORD_NORM, z);
+        let plan = job.measuring(Operation::Evaluation, wide, attempts, holdout);
+        Some(plan.map(|plan| OperationPlan { holdout, personal, ..plan }))
     }
 
     fn reach(&self, _: &Plan) -> Reach {
@@ -172,7 +173,7 @@ impl OperationPlan {
     /// clipped alone.
     #[must_use]
     pub fn groups_texts(&self, spec: &JobSpec) -> bool {
-        self.release.is_some() && self.version.protects_texts() && spec.data.is_language_model()
+        self.release().is_some() && self.version.protects_texts() && spec.data.is_language_model()
     }
 }
 
@@ -195,7 +196,7 @@ pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option
         min_improvement: stopping.and_then(|s| s.min_improvement),
         keep: evaluation.keep.unwrap_or_default(),
         bins: operation.bins(spec),
-        scale: operation.scale,
+        scale: operation.scale(),
         sigma: operation.noise_in_units(usize::from(n)),
     })
 }

@@ -3,7 +3,7 @@
 //!
 //! Follows from the plan and a state alone. Knows no rounds of the protocol and no records.
 
-use super::outline::{Draft, Outline};
+use super::outline::{Derived, Outline};
 use super::{Kind, Operation, Reach, Round};
 use crate::fairness::{Cells, Gate};
 use crate::plan::{OperationPlan, Plan};
@@ -14,12 +14,13 @@ use crate::state::{ModelState, StateError};
 pub(super) struct Fairness;
 
 impl Kind for Fairness {
-    fn draft(&self, job: &Outline<'_>) -> Option<Draft> {
+    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let asked = job.spec.fairness.as_ref()?;
         let (cells, attempts) = (Cells::of(job.spec), u32::from(job.max_attempts));
-        let (dimension, norm) = (cells.coordinates(), cells.norm());
-        let (noise, holdout) = (asked.noise_multiplier, holdout(job));
-        Some(Draft { holdout, ..job.measuring(dimension, norm, noise, attempts, holdout) })
+        let wide = job.wide(cells.coordinates(), cells.norm(), asked.noise_multiplier);
+        let holdout = holdout(job);
+        let plan = job.measuring(Operation::Fairness, wide, attempts, holdout);
+        Some(plan.map(|plan| OperationPlan { holdout, ..plan }))
     }
 
     fn reach(&self, _: &Plan) -> Reach {
@@ -50,7 +51,7 @@ pub(crate) fn gate(spec: &JobSpec, planned: &[OperationPlan], n: u16) -> Option<
     Some(Gate {
         spec: asked.clone(),
         groups: spec.data.groups.clone(),
-        scale: round.scale,
+        scale: round.scale(),
         sigma: round.noise_in_units(usize::from(n)),
         // Several records of a unit add their mean.
         weight: 1.0,
@@ -118,7 +119,7 @@ impl Plan {
     /// With the noise of the whole roster: fewer agencies make less.
     fn in_units(&self, kind: Operation, sum: &[i64]) -> Option<(Vec<f64>, f64)> {
         let planned = self.of(kind)?;
-        let values = sum.iter().map(|value| *value as f64 / planned.scale).collect();
+        let values = sum.iter().map(|value| *value as f64 / planned.scale()).collect();
         Some((values, planned.noise_in_units(usize::from(self.thresholds.n))))
     }
 }

@@ -22,12 +22,12 @@ use crate::operation::Operation;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
 use crate::state::ModelState;
-use outline::Draft;
+use outline::Derived;
 
 /// What a kind of release does.
 trait Kind {
     /// Size, bound, noise and number of its releases; `None` if the job has none.
-    fn draft(&self, job: &Outline<'_>) -> Option<Draft>;
+    fn plan(&self, job: &Outline<'_>) -> Option<Derived>;
 
     /// What a round's sum makes of the state; `next` is that before it.
     fn apply(&self, round: &Round<'_>, next: &mut ModelState);

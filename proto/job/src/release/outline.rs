@@ -1,8 +1,8 @@
-//! From a job's public numbers to its releases: each kind drafts its own, the noise is solved for over all of them, and
-//! scale, clamp and lanes follow.
+//! From a job's public numbers to the plans of its kinds of rounds: each kind names size, bound and noise, and the
+//! mechanism follows.
 
 use tributary_dp::{
-    DpError, JobPrivacy, Part, PlainRelease, Planned, Release, ReleaseParameters, Unit,
+    Encoding, JobPrivacy, Mechanism, Part, Planned, Release, ReleaseParameters, Unit,
 };
 use tributary_secagg::Thresholds;
 
@@ -12,7 +12,7 @@ use crate::operation::Operation;
 use crate::personal::Personal;
 use crate::plan::{FLOAT_ERROR, OperationPlan, PlanError};
 use crate::release::schedule::Schedule;
-use crate::spec::{JobSpec, LocalSpec};
+use crate::spec::JobSpec;
 use crate::version::{Version, has_parts};
 
 /// Records of a table up to which a plain sum is within [`FLOAT_ERROR`], and which statistics and evaluations are about
@@ -46,45 +46,8 @@ pub(crate) struct Outline<'a> {
     pub(crate) rotation_key: [u8; 32],
 }
 
-/// The releases of one kind before their noise is known.
-pub(super) struct Draft {
-    /// Size, bound and noise of one. Without noise size and bound count.
-    pub(super) parameters: ReleaseParameters,
-    /// Whether the job is for them: a target epsilon decides about their noise.
-    pub(super) main: bool,
-    /// How many may be charged.
-    pub(super) attempts: u32,
-    /// Sampling rate where there is no noise.
-    pub(super) plain_rate: f64,
-    /// Whether integers are as fine as lanes allow where there is no noise.
-    pub(super) finest: bool,
-    // As in an `OperationPlan`.
-    pub(super) room: Option<f64>,
-    pub(super) holdout: f64,
-    pub(super) local: Option<LocalSpec>,
-    pub(super) local_steps: Option<u32>,
-    pub(super) personal: Option<Personal>,
-    pub(super) rotation_key: Option<[u8; 32]>,
-}
-
-impl Draft {
-    /// Releases beside those that the job is for, of whatever the agencies have.
-    pub(super) fn of(parameters: ReleaseParameters, attempts: u32) -> Self {
-        Self {
-            parameters,
-            main: false,
-            attempts,
-            plain_rate: 1.0,
-            finest: false,
-            room: None,
-            holdout: 0.0,
-            local: None,
-            local_steps: None,
-            personal: None,
-            rotation_key: None,
-        }
-    }
-}
+/// The plan of one kind of round, or why there is none.
+pub(super) type Derived = Result<OperationPlan, PlanError>;
 
 /// Every release of a job.
 pub(crate) struct Releases {
@@ -96,13 +59,12 @@ pub(crate) struct Releases {
 }
 
 impl Outline<'_> {
-    /// A release in wide encoding.
+    /// A release in wide encoding, of all units.
     pub(super) fn wide(
         &self,
         dimension: usize,
         clip_norm: f64,
         noise_multiplier: f64,
-        sampling_rate: f64,
     ) -> ReleaseParameters {
         // Clamp and lanes are made for no more: measuring releases take a sample of so many, and gradients seldom add
         // up in one value.
@@ -111,7 +73,7 @@ impl Outline<'_> {
             clip_norm,
             dimension,
             noise_multiplier,
-            sampling_rate,
+            sampling_rate: 1.0,
             cohort: self.thresholds.n,
             min_survivors: self.thresholds.u_min,
             colluders: self.thresholds.corrupt.max(1),
@@ -130,12 +92,11 @@ impl Outline<'_> {
     /// add to one value: as many as are held out, or less than one each.
     pub(super) fn measuring(
         &self,
-        dimension: usize,
-        clip_norm: f64,
-        noise_multiplier: f64,
+        kind: Operation,
+        wide: ReleaseParameters,
         attempts: u32,
         share: f64,
-    ) -> Draft {
+    ) -> Derived {
         // An agency that is one unit cannot be sampled by its records.
         let rate = match self.spec.unit() {
             Unit::Record | Unit::Person if self.is_large() => {
@@ -143,17 +104,14 @@ impl Outline<'_> {
             }
             _ => 1.0,
         };
-        let room = Some(self.most_in_a_value(clip_norm, rate * share));
+        let room = Some(self.most_in_a_value(wide.clip_norm, rate * share));
         let parameters = ReleaseParameters {
+            // Without noise a sample gains nothing.
+            sampling_rate: if self.spec.privacy.mode.is_private() { rate } else { 1.0 },
             room: room.filter(|_| self.version.makes_room()),
-            ..self.wide(dimension, clip_norm, noise_multiplier, rate)
+            ..wide
         };
-        Draft {
-            // A variance is a small difference of large sums, and a count must not meet the clamp.
-            finest: true,
-            room,
-            ..Draft::of(parameters, attempts)
-        }
+        Ok(OperationPlan { room, ..self.plan(kind, &parameters, attempts)? })
     }
 
     /// Windows of text are never so many.
@@ -163,50 +121,46 @@ impl Outline<'_> {
 
     /// Derives every kind that the job has.
     pub(crate) fn releases(&self) -> Result<Releases, PlanError> {
-        let draft = |kind: Operation| Some((kind, kind.kind().draft(self)?));
-        let drafts = Operation::ALL.into_iter().filter_map(draft);
-        let (main, others): (Vec<_>, Vec<_>) = drafts.partition(|(_, draft)| draft.main);
-        let Ok([main]) = <[(Operation, Draft); 1]>::try_from(main) else {
+        let others = self.plans(false)?;
+        let Ok([main]) = <[OperationPlan; 1]>::try_from(self.plans(true)?) else {
             return Err(PlanError::Size("a job is for one kind of release".into()));
         };
-        let private = self.spec.privacy.mode.is_private();
-        let privacy = private.then(|| self.privacy(&main, &others)).transpose()?;
-        let finish = |(kind, draft): (Operation, Draft)| {
-            let planned = privacy.as_ref().and_then(|job| job.release(kind.name()));
-            self.finish(kind, draft, planned.map(|planned| planned.release.clone()))
-        };
-        let others = others.into_iter().map(finish).collect::<Result<_, _>>()?;
-        Ok(Releases { others, main: finish(main)?, privacy })
+        let privacy = self.planned(&main).map(|main| JobPrivacy {
+            others: others.iter().filter_map(|other| self.planned(other)).collect(),
+            main,
+            delta: self.spec.privacy.delta,
+            accountant: self.version.accountant(),
+        });
+        Ok(Releases { others, main, privacy })
     }
 
-    /// What all releases cost together. A target epsilon covers every attempt of every kind, the spare ones included.
-    fn privacy(
+    /// The least noise multiplier with which so many releases meet the job's target epsilon. That covers every attempt of
+    /// every other kind, too, the spare ones included.
+    pub(super) fn calibrated(
         &self,
-        main: &(Operation, Draft),
-        others: &[(Operation, Draft)],
-    ) -> Result<JobPrivacy, PlanError> {
+        kind: Operation,
+        parameters: &ReleaseParameters,
+        attempts: u32,
+    ) -> Result<f64, PlanError> {
         let (privacy, accountant) = (&self.spec.privacy, self.version.accountant());
-        let planned = |(kind, draft): &(Operation, Draft)| -> Result<Planned, DpError> {
-            let release = Release::derive(&draft.parameters)?;
-            let (name, part) = (kind.name().to_owned(), self.part(*kind));
-            Ok(Planned { kind: name, release, count: draft.attempts, part })
-        };
-        let others = others.iter().map(planned).collect::<Result<Vec<_>, _>>()?;
-        // A question says itself how much noise it has.
-        let is_given = privacy.noise_multiplier.is_some() || self.schedule.asks;
-        match (is_given, privacy.epsilon) {
-            (true, _) => {
-                Ok(JobPrivacy { others, main: planned(main)?, delta: privacy.delta, accountant })
-            }
-            (false, Some(target)) => {
-                let (kind, draft) = main;
-                let main = (kind.name(), &draft.parameters, draft.attempts, self.part(*kind));
-                Ok(JobPrivacy::calibrate(accountant, target, privacy.delta, others, main)?)
-            }
-            (false, None) => {
-                Err(PlanError::Size("privacy: epsilon or noise_multiplier is missing".into()))
-            }
-        }
+        let missing = || PlanError::Size("privacy: epsilon or noise_multiplier is missing".into());
+        let target = privacy.epsilon.ok_or_else(missing)?;
+        let others = self.plans(false)?.iter().filter_map(|other| self.planned(other)).collect();
+        let main = (kind.name(), parameters, attempts, self.part(kind));
+        let job = JobPrivacy::calibrate(accountant, target, privacy.delta, others, main)?;
+        Ok(job.main.release.parameters.noise_multiplier)
+    }
+
+    /// The kinds that the job is for, or those that it has besides.
+    fn plans(&self, main: bool) -> Result<Vec<OperationPlan>, PlanError> {
+        let kinds = Operation::ALL.into_iter().filter(|kind| is_main(*kind) == main);
+        kinds.filter_map(|kind| kind.kind().plan(self)).collect()
+    }
+
+    /// What the accountant counts of a kind; nothing without noise.
+    fn planned(&self, plan: &OperationPlan) -> Option<Planned> {
+        let (kind, part) = (plan.operation.name().to_owned(), self.part(plan.operation));
+        Some(Planned { kind, release: plan.release()?.clone(), count: plan.attempts, part })
     }
 
     /// Which units pay for a kind: see [`Version::prices_parts_apart`].
@@ -215,25 +169,24 @@ impl Outline<'_> {
         if apart { kind.part() } else { Part::All }
     }
 
-    /// The plan of one kind, whose release is there unless the job has no noise.
-    fn finish(
+    /// The plan of a kind of which so many attempts may be charged. Without noise size, bound and sampling rate count.
+    pub(super) fn plan(
         &self,
         operation: Operation,
-        draft: Draft,
-        release: Option<Release>,
-    ) -> Result<OperationPlan, PlanError> {
-        let p = &draft.parameters;
-        // Without noise an agency that trains between rounds is one unit.
-        let alone = release.is_none() && draft.local.is_some();
-        let (scale, count_scale, clamp, lane_bits) = match &release {
-            Some(r) => (r.scale, r.count_scale, r.clamp, r.lane_bits),
-            None => {
-                let units = if alone { 1 } else { self.max_records };
-                let finest = draft.finest && self.version.scales_by_noise();
-                let shape = (p.dimension, p.cohort);
-                let plain = PlainRelease::derive(p.clip_norm, shape, units, finest)?;
-                (plain.scale, None, plain.clamp, plain.lane_bits)
-            }
+        p: &ReleaseParameters,
+        attempts: u32,
+    ) -> Derived {
+        let (mechanism, unit) = if self.spec.privacy.mode.is_private() {
+            (Mechanism::Private(Release::derive(p)?), self.spec.unit())
+        } else {
+            // An agency that trains between rounds is one unit.
+            let alone = operation.trains() && self.spec.training.local.is_some();
+            let (unit, units) =
+                if alone { (Unit::Silo, 1) } else { (self.spec.unit(), self.max_records) };
+            // A variance is a small difference of large sums, and a count must not meet the clamp.
+            let finest = !is_main(operation) && self.version.scales_by_noise();
+            let (drawn, shape) = ((p.sampling_rate, p.clip_norm), (p.dimension, p.cohort));
+            (Mechanism::Plain(Encoding::plain(drawn, shape, units, finest)?), unit)
         };
         Ok(OperationPlan {
             operation,
@@ -241,24 +194,23 @@ impl Outline<'_> {
                 let d = p.dimension;
                 PlanError::Size(format!("a vector of {d} coordinates is too long"))
             })?,
-            clip_norm: p.clip_norm,
-            scale,
-            count_scale,
-            clamp,
-            lane_bits,
+            mechanism,
             max_records: self.max_records,
-            sampling_rate: if release.is_some() { p.sampling_rate } else { draft.plain_rate },
-            unit: if alone { Unit::Silo } else { self.spec.unit() },
-            holdout: draft.holdout,
+            unit,
+            holdout: 0.0,
             counts_once: operation.measures() && counts_once(self),
-            local: draft.local,
-            local_steps: draft.local_steps,
-            personal: draft.personal,
-            release,
-            room: draft.room,
-            rotation_key: draft.rotation_key,
+            local: None,
+            local_steps: None,
+            personal: None,
+            room: None,
+            rotation_key: None,
             version: self.version,
-            attempts: draft.attempts,
+            attempts,
         })
     }
+}
+
+/// Whether jobs are made for this kind. All others measure records.
+fn is_main(kind: Operation) -> bool {
+    kind.trains() || kind.answers()
 }

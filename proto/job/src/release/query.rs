@@ -1,7 +1,8 @@
 //! A question about the agencies' tables: sums of whole numbers, of which the answer is made.
 
-use super::outline::{Draft, Outline};
+use super::outline::{Derived, Outline};
 use super::{Kind, Reach, Round};
+use crate::operation::Operation;
 use crate::plan::Plan;
 use crate::state::ModelState;
 
@@ -9,10 +10,10 @@ pub(super) struct Query;
 
 impl Kind for Query {
     /// One round, whose every attempt is a release by itself.
-    fn draft(&self, job: &Outline<'_>) -> Option<Draft> {
+    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let query = job.spec.query.as_ref()?;
         let parameters = query.release(&job.thresholds, job.max_records, job.version);
-        Some(Draft { main: true, ..Draft::of(parameters, u32::from(job.max_attempts)) })
+        Some(job.plan(Operation::Query, &parameters, u32::from(job.max_attempts)))
     }
 
     fn reach(&self, _: &Plan) -> Reach {

@@ -34,19 +34,19 @@ impl Outline<'_> {
 impl OperationPlan {
     /// Whether all that an agency counts fits. Of training nobody asks: gradients seldom add up in one value.
     pub(crate) fn has_room(&self) -> bool {
-        let measured = self.release.as_ref().zip(self.room);
+        let measured = self.release().zip(self.room);
         measured.is_none_or(|(release, room)| release.holds(room))
     }
 
     /// What to say of a sum of which an agency's part may have been cut off; `None` where everything fits.
     pub(crate) fn cut_off(&self, sum: &Lanes) -> Option<String> {
-        let release = self.release.as_ref().filter(|_| !self.has_room())?;
-        let is_full = |v: i64| v.unsigned_abs() as f64 + release.noise_tail >= self.clamp as f64;
+        let release = self.release().filter(|_| !self.has_room())?;
+        let is_full = |v: i64| v.unsigned_abs() as f64 + release.noise_tail >= self.clamp() as f64;
         if !self.from_lanes(sum).into_iter().any(is_full) {
             return None;
         }
         let (kind, agencies) = (self.operation.name(), release.parameters.cohort);
-        let room = self.clamp as f64 / self.scale;
+        let room = self.clamp() as f64 / self.scale();
         Some(format!(
             "figures of the {kind} may be wrong, because counts were cut off: with {agencies} agencies each has room for \
              {room:.0} in a count, and the largest table may have more; new jobs have room for all of it once every \

@@ -4,7 +4,7 @@
 use tributary_dp::Unit;
 use tributary_secagg::Lanes;
 
-use super::outline::{Draft, Outline};
+use super::outline::{Derived, Outline};
 use super::{Kind, Operation, Reach, Round};
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
@@ -20,19 +20,17 @@ pub(super) struct Statistics;
 impl Kind for Statistics {
     /// A record contributes (present, u, u^2) per feature with |u| <= 1; a person or an agency is clipped to, or
     /// averages to, the same norm.
-    fn draft(&self, job: &Outline<'_>) -> Option<Draft> {
+    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let moments = job.spec.data.numeric_count() * 3;
         let counts = job.growth.map(|growth| growth.counts());
         let (dimension, norm) = counts.unwrap_or((moments, moments));
-        let clip_norm = (norm as f64).sqrt();
-        let noise_multiplier = job.spec.privacy.statistics_noise_multiplier;
-        let attempts = u32::from(job.max_attempts);
-        let asked = job.schedule.statistics;
+        let noise = job.spec.privacy.statistics_noise_multiplier;
+        let wide = job.wide(dimension, (norm as f64).sqrt(), noise);
         // What trees learn here goes into the model, so that held-out records are left out.
-        let learned = job.growth.and(job.spec.evaluation);
-        asked.then(|| Draft {
-            holdout: learned.map_or(0.0, |evaluation| evaluation.holdout),
-            ..job.measuring(dimension, clip_norm, noise_multiplier, attempts, 1.0)
+        let holdout = job.growth.and(job.spec.evaluation).map_or(0.0, |e| e.holdout);
+        job.schedule.statistics.then(|| {
+            let plan = job.measuring(Operation::Statistics, wide, job.max_attempts.into(), 1.0)?;
+            Ok(OperationPlan { holdout, ..plan })
         })
     }
 
@@ -43,7 +41,8 @@ impl Kind for Statistics {
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         let operation = round.operation;
         if let Some(growth) = &round.plan.growth {
-            let counts: Vec<f64> = round.sum.iter().map(|v| *v as f64 / operation.scale).collect();
+            let counts: Vec<f64> =
+                round.sum.iter().map(|v| *v as f64 / operation.scale()).collect();
             let noise = operation.noise_in_units(round.survivors);
             let moments = growth.learn(&mut next.parameters, &counts, noise);
             let known = operation.noise_of(round.survivors);
@@ -51,7 +50,7 @@ impl Kind for Statistics {
             next.completed += 1;
             return;
         }
-        next.apply_statistics(round.sum, operation.scale, operation.noise_of(round.survivors));
+        next.apply_statistics(round.sum, operation.scale(), operation.noise_of(round.survivors));
     }
 }
 
@@ -68,7 +67,7 @@ impl OperationPlan {
             return Vec::new();
         }
         let values = self.from_lanes(sum);
-        let values: Vec<f64> = values.iter().map(|v| *v as f64 / self.scale).collect();
+        let values: Vec<f64> = values.iter().map(|v| *v as f64 / self.scale()).collect();
         let hidden = Normalisation::hidden(&values, self.noise_of(survivors));
         // The label comes behind the features, and less of it is no less to see.
         let (all, own) = (spec.data.numeric_count(), spec.data.label.standardised().count());
@@ -123,7 +122,7 @@ mod tests {
         let plan = Plan::derive(&spec, &[records; 5], Version::WITH_ROOM, false, [0; 32]).unwrap();
         let operation = plan.of(Operation::Statistics).unwrap();
         let all = 5.0 * records as f64;
-        let sum = [all, 0.0, all * u * u].map(|value| (value * operation.scale) as i64);
+        let sum = [all, 0.0, all * u * u].map(|value| (value * operation.scale()) as i64);
         operation.hidden_spreads(&spec, &operation.to_lanes(&sum), 5)
     }
 

@@ -2,48 +2,19 @@
 
 use tributary_dp::{ReleaseParameters, Unit};
 
-use super::outline::{Draft, Outline};
+use super::outline::{Derived, Outline};
 use super::{Kind, Reach, Round};
 use crate::family::trees::Step;
-use crate::plan::Plan;
+use crate::operation::Operation;
+use crate::plan::{OperationPlan, Plan};
 use crate::scaffold;
 use crate::state::ModelState;
 
 pub(super) struct Training;
 
 impl Kind for Training {
-    fn draft(&self, job: &Outline<'_>) -> Option<Draft> {
-        if job.schedule.asks {
-            return None;
-        }
-        let (privacy, training) = (&job.spec.privacy, &job.spec.training);
-        let (clip_norm, rate) = (privacy.clip_norm, privacy.sampling_rate);
-        let summed = job.growth.map_or(job.parameters, |growth| growth.sum_len());
-        let dimension = summed + usize::from(privacy.adaptive_clip.is_some());
-        let wide = job.wide(dimension, clip_norm, privacy.noise_multiplier.unwrap_or(1.0), rate);
-        let parameters = ReleaseParameters {
-            count_noise: privacy
-                .adaptive_clip
-                .map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
-            compact: privacy.compact,
-            // Compact lanes go by the sample of the whole table.
-            max_units_per_node: match (privacy.compact, job.spec.unit()) {
-                (Some(_), Unit::Record | Unit::Person) => job.max_records,
-                _ => wide.max_units_per_node,
-            },
-            ..wide
-        };
-        let controlled = training.local.filter(|local| local.scaffold);
-        Some(Draft {
-            main: true,
-            plain_rate: rate,
-            holdout: job.spec.evaluation.map_or(0.0, |e| e.holdout),
-            local: training.local,
-            local_steps: controlled.map(|local| scaffold::steps(&local, job.drawn)),
-            personal: job.personal.cloned(),
-            rotation_key: privacy.compact.map(|_| job.rotation_key),
-            ..Draft::of(parameters, training.rounds + job.spec.secure_aggregation.spare_attempts)
-        })
+    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
+        (!job.schedule.asks).then(|| plan(job))
     }
 
     fn reach(&self, plan: &Plan) -> Reach {
@@ -68,6 +39,38 @@ impl Kind for Training {
         step(round, turned(round, sum.iter().copied()).as_deref(), next);
         adapt_clip(round, next);
     }
+}
+
+/// Its noise is given, or follows from the job's target epsilon.
+fn plan(job: &Outline<'_>) -> Derived {
+    let (privacy, training) = (&job.spec.privacy, &job.spec.training);
+    let summed = job.growth.map_or(job.parameters, |growth| growth.sum_len());
+    let dimension = summed + usize::from(privacy.adaptive_clip.is_some());
+    let wide = job.wide(dimension, privacy.clip_norm, privacy.noise_multiplier.unwrap_or(1.0));
+    let mut parameters = ReleaseParameters {
+        sampling_rate: privacy.sampling_rate,
+        count_noise: privacy.adaptive_clip.map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
+        compact: privacy.compact,
+        // Compact lanes go by the sample of the whole table.
+        max_units_per_node: match (privacy.compact, job.spec.unit()) {
+            (Some(_), Unit::Record | Unit::Person) => job.max_records,
+            _ => wide.max_units_per_node,
+        },
+        ..wide
+    };
+    let attempts = training.rounds + job.spec.secure_aggregation.spare_attempts;
+    if privacy.mode.is_private() && privacy.noise_multiplier.is_none() {
+        parameters.noise_multiplier = job.calibrated(Operation::Training, &parameters, attempts)?;
+    }
+    let controlled = training.local.filter(|local| local.scaffold);
+    Ok(OperationPlan {
+        holdout: job.spec.evaluation.map_or(0.0, |e| e.holdout),
+        local: training.local,
+        local_steps: controlled.map(|local| scaffold::steps(&local, job.drawn)),
+        personal: job.personal.cloned(),
+        rotation_key: privacy.compact.map(|_| job.rotation_key),
+        ..job.plan(Operation::Training, &parameters, attempts)?
+    })
 }
 
 /// The whole sum turned back, where agencies have turned their vectors: no coordinate of that follows from a piece.
@@ -100,7 +103,7 @@ pub(crate) fn step(round: &Round<'_>, turned: Option<&[f64]>, next: &mut ModelSt
 
 /// Moves the clip norm by the count at the end of the sum, if there is one.
 pub(crate) fn adapt_clip(round: &Round<'_>, next: &mut ModelState) {
-    let counted = round.operation.count_scale.zip(round.sum.last());
+    let counted = round.operation.count_scale().zip(round.sum.last());
     if let (Some((unit, count)), Some(rule)) = (counted, &round.spec.privacy.adaptive_clip) {
         next.adapt_clip(rule, *count as f64 / unit, round.plan.batch);
     }

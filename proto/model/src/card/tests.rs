@@ -72,7 +72,7 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
                 (records[0], records[2 * bins - 1], records[2 * bins]) =
                     (right / 2, right / 2, *loss);
                 (records[bins - 1], records[bins]) = (wrong, wrong);
-                records.iter().map(|v| (*v as f64 * operation.scale) as i64).collect()
+                records.iter().map(|v| (*v as f64 * operation.scale()) as i64).collect()
             }
             _ => vec![9000; operation.vector_len as usize],
         };

@@ -91,13 +91,6 @@ impl<'a> Pattern<'a> {
     }
 }
 
-impl Moment {
-    /// Reads a text by a [`Pattern`] with whole years; an offset from UTC is left out of account.
-    pub fn parse_by(pattern: &str, text: &str) -> Option<Self> {
-        Pattern::new(pattern, None).ok()?.read(text).map(|(moment, _)| moment)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

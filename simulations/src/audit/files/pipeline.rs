@@ -64,7 +64,7 @@ fn vector(
             let spec = job.spec();
             let (data, _) = records.load(&spec.data, &Assets::none()).map_err(unreadable)?;
             let mut trainer = ReferenceTrainer::new(&spec.model, spec.data.input_width(), 1);
-            let noise = operation.release.as_ref().map(|_| call.noise);
+            let noise = operation.release().map(|_| call.noise);
             audit::vector_of((job, 0), operation, &data, &mut trainer, state, noise, key)
         }
     };

@@ -112,7 +112,7 @@ impl Task {
         operation: OperationPlan,
         work: Work,
     ) -> Result<Self, SimulationError> {
-        let release = operation.release.clone();
+        let release = operation.release().cloned();
         let release = release.ok_or_else(|| settings(&"a release without noise"))?;
         let noise = release.sampler().map_err(|e| settings(&e))?;
         Ok(Self { name, persons, operation, work, noise, release })
@@ -217,7 +217,7 @@ fn rounds(
             let name = format!("{of_persons}{}", kind.name());
             tasks.push(Task::new(name, persons, planned.clone(), work)?);
         }
-        let exact = OperationPlan { release: None, ..planned.clone() };
+        let exact = planned.without_noise();
         let mut sum = vec![0; planned.vector_len as usize];
         for own in 0..AGENCIES.len() {
             let round = u64::from(state.completed);

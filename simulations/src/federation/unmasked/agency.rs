@@ -55,7 +55,7 @@ impl Agency {
     /// What it draws for an attempt that it takes part in.
     pub fn draws(&mut self, operation: &OperationPlan, noise: Option<Operation>) -> Draws {
         self.draw();
-        let is_exact = operation.release.is_none() && operation.version.repeats_exact_rounds();
+        let is_exact = operation.release().is_none() && operation.version.repeats_exact_rounds();
         let round = if is_exact { self.next } else { self.draw() };
         self.prepare(noise);
         Draws { round, noise: self.reserve.take().map(|(_, draw)| draw) }

@@ -128,7 +128,8 @@ impl Worker {
         let randomness = (rng(task.draws.round), task.draws.noise.map(rng));
         let Addend { mut values, client_state } =
             view.job.addend((view.state, view.hash), &member, self.trainer.as_mut(), randomness)?;
-        let (all, round, clamp) = (view.agencies.len(), view.state.completed, view.operation.clamp);
+        let (all, round, clamp) =
+            (view.agencies.len(), view.state.completed, view.operation.clamp());
         // An attack is on the model.
         if view.operation.operation.trains() {
             setup.conditions.spoil(all, task.agency, round, setup.seed, clamp, &mut values);

@@ -61,7 +61,7 @@ fn the_sums_are_those_of_a_plain_loop() {
         let found = vector(job, (own, &data), &state, &mut rng);
         assert!(wanted.iter().any(|value| value.abs() > 10.0), "{kind}: {wanted:?}");
         for (found, wanted) in found.iter().zip(&wanted) {
-            let wanted = wanted * planned.scale;
+            let wanted = wanted * planned.scale();
             // Rounding to whole units, and a model in 32 bits.
             assert!((*found as f64 - wanted).abs() < 1.5 + 1e-5 * wanted.abs(), "{kind}");
         }
@@ -91,7 +91,7 @@ fn a_person_counts_once() {
     }
     let mut rng = SecretRng::danger_deterministic([3; 32]);
     for (found, wanted) in vector(job, (0, &data), &state, &mut rng).iter().zip(&wanted) {
-        let wanted = wanted * planned.scale;
+        let wanted = wanted * planned.scale();
         assert!((*found as f64 - wanted).abs() < 1.5 + 1e-5 * wanted.abs(), "{found} {wanted}");
     }
     // So do those that a steward sees record by record.
@@ -115,7 +115,7 @@ fn no_unit_moves_a_sum_by_more_than_the_release_counts_on() {
         let others = "p1,f,2,0\np1,m,8,1\np2,m,2,1\np2,f,8,0\n".repeat(20);
         for kind in ["fairness", "direction", "attribution"] {
             let state = before(job, &states, kind);
-            let release = job.plan().next(&state).unwrap().release.clone().unwrap();
+            let release = job.plan().next(&state).unwrap().release().cloned().unwrap();
             let mut largest = 0.0_f64;
             // Some of them are held out.
             for i in 0..12 {

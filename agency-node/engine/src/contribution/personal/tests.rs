@@ -66,14 +66,15 @@ fn what_leaves_is_the_change_of_the_shared_tensors_and_nothing_else() {
         let change = state.parameters.iter().zip(&shared);
         let change: Vec<f64> = change.map(|(a, b)| f64::from(*a) - f64::from(*b)).collect();
         let mut clipped = vec![0.0; change.len()];
-        tributary_dp::add_clipped(&change, operation.clip_norm, &mut clipped).unwrap();
-        let expected = tributary_dp::quantise(&clipped, operation.scale, operation.clamp, &mut rng);
+        tributary_dp::add_clipped(&change, operation.clip_norm(), &mut clipped).unwrap();
+        let expected =
+            tributary_dp::quantise(&clipped, operation.scale(), operation.clamp(), &mut rng);
         assert_eq!(operation.from_lanes(&made.lanes), expected);
         assert_ne!(own, kept);
         assert_eq!(made.client_state, Some(kept));
         sizes.push(operation.pack(&made.lanes).len());
     }
-    assert_eq!(sizes, [(6 * usize::from(operation.lane_bits)).div_ceil(8); 3]);
+    assert_eq!(sizes, [(6 * usize::from(operation.lane_bits())).div_ceil(8); 3]);
 }
 
 /// The agency's own last layer says yes, or no, to everything.

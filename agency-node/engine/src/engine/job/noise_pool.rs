@@ -100,7 +100,7 @@ impl ActiveJob {
 mod tests {
     use super::*;
     use std::cell::Cell;
-    use tributary_dp::DiscreteGaussian;
+    use tributary_dp::{DiscreteGaussian, Encoding, Mechanism};
     use tributary_secagg::NodeSet;
 
     use crate::fixtures::{Federation, JOB, job_without_noise};
@@ -110,16 +110,10 @@ mod tests {
         OperationPlan {
             operation,
             vector_len: len,
-            clip_norm: 1.0,
-            scale: 1.0,
-            clamp: 1,
-            lane_bits: 32,
+            mechanism: Mechanism::Plain(Encoding::plain((1.0, 1.0), (1, 1), 1, false).unwrap()),
             max_records: 1,
-            sampling_rate: 1.0,
             unit: tributary_dp::Unit::Record,
             local: None,
-            count_scale: None,
-            release: None,
             room: None,
             rotation_key: None,
             attempts: 1,

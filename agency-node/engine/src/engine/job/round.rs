@@ -268,8 +268,8 @@ impl ActiveJob {
     fn train(&mut self, setup: &Setup, out: &mut Vec<Output>) -> Result<Lanes, AttemptFailure> {
         let failed = |text: String| AttemptFailure(ReportCode::TrainingFailed, text);
         let Some(running) = &self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
-        let exact =
-            running.operation.release.is_none() && running.operation.version.repeats_exact_rounds();
+        let exact = running.operation.release().is_none()
+            && running.operation.version.repeats_exact_rounds();
         let exact =
             exact.then(|| exact::seed(&setup.identity, &self.job.hash(), &self.state_hash()));
         let mut rng = match exact {
@@ -307,10 +307,11 @@ impl ActiveJob {
             &mut rng,
         )
         .map_err(failed)?;
-        if setup.steady {
+        if setup.constant_time {
             // What is declared counts units, of which each may have many rows.
             let (spec, rows) = (self.job.spec(), data.len() as u64);
-            let planned = contribution::of(operation.operation).steady_rows(spec, operation, rows);
+            let planned =
+                contribution::of(operation.operation).constant_time_rows(spec, operation, rows);
             let rest = planned.saturating_sub(vector.rows);
             let trainer = trainer.as_mut();
             constant_time::spend(rest, operation, data, trainer, &self.state, &mut rng)
@@ -351,7 +352,7 @@ impl ActiveJob {
         let kind = running.operation.operation;
         let planned = self.cost.as_ref().and_then(|cost| cost.releases.get(&kind));
         let cost = planned.map(|planned| &planned.curve);
-        if running.operation.release.is_some() && cost.is_none() {
+        if running.operation.release().is_some() && cost.is_none() {
             let text = "a private release without its cost".to_owned();
             return Err(AttemptFailure(ReportCode::BudgetSpent, text));
         }

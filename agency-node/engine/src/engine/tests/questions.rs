@@ -56,7 +56,7 @@ fn an_answer_is_that_of_the_tables_within_its_noise() {
     let sum = ask(&mut f, &facts, 0, false);
     assert!(f.reports.is_empty(), "{:?}", f.notes);
     let answer = f.job.answer(&sum, 5).unwrap();
-    let release = f.job.plan().main().release.clone().unwrap();
+    let release = f.job.plan().main().release().cloned().unwrap();
     let deviation = Accuracy::of(&release, 5).deviation();
     assert!((5.0..10.0).contains(&deviation), "{deviation}");
     for (row, (label, mean)) in answer.rows.iter().zip([("0", 4.0), ("1", 5.0)]) {

@@ -102,7 +102,7 @@ fn certified(job: &Planned, members: &[Identity], aggregator: &Identity) -> Comm
     };
     let ctx = context(job.roster(), &Digest::ZERO, &view, &everybody);
     // As much as one agency can add.
-    let sum = operation.to_lanes(&vec![operation.clamp; operation.vector_len as usize]);
+    let sum = operation.to_lanes(&vec![operation.clamp(); operation.vector_len as usize]);
     let next = job.apply(&state, &operation.from_lanes(&sum), members.len()).unwrap();
     let said = ResultAck {
         context: ctx,

@@ -23,7 +23,7 @@ fn job(more: &str) -> Job {
 
 /// An evaluation's sum: 1000 records, so many right in a thousand.
 fn sum(job: &Job, right: i64) -> Vec<i64> {
-    let scale = job.plan().evaluation().unwrap().scale;
+    let scale = job.plan().evaluation().unwrap().scale();
     let records = [right / 2, 0, 0, (1000 - right) / 2, (1000 - right) / 2, 0, 0, right / 2, 50];
     records.iter().map(|v| (*v as f64 * scale) as i64).collect()
 }
@@ -56,7 +56,7 @@ fn every_evaluation_is_charged_in_advance() {
     let releases = |plan: &Plan| crate::plan::tests::charged(plan, "evaluation");
     assert_eq!((releases(&once), releases(&often)), (3, 9));
     // Within the same target, what evaluations take is taken from training.
-    let noise = |plan: &Plan| plan.main().release.as_ref().unwrap().parameters.noise_multiplier;
+    let noise = |plan: &Plan| plan.main().release().unwrap().parameters.noise_multiplier;
     assert!(noise(&often) > noise(&once) && noise(&once) > noise(&without));
     assert!(often.epsilon().unwrap().unwrap().epsilon <= 2.0);
     let hash = |plan: &Plan| plan.params_hash(plan.evaluation().unwrap()).unwrap();

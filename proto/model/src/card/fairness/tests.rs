@@ -40,7 +40,7 @@ fn end(job: &Job, found: [f64; 2], records: f64) -> ModelState {
                 }
             }
         }
-        let sum: Vec<i64> = sum.iter().map(|value| (value * planned.scale) as i64).collect();
+        let sum: Vec<i64> = sum.iter().map(|value| (value * planned.scale()) as i64).collect();
         state = job.apply(&state, &sum, 5).unwrap();
     }
     state

@@ -1,0 +1,157 @@
+//! What a round does to an agency's sum, with noise or without: one type, in which the two cannot be mistaken for each
+//! other. With noise every number is read from the [`Release`], so none can differ from what was accounted for.
+
+use serde::{Serialize, Serializer};
+
+use super::bits::lane_bits;
+use super::release::Release;
+use super::{LANE_LIMIT, RESOLUTION};
+use crate::clip::MAX_TERMS;
+use crate::error::{DpError, in_range};
+
+/// Room in the clamp for the rounding of a trainer's sum, relatively: far above that of any sum of
+/// 2^26 clipped contributions. No guarantee rests on it.
+const SUM_ROUNDING: f64 = 1.0 / 1024.0;
+
+/// How the sum of one kind of round is protected.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Mechanism {
+    /// By noise, with a guarantee.
+    Private(Release),
+    /// Mode `none`: it hides a node's vector within one sum and nothing more.
+    Plain(Encoding),
+}
+
+/// How a node's units become integers, before any noise.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub struct Encoding {
+    /// Poisson sampling rate of units.
+    pub sampling_rate: f64,
+    /// L2 bound of one unit's contribution.
+    pub clip_norm: f64,
+    /// Integer units per real unit.
+    pub scale: f64,
+    /// Integer units per unit counted in the last coordinate; absent without adaptive clipping.
+    pub count_scale: Option<f64>,
+    /// Bound of a node's coordinate, in integer units.
+    pub clamp: i64,
+    /// Bits of a lane: the sum over all nodes fits, whatever the data.
+    pub lane_bits: u8,
+}
+
+impl Mechanism {
+    /// The private release; absent without noise.
+    pub fn release(&self) -> Option<&Release> {
+        match self {
+            Self::Private(release) => Some(release),
+            Self::Plain(_) => None,
+        }
+    }
+
+    /// What happens before the noise, or without.
+    pub fn encoding(&self) -> Encoding {
+        match *self {
+            Self::Private(Release {
+                ref parameters, scale, count_scale, clamp, lane_bits, ..
+            }) => {
+                let (sampling_rate, clip_norm) = (parameters.sampling_rate, parameters.clip_norm);
+                Encoding { sampling_rate, clip_norm, scale, count_scale, clamp, lane_bits }
+            }
+            Self::Plain(encoding) => encoding,
+        }
+    }
+}
+
+/// The encoding's fields beside `release`: the masks of every round are bound to a hash of this form.
+impl Serialize for Mechanism {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Written<'a> {
+            #[serde(flatten)]
+            encoding: Encoding,
+            release: Option<&'a Release>,
+        }
+        Written { encoding: self.encoding(), release: self.release() }.serialize(serializer)
+    }
+}
+
+impl Encoding {
+    /// Without noise: from the sampling rate and L2 clip norm of units, the vector's coordinates, the nodes that are asked, and the most units
+    /// in a node's batch (1 to 2^26), with the scale of a private release. With `finest` it has the finest scale at which
+    /// the sum of all units fits into 32 bits: for sums whose differences count, and for counts, which a clamp would
+    /// falsify. The clamp is what a batch can reach, or the largest with `n * clamp < 2^31` if that is smaller.
+    ///
+    /// # Errors
+    /// If a parameter is outside its domain.
+    pub fn plain(
+        (sampling_rate, clip_norm): (f64, f64),
+        (dimension, cohort): (usize, u16),
+        units: u64,
+        finest: bool,
+    ) -> Result<Self, DpError> {
+        in_range("clip_norm", clip_norm, 1e-30, 1e30, "between 1e-30 and 1e30")?;
+        if dimension == 0 || dimension > 1 << 40 {
+            return Err(DpError::parameter("dimension", dimension, "between 1 and 2^40"));
+        }
+        if cohort == 0 {
+            return Err(DpError::parameter("cohort", cohort, "at least 1"));
+        }
+        if units == 0 || units > MAX_TERMS {
+            return Err(DpError::parameter("max_units_per_node", units, "between 1 and 2^26"));
+        }
+        let largest = (LANE_LIMIT / f64::from(cohort)).floor();
+        let scale = match finest {
+            true => (largest - 2.0) / (clip_norm * (1.0 + SUM_ROUNDING) * units as f64),
+            false => RESOLUTION * (dimension as f64).sqrt() / clip_norm,
+        };
+        let reachable = scale * clip_norm * (1.0 + SUM_ROUNDING) * units as f64 + 1.0;
+        let clamp = largest.min(reachable.ceil()) as i64;
+        let lane_bits = lane_bits(cohort, clamp, 0.0);
+        Ok(Self { sampling_rate, clip_norm, scale, count_scale: None, clamp, lane_bits })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn the_sum_cannot_wrap() {
+        for cohort in [1, 2, 3, 7, 100, 65_535] {
+            let release = Encoding::plain((1.0, 1.0), (10_000, cohort), MAX_TERMS, false).unwrap();
+            assert!(i64::from(cohort) * release.clamp < 1 << 31);
+            assert!(i64::from(cohort) * (release.clamp + 1) >= 1 << 31);
+            assert_eq!(release.scale, 10_000.0);
+            assert_eq!(release.lane_bits, 32);
+        }
+        for (clip_norm, shape, units) in [
+            (0.0, (1, 1), 1),
+            (1.0, (0, 1), 1),
+            (1.0, (1, 0), 1),
+            (1.0, (1, 1), 0),
+            (1.0, (1, 1), MAX_TERMS + 1),
+        ] {
+            assert!(Encoding::plain((1.0, clip_norm), shape, units, false).is_err());
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn lane_bits_are_minimal_and_sufficient(
+            dimension in 1..1_000_000_usize, cohort in 1..=u16::MAX, log_units in 0..26_u32,
+        ) {
+            let units = 1 << log_units;
+            let release = Encoding::plain((1.0, 0.5), (dimension, cohort), units, false).unwrap();
+            let extreme = i64::from(cohort) * release.clamp;
+            prop_assert!((8..=32).contains(&release.lane_bits));
+            prop_assert!(extreme < 1 << (release.lane_bits - 1));
+            prop_assert!(release.lane_bits == 8 || extreme >= 1 << (release.lane_bits - 2));
+            let reach = units as f64 * 100.0 * (dimension as f64).sqrt();
+            prop_assert!(release.clamp as f64 >= reach || extreme + i64::from(cohort) >= 1 << 31);
+            let more = (dimension, cohort.saturating_add(1));
+            let more = Encoding::plain((1.0, 0.5), more, units, false);
+            prop_assert!(more.unwrap().lane_bits >= release.lane_bits);
+        }
+    }
+}
