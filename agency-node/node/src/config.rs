@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
+use tributary_daemon::follow::{FollowConfig, Target};
 use tributary_daemon::settings::{self, ConfigError};
 use tributary_training::compute::{Device, Precision};
 use tributary_training::{Compute, TrainerKind};
 use tributary_transport::{Proxy, address};
 
+use crate::audit::meaning::KINDS;
 use crate::policy::Policy;
 
 /// File name inside the data directory.
@@ -85,6 +87,9 @@ pub struct Config {
     /// pauses) or the node stopped meanwhile.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub on_request: Vec<String>,
+    /// Who is told what happens here, or gets a copy of the audit record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub follow: Vec<FollowConfig>,
     /// A certificate of the agency's own authority; without it the aggregator's authority issues
     /// one, and the node renews it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -189,6 +194,7 @@ impl Config {
         if config.on_request.first().is_some_and(|program| !Path::new(program).is_absolute()) {
             return Err("on_request must begin with the full path of a program".into());
         }
+        Target::all(&config.follow, &KINDS, Path::new(""))?;
         Ok(config)
     }
 }

@@ -13,8 +13,9 @@ mod run;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
+use tributary_daemon::apart;
 use tributary_job::Manifest;
 use tributary_job::catalogue::Study;
 use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, StudyAnswer};
@@ -29,10 +30,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Until the database is asked again after it could not answer.
 const UNREAD: Duration = Duration::from_secs(10);
-
-/// Held while the program runs. Its thread outlives the [`Hook`] that has started it, and after an outage of the disk
-/// there is another one in the same process.
-static RUNS: Mutex<()> = Mutex::const_new(());
 
 /// Jobs and studies (their hashes, hex) of which these outputs say whether a data steward's approval is asked. It may be
 /// asked no more: another policy or card can let them pass, or exclude a study.
@@ -179,20 +176,10 @@ impl Calls {
         }
     }
 
-    /// Runs the program on a thread of its own, which ends with this process.
+    /// Runs the program after an earlier call has ended: after an outage of the disk that may be another [`Hook`]'s.
     async fn run(&self, pending: PendingJob) -> Result<(), String> {
         let (program, arguments) = (self.program.clone(), self.arguments.clone());
-        let (tell, ended) = tokio::sync::oneshot::channel();
-        let alone = RUNS.lock().await;
-        let work = move || {
-            let done = run(&program, &arguments, &pending, PATIENCE);
-            drop(alone);
-            // Nobody hears it if the daemon stops meanwhile.
-            let _ = tell.send(done);
-        };
-        let thread = std::thread::Builder::new().name("on-request".into()).spawn(work);
-        thread.map_err(|e| format!("it cannot be started: {e}"))?;
-        ended.await.unwrap_or_else(|_| Err("nobody knows how it ended".into()))
+        apart::on_thread("on_request", move || run(&program, &arguments, &pending, PATIENCE)).await
     }
 }
 

@@ -23,6 +23,7 @@ pub mod header;
 mod hook;
 pub mod lock;
 pub mod metrics;
+mod notices;
 pub mod policy_file;
 pub mod program;
 pub mod records;

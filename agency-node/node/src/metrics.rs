@@ -15,6 +15,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
+use tributary_daemon::follow::FollowMetrics;
 use tributary_daemon::metrics::{MetricSet, gauge};
 use tributary_daemon::observe::Observed;
 use tributary_daemon::process;
@@ -25,7 +26,7 @@ use crate::engine::{Engine, Output, Record};
 use crate::status_file::StatusFile;
 
 /// The certificate chain in a node's data directory.
-const CHAIN: &str = "chain.pem";
+pub(crate) const CHAIN: &str = "chain.pem";
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Dataset {
@@ -69,6 +70,8 @@ pub struct Metrics {
     skew: Gauge,
     resident: Gauge,
     unanswered: Gauge,
+    /// Of the targets of `[[follow]]`.
+    pub follow: FollowMetrics,
 }
 
 /// What the last session and frame said.
@@ -138,6 +141,7 @@ impl Metrics {
                 Gauge::default(),
             ),
             resident: set.bytes("process_resident_memory", "Memory of this process in use"),
+            follow: FollowMetrics::new(&mut set),
             set,
         }
     }

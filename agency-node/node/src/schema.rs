@@ -25,4 +25,5 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (95, "halt", include_str!("../migrations/0095_halt.sql")),
     (97, "held out", include_str!("../migrations/0097_held_out.sql")),
     (98, "counted", include_str!("../migrations/0098_counted.sql")),
+    (120, "follow", include_str!("../migrations/0120_follow.sql")),
 ];

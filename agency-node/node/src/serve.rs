@@ -24,6 +24,7 @@ use crate::engine::Engine;
 use crate::gate::Gate;
 use crate::halt::Marks;
 use crate::metrics::Metrics;
+use crate::notices::Notices;
 use crate::renewal::CertificateRenewal;
 use crate::session::{self, Ended, OperatorState, SessionResources};
 use crate::stop::{self, Stopping, stop_requested};
@@ -113,6 +114,7 @@ async fn keep_session(
     (storage, operator): (&Storage, &mut OperatorState),
     (metrics, stop): (&Metrics, &mut Stopping),
 ) -> anyhow::Result<Left> {
+    let _notices = Notices::start(dir, config, storage, &metrics.follow).await?;
     let heartbeat = Duration::from_secs(config.heartbeat_seconds);
     let longest = Duration::from_secs(config.max_backoff_seconds);
     let mut backoff = Backoff::new(Duration::from_millis(200), longest);

@@ -14,6 +14,7 @@ mod datasets;
 mod halt;
 mod models;
 mod notifications;
+mod places;
 mod record;
 mod retired;
 mod snapshot;

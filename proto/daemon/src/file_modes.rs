@@ -29,6 +29,12 @@ pub fn make_private(dir: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("making {}", dir.display()))
 }
 
+/// A warning if others may read or change a key that is used all the same, since another program may have set its mode.
+pub fn exposed_key(path: &Path) -> Option<String> {
+    let error = tributary_files::read_secret(path).err()?;
+    matches!(error, tributary_files::FileError::Exposed { .. }).then(|| error.to_string())
+}
+
 /// The directory, what lies in it, and these files besides; nothing where files have no modes.
 ///
 /// # Errors

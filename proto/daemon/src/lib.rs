@@ -3,11 +3,13 @@
 //!
 //! It must not know a job, a round or a budget, and nobody who connects: messages are carried by `tributary-transport`.
 
+pub mod apart;
 pub mod archive;
 pub mod browser;
 pub mod database;
 pub mod disk;
 pub mod file_modes;
+pub mod follow;
 pub mod lock;
 pub mod logs;
 pub mod metrics;

@@ -173,7 +173,12 @@ const SOLE: &[(&str, &[&str], &str)] = &[
         &["tributary-transport", "tributary-daemon", "tributary-hub"],
         "one crate decides who is let in; one shows web pages to all who come, one asks for public models",
     ),
-    ("ureq", &["tributary-hub"], "a person's command asks other servers, and no daemon does"),
+    ("lettre", &["tributary-daemon"], "one follower sends notices, for both daemons"),
+    (
+        "ureq",
+        &["tributary-hub", "tributary-daemon"],
+        "a person's command asks for public models; daemons call only whom their settings name",
+    ),
     ("sqlx", &["tributary-daemon", "tributary-node", "tributary-store"], "state has two owners"),
     ("sqlparser", &["tributary-sql"], "agencies get typed questions and never a text to parse"),
     (

@@ -263,6 +263,11 @@ pub enum Event {
         /// Who did it.
         by: String,
     },
+    /// The node's certificate is about to end, and has not been renewed.
+    CertificateEnds {
+        /// When, RFC 3339.
+        ends: String,
+    },
     /// Another command that changed something.
     Operator {
         /// The command.
@@ -354,6 +359,7 @@ impl Event {
             Self::DatasetWithdrawn { .. } => "dataset-withdrawn",
             Self::Steward { .. } => "steward",
             Self::Peer { .. } => "peer",
+            Self::CertificateEnds { .. } => "certificate-ends",
             Self::Operator { .. } => "operator",
             Self::RecordGap { .. } => GAP,
         }

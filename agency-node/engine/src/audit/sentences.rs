@@ -78,6 +78,9 @@ impl Event {
             }
             Self::Steward { what, steward, by, .. } => format!("{by}: steward {steward} {what}"),
             Self::Peer { what, agency, by, .. } => format!("{by}: the key of {agency} {what}"),
+            Self::CertificateEnds { ends } => {
+                format!("this node's certificate ends at {ends} and has not been renewed")
+            }
             Self::Operator { command, outcome, by } => format!("{by}, {command}: {outcome}"),
             Self::RecordGap { lost, reason, by } => {
                 format!(

@@ -6,16 +6,17 @@ use std::fs::File;
 use std::path::Path;
 
 use tributary_daemon::file_modes::{self, FoundFile};
-use tributary_daemon::observe;
 use tributary_daemon::shell::quoted;
+use tributary_daemon::{follow, observe};
 use tributary_transport::TrustDomain;
 
 use super::daemon::Daemon;
 use crate::book::Book;
 use crate::config::Config;
 use crate::data_dir::DataDir;
+use crate::records::{Kind, postgres};
 use crate::storage::DatasetRow;
-use crate::{declared, header};
+use crate::{declared, header, notices};
 
 /// Checks a data directory.
 pub(super) async fn check(dir: &DataDir) -> anyhow::Result<()> {
@@ -46,11 +47,12 @@ pub(super) async fn check(dir: &DataDir) -> anyhow::Result<()> {
         );
         let card = cards.get(&row.name).map(String::as_str);
         let unfit = unreadable(row).or_else(|| header::problem(row, card));
-        for problem in unfit.into_iter().chain(beyond) {
+        for problem in unfit.into_iter().chain(beyond).chain(exposed_key(row)) {
             eprintln!("warning: dataset {}: {problem}", row.name);
         }
     }
-    modes(dir, &config)?.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    let targets = follow::check(&notices::targets(dir, &config)?);
+    modes(dir, &config)?.iter().chain(&targets).for_each(|warning| eprintln!("warning: {warning}"));
     // The daemon itself has the port while it runs.
     if let (Some(address), Daemon::Down(_)) = (config.metrics, Daemon::of(dir)?) {
         observe::bind(address).await.map_err(anyhow::Error::msg)?;
@@ -73,6 +75,12 @@ pub(super) async fn check(dir: &DataDir) -> anyhow::Result<()> {
 /// Why a registered file or folder cannot be read, with its path.
 pub(super) fn unreadable(row: &DatasetRow) -> Option<String> {
     File::open(&row.path).err().map(|error| format!("{} cannot be read: {error}", row.path))
+}
+
+/// A warning if others may read the key with which a dataset's database is asked.
+fn exposed_key(row: &DatasetRow) -> Option<String> {
+    Kind::parse(&row.source.kind).ok().filter(|kind| *kind == Kind::Postgres)?;
+    file_modes::exposed_key(&postgres::Config::load(Path::new(&row.path)).ok()?.client_key?)
 }
 
 /// Files that others may change, and a database that others may read.
@@ -139,6 +147,22 @@ mod tests {
         set(&database, 0o600);
         let secret = Config { proxy: Some("http://u:p@proxy:1".into()), ..config.clone() };
         assert!(modes(&dir, &secret).unwrap().join("\n").contains("node.toml has the mode 644"));
+    }
+
+    #[test]
+    fn a_key_for_postgresql_that_others_may_read_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, key) = (dir.path().join("query.toml"), dir.path().join("client.key"));
+        let query = "host = \"db.example\"\ndatabase = \"d\"\nuser = \"u\"\nquery = \"SELECT 1\"\n\
+                     client_cert = \"client.pem\"\nclient_key = \"client.key\"\n";
+        std::fs::write(&file, query).unwrap();
+        tributary_files::save(&key, b"key", true).unwrap();
+        let source = crate::storage::Source { kind: "postgres".into(), mapping: None };
+        let path = file.to_str().unwrap().to_owned();
+        let row = DatasetRow { name: "d".into(), path, declared_records: 1, content: None, source };
+        assert_eq!(exposed_key(&row), None);
+        std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
+        assert!(exposed_key(&row).unwrap().contains("client.key is a secret but its mode is 644"));
     }
 
     #[test]

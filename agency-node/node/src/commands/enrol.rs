@@ -117,6 +117,7 @@ impl Enrol {
             microbatch: None,
             tls: own,
             on_request: Vec::new(),
+            follow: Vec::new(),
         };
         let storage = dir.storage().await?;
         let event = Event::Enrolled {

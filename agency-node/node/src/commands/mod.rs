@@ -13,6 +13,7 @@ pub(crate) mod dataset;
 mod desk;
 mod enrol;
 mod fairness;
+mod follow;
 mod given_settings;
 mod history;
 mod job;
@@ -114,6 +115,9 @@ enum Command {
     /// The node's own record of what was done here, by whom and when.
     #[command(subcommand)]
     Audit(audit::Audit),
+    /// Who is told what happens here: by file, syslog, web hook, mail or a program.
+    #[command(subcommand)]
+    Follow(follow::Follow),
     /// The time that the node uses.
     #[command(subcommand)]
     Clock(clock::Clock),
@@ -204,6 +208,7 @@ impl Cli {
             Command::Steward(steward) => steward.run().await,
             Command::Peers(peers) => peers.run().await,
             Command::Audit(audit) => audit.run().await,
+            Command::Follow(follow) => follow.run().await,
             Command::Clock(clock) => clock.run().await,
             Command::Backup(backup) => backup.run().await,
             Command::Serve { dir, trainer } => crate::serve::serve(&dir.open()?, trainer).await,

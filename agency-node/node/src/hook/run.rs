@@ -1,10 +1,9 @@
 //! One call of the operator's program.
 
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
-/// How often it is looked at.
-const LOOK: Duration = Duration::from_millis(50);
+use tributary_daemon::apart;
 
 /// A job or a study that waits for a data steward.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,22 +34,5 @@ pub(super) fn run(
     command.args(arguments).env("TRIBUTARY_JOB", &pending.job);
     command.env("TRIBUTARY_JOB_NAME", &pending.name).env("TRIBUTARY_DATASET", &pending.dataset);
     command.env("TRIBUTARY_KIND", pending.kind).env("TRIBUTARY_TITLE", &pending.title);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(|e| format!("it cannot be started: {e}"))?;
-    let end = Instant::now() + patience;
-    let ended = loop {
-        match child.try_wait() {
-            Ok(Some(status)) if status.success() => break Ok(()),
-            Ok(Some(status)) => break Err(format!("it failed ({status})")),
-            Ok(None) if Instant::now() < end => std::thread::sleep(LOOK),
-            Ok(None) => {
-                let _ = child.kill();
-                break Err(format!("it was ended after {} s", patience.as_secs()));
-            }
-            Err(error) => break Err(error.to_string()),
-        }
-    };
-    // Nothing of it stays behind.
-    let _ = child.wait();
-    ended
+    apart::run(&mut command, None, patience)
 }

@@ -1,0 +1,70 @@
+//! Which entries of the audit record are news to people, and under which word of `[[follow]] only`.
+
+use tributary_daemon::follow::Meaning;
+use tributary_engine::audit::Event;
+use tributary_ledger::Entry;
+use tributary_wire::session::JobOutcome;
+
+/// The kinds of notices that a node has.
+pub const KINDS: [&str; 11] = [
+    "waits",
+    "refused",
+    "ended",
+    "failed",
+    "cancelled",
+    "study-approved",
+    "study-declined",
+    "revoked",
+    "withdrawn",
+    "certificate-ends",
+    "record-gap",
+];
+
+/// What an entry says to people.
+pub fn of(entry: &Entry) -> Meaning {
+    match Event::from_body(&entry.body) {
+        Ok(event) => Meaning { kind: kind(&event), text: event.in_words() },
+        Err(_) => Meaning { kind: None, text: entry.kind.clone() },
+    }
+}
+
+fn kind(event: &Event) -> Option<&'static str> {
+    Some(match event {
+        Event::RequestOpened { .. } | Event::StudyOffered { .. } | Event::JobPaused { .. } => {
+            "waits"
+        }
+        Event::JobRefused { .. } => "refused",
+        // The aggregator's own words follow the colon.
+        Event::JobEnded { outcome, .. } => match outcome.split(':').next() {
+            Some(word) if word == JobOutcome::Completed.as_str() => "ended",
+            Some(word) if word == JobOutcome::Cancelled.as_str() => "cancelled",
+            _ => "failed",
+        },
+        Event::StudyApproved { .. } => "study-approved",
+        Event::StudyDenied { .. } => "study-declined",
+        Event::Revoked { .. } | Event::StudyRevoked { .. } => "revoked",
+        Event::DatasetWithdrawn { .. } => "withdrawn",
+        Event::CertificateEnds { .. } => "certificate-ends",
+        Event::RecordGap { .. } => "record-gap",
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_end_is_of_the_kind_that_this_node_has_found() {
+        for (outcome, expected) in [
+            ("completed: ", "ended"),
+            ("cancelled: completed", "cancelled"),
+            ("stopped: completed: all is well", "failed"),
+            ("stopped, and not completed as the aggregator says: no certificate", "failed"),
+            ("the node restarted while it ran", "failed"),
+        ] {
+            let found = kind(&Event::JobEnded { job: "ab".into(), outcome: outcome.into() });
+            assert!(found == Some(expected) && KINDS.contains(&expected), "{outcome}");
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! What `check-config`, `follow list` and `follow test` do, for both daemons.
+
+use anyhow::ensure;
+use tributary_value::terminal::aligned;
+
+use super::follower::Source;
+use super::notice::{Notice, Sender};
+use super::target::Target;
+
+const NOBODY: &str = "nobody is told: the settings have no [[follow]]";
+
+/// Warnings about targets. Nothing is sent, and none of them keeps a daemon from starting.
+pub fn check(targets: &[Target]) -> Vec<String> {
+    let warning = |target: &Target| {
+        target.check().err().map(|problem| format!("[[follow]] {}: {problem}", target.name))
+    };
+    targets.iter().filter_map(warning).collect()
+}
+
+/// Prints what each target gets, and how much of that is due.
+///
+/// # Errors
+/// If the record cannot be read.
+pub async fn list<S: Source>(source: &S, targets: &[Target]) -> anyhow::Result<()> {
+    if targets.is_empty() {
+        println!("{NOBODY}");
+        return Ok(());
+    }
+    let (places, length) = (source.places().await?, source.length().await?);
+    let mut rows = vec![["target", "due", "gets"].map(str::to_owned).to_vec()];
+    for target in targets {
+        let due = match (places.get(&target.place_name()), &target.kinds) {
+            (None, _) => "new: restart the daemon".to_owned(),
+            (Some(place), None) => length.saturating_sub(*place).to_string(),
+            (Some(place), Some(_)) => due(source, target, *place).await?.to_string(),
+        };
+        let gets = target.kinds.as_ref().map_or("the whole record".into(), |all| all.join(", "));
+        rows.push(vec![target.name.clone(), due, gets]);
+    }
+    aligned(&rows, |_| false).iter().for_each(|line| println!("{line}"));
+    Ok(())
+}
+
+/// Notices for a target from a place on.
+async fn due<S: Source>(source: &S, target: &Target, mut place: u64) -> anyhow::Result<u64> {
+    let mut due = 0;
+    loop {
+        let lines = source.lines(place, 1024).await?;
+        if lines.is_empty() {
+            return Ok(due);
+        }
+        place += lines.len() as u64;
+        for line in lines {
+            due += u64::from(target.wants(&S::meaning(&serde_json::from_str(&line)?)));
+        }
+    }
+}
+
+/// Sends a test notice to the target of this name, or to all, and prints what came of it. No place moves.
+///
+/// # Errors
+/// If there is no such target, or one has not taken it.
+pub async fn test(targets: &[Target], name: Option<&str>, sender: &Sender) -> anyhow::Result<()> {
+    ensure!(!targets.is_empty(), NOBODY);
+    let chosen: Vec<_> =
+        targets.iter().filter(|one| name.is_none_or(|is| one.name == is)).collect();
+    let names: Vec<_> = targets.iter().map(|target| target.name.as_str()).collect();
+    ensure!(!chosen.is_empty(), "no target has that name; there are {}", names.join(", "));
+    let mut failed = Vec::new();
+    for target in chosen {
+        let (notices, done) = match target.is_copy() {
+            true => (Vec::new(), "can be written; it gets signed lines alone"),
+            false => (vec![Notice::test()], "has taken a test notice"),
+        };
+        match target.tell(notices, sender).await {
+            Ok(()) => println!("{} {done}", target.name),
+            Err(problem) => failed.push(format!("{} is not told: {problem}", target.name)),
+        }
+    }
+    ensure!(failed.is_empty(), "{}", failed.join("\n"));
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! Lines at the end of a file. It is opened for each call, so it may be renamed or emptied at any time.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::Path;
+
+/// Appends lines, each with its line feed, durably. What a call that was cut short has written of them is not written again.
+pub(super) fn append(path: &Path, lines: &str) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.create(true).read(true).append(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o640);
+    let mut file = options.open(path)?;
+    let about = file.metadata()?;
+    if !about.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    // With the byte before them, or else the beginning of the file, which begins a line.
+    let from = about.len().saturating_sub(lines.len() as u64 + 1);
+    let mut end = if from == 0 { vec![b'\n'] } else { Vec::new() };
+    file.seek(SeekFrom::Start(from))?;
+    (&file).take(about.len() - from).read_to_end(&mut end)?;
+    let feeds = end.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
+    let mut missing = feeds.filter_map(|(at, _)| lines.as_bytes().strip_prefix(end.get(at + 1..)?));
+    match missing.next() {
+        Some(rest) => file.write_all(rest)?,
+        // Somebody else has left half a line.
+        None => file.write_all(format!("\n{lines}").as_bytes())?,
+    }
+    file.sync_data()?;
+    // A new file's name has to outlast a power cut, too. Not every system opens folders.
+    if let (0, Some(Ok(folder))) = (about.len(), path.parent().map(File::open)) {
+        folder.sync_all()?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_that_was_cut_anywhere_is_completed_and_not_repeated() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, lines) = (dir.path().join("audit.jsonl"), "{\"n\":1}\n{\"n\":2}\n");
+        for before in ["", "{\"n\":0}\n", "a long line, longer than all that follows\n"] {
+            for cut in 0..=lines.len() {
+                std::fs::write(&path, format!("{before}{}", &lines[..cut])).unwrap();
+                append(&path, lines).unwrap();
+                assert_eq!(std::fs::read_to_string(&path).unwrap(), format!("{before}{lines}"));
+            }
+        }
+        std::fs::write(&path, "half a line").unwrap();
+        append(&path, lines).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), format!("half a line\n{lines}"));
+        assert!(append(dir.path(), lines).is_err());
+    }
+}

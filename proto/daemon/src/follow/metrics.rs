@@ -1,0 +1,58 @@
+//! How far behind each target is, and whether it fails.
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+
+use crate::metrics::{MetricSet, gauge};
+
+type Labels = Vec<(&'static str, String)>;
+
+/// The follower's metrics among a daemon's.
+#[derive(Debug, Clone, Default)]
+pub struct FollowMetrics {
+    pending: Family<Labels, Gauge>,
+    failing: Family<Labels, Gauge>,
+    failures: Family<Labels, Counter>,
+}
+
+/// Those of one target. Its gauges go when this is dropped: another process may follow then.
+#[derive(Debug)]
+pub(super) struct TargetMetrics(FollowMetrics, Labels);
+
+impl FollowMetrics {
+    /// Without a sample.
+    pub fn new(set: &mut MetricSet) -> Self {
+        Self {
+            pending: set
+                .made("follow_pending_entries", "Entries of the record behind a target's place"),
+            failing: set.made("follow_failing", "Whether the last call of a target has failed"),
+            failures: set.made("follow_failures", "Calls of a target that have failed"),
+        }
+    }
+
+    pub(super) fn of(&self, target: &str) -> TargetMetrics {
+        let own = TargetMetrics(self.clone(), vec![("target", target.to_owned())]);
+        own.pending(0);
+        own.called(true);
+        own
+    }
+}
+
+impl TargetMetrics {
+    pub(super) fn pending(&self, entries: u64) {
+        self.0.pending.get_or_create(&self.1).set(gauge(Some(entries)));
+    }
+
+    pub(super) fn called(&self, is_well: bool) {
+        self.0.failing.get_or_create(&self.1).set(i64::from(!is_well));
+        self.0.failures.get_or_create(&self.1).inc_by(u64::from(!is_well));
+    }
+}
+
+impl Drop for TargetMetrics {
+    fn drop(&mut self) {
+        self.0.pending.remove(&self.1);
+        self.0.failing.remove(&self.1);
+    }
+}

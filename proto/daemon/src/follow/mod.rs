@@ -1,0 +1,27 @@
+//! Follows a daemon's signed record, and tells files, syslog, web hooks, mail and programs of its entries: in order, and
+//! at least once.
+//!
+//! Each target has a task of its own and a durable place in the record, which moves when the target has taken what lies
+//! before it. It must not know what an entry means, nor where record and places are kept: a [`Source`] does.
+
+mod commands;
+mod config;
+mod file;
+mod follower;
+mod mail;
+mod metrics;
+mod network;
+mod notice;
+mod syslog;
+mod target;
+mod web_hook;
+
+pub use commands::{check, list, test};
+pub use config::FollowConfig;
+pub use follower::{Follower, Source};
+pub use metrics::FollowMetrics;
+pub use notice::{Meaning, Sender, ends_soon};
+pub use target::Target;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,186 @@
+//! Syslog messages (RFC 5424): datagrams to a local socket, or counted octets over TCP (RFC 6587) and TLS (RFC 5425).
+//!
+//! The protocol acknowledges nothing. So each call has a connection of its own, and counts when the server has read to
+//! its end and closed it.
+
+use std::io::{self, ErrorKind, Read, Write as _};
+use std::net::{Shutdown, TcpStream, ToSocketAddrs as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls_pki_types::ServerName;
+use tributary_transport::credentials::private_key;
+
+use super::config::FollowConfig;
+use super::network::{self, PATIENCE, Server};
+use super::notice::{Notice, Sender};
+
+/// Facility `daemon`, with the severities `informational` and `notice`.
+const OF_RECORD: u8 = 3 * 8 + 6;
+const OF_NOTICE: u8 = 3 * 8 + 5;
+
+/// A server has nothing to say: bytes that are read of it at most.
+const MAX_ANSWER_BYTES: u64 = 4096;
+
+/// The way to a syslog daemon.
+#[derive(Debug, Clone)]
+pub(super) enum Syslog {
+    Socket(PathBuf),
+    Tcp(Server),
+    Tls { server: Server, ca: Option<PathBuf>, own: Option<(PathBuf, PathBuf)> },
+}
+
+impl Syslog {
+    pub(super) fn tls(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
+        config.has_only(&["ca", "client_cert", "client_key"])?;
+        let own = match (&config.client_cert, &config.client_key) {
+            (Some(certificate), Some(key)) => Some((dir.join(certificate), dir.join(key))),
+            (None, None) => None,
+            _ => return Err("client_cert and client_key go together".into()),
+        };
+        let ca = config.ca.as_ref().map(|ca| dir.join(ca));
+        Ok(Self::Tls { server: Server::parse(&config.to, 6514)?, ca, own })
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        match self {
+            Self::Socket(path) if !path.exists() => {
+                Err(format!("there is no socket {}", path.display()))
+            }
+            Self::Tcp(server) if !server.is_here() => {
+                Err("anybody on the way can read and change it: prefer syslog+tls://".into())
+            }
+            Self::Tls { server, ca, own } => session(server, ca.as_deref(), own.as_ref()).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sends the signed lines, or else the texts.
+    pub(super) fn send(
+        &self,
+        notices: &[Notice],
+        is_record: bool,
+        sender: &Sender,
+    ) -> Result<(), String> {
+        let (host, program, process) = (host_name(), sender.program, std::process::id());
+        let message = |Notice { at, kind, text, line, .. }: &Notice| {
+            let (priority, id, text) = match is_record && !line.is_empty() {
+                true => (OF_RECORD, "record", line),
+                false => (OF_NOTICE, kind.as_str(), text),
+            };
+            format!("<{priority}>1 {at} {host} {program} {process} {id} - {text}")
+        };
+        let messages = notices.iter().map(message);
+        let counted = || -> String {
+            messages.clone().map(|message| format!("{} {message}", message.len())).collect()
+        };
+        match self {
+            Self::Socket(path) => {
+                datagrams(path, messages.clone()).map_err(|e| format!("{}: {e}", path.display()))
+            }
+            Self::Tcp(server) => over_tcp(server, &counted()).map_err(|e| format!("{server}: {e}")),
+            Self::Tls { server, ca, own } => {
+                let session = session(server, ca.as_deref(), own.as_ref())?;
+                over_tls(server, session, &counted()).map_err(|e| format!("{server}: {e}"))
+            }
+        }
+    }
+}
+
+/// This machine's name, or the sign for none.
+fn host_name() -> String {
+    let files = ["/proc/sys/kernel/hostname", "/etc/hostname"];
+    let name = files.iter().find_map(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
+    let name = name.trim();
+    let fits = (1..=255).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_graphic());
+    if fits { name.to_owned() } else { "-".to_owned() }
+}
+
+#[cfg(unix)]
+fn datagrams(path: &Path, mut messages: impl Iterator<Item = String>) -> io::Result<()> {
+    let socket = std::os::unix::net::UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(PATIENCE))?;
+    socket.connect(path)?;
+    messages.try_for_each(|message| socket.send(message.as_bytes()).map(drop))
+}
+
+#[cfg(not(unix))]
+fn datagrams(_: &Path, _: impl Iterator<Item = String>) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+fn over_tcp(server: &Server, frames: &str) -> io::Result<()> {
+    let mut stream = connect(server)?;
+    stream.write_all(frames.as_bytes())?;
+    stream.shutdown(Shutdown::Write)?;
+    closed(&mut stream)?;
+    stream.take_error()?.map_or(Ok(()), Err)
+}
+
+fn over_tls(server: &Server, session: ClientConnection, frames: &str) -> io::Result<()> {
+    let mut stream = StreamOwned::new(session, connect(server)?);
+    stream.write_all(frames.as_bytes())?;
+    stream.conn.send_close_notify();
+    stream.flush()?;
+    closed(&mut stream)?;
+    stream.sock.take_error()?.map_or(Ok(()), Err)
+}
+
+fn connect(server: &Server) -> io::Result<TcpStream> {
+    let mut last = io::Error::other("the name has no address");
+    for address in (server.host.as_str(), server.port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, PATIENCE) {
+            Ok(stream) => {
+                stream.set_read_timeout(Some(PATIENCE))?;
+                stream.set_write_timeout(Some(PATIENCE))?;
+                return Ok(stream);
+            }
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+/// Waits until the server has closed its side. One that leaves something unread resets the connection instead.
+fn closed(stream: &mut impl Read) -> io::Result<()> {
+    match io::copy(&mut stream.take(MAX_ANSWER_BYTES), &mut io::sink()) {
+        Ok(0) => Ok(()),
+        Ok(_) => Err(io::Error::other("it answers, so it is no syslog server of this kind")),
+        Err(error) => match error.kind() {
+            // Many close without the last word of TLS.
+            ErrorKind::UnexpectedEof => Ok(()),
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => {
+                Err(io::Error::other("it does not read to the end in time"))
+            }
+            _ => Err(error),
+        },
+    }
+}
+
+fn session(
+    server: &Server,
+    ca: Option<&Path>,
+    own: Option<&(PathBuf, PathBuf)>,
+) -> Result<ClientConnection, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(network::authorities(ca)?);
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .with_root_certificates(roots);
+    let config = match own {
+        Some((certificate, key)) => {
+            let pem = tributary_files::read_secret(key).map_err(|error| error.to_string())?;
+            let private = private_key(&pem)
+                .map_err(|_| format!("{}: no readable private key", key.display()))?;
+            let config =
+                builder.with_client_auth_cert(network::certificates(certificate)?, private);
+            config.map_err(|error| format!("client_cert and client_key: {error}"))?
+        }
+        None => builder.with_no_client_auth(),
+    };
+    let name = ServerName::try_from(server.host.clone()).map_err(|e| format!("{server}: {e}"))?;
+    ClientConnection::new(Arc::new(config), name).map_err(|error| error.to_string())
+}

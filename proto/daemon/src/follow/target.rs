@@ -1,0 +1,196 @@
+//! One `[[follow]]`, understood: what it wants to hear, and by which way.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tributary_value::terminal::{is_printable, printable};
+
+use super::config::FollowConfig;
+use super::file;
+use super::mail::Mail;
+use super::network::{PATIENCE, Server};
+use super::notice::{Meaning, Notice, Sender, clipped};
+use super::syslog::Syslog;
+use super::web_hook::WebHook;
+use crate::apart;
+
+/// Ends the name of a place that belongs to the whole record.
+pub(super) const OF_RECORD: &str = " (whole record)";
+
+/// Longest reason of a failure, characters: a server may have written it.
+const MAX_PROBLEM_CHARS: usize = 400;
+
+/// Somebody who is told.
+#[derive(Clone)]
+pub struct Target {
+    pub(super) name: String,
+    /// Kinds of notices; none for the whole record.
+    pub(super) kinds: Option<Vec<String>>,
+    way: Way,
+}
+
+#[derive(Clone)]
+enum Way {
+    File(PathBuf),
+    Syslog(Syslog),
+    WebHook(Box<WebHook>),
+    Mail(Box<Mail>),
+    Program(PathBuf, Vec<String>),
+}
+
+impl Target {
+    /// The targets of a daemon that has these kinds of notices and this data directory. No file is read.
+    ///
+    /// # Errors
+    /// Which of them is wrong, and how.
+    pub fn all(configs: &[FollowConfig], kinds: &[&str], dir: &Path) -> Result<Vec<Self>, String> {
+        let mut all: Vec<Self> = Vec::new();
+        for (number, config) in (1..).zip(configs) {
+            let wrong = |problem: String| format!("[[follow]] number {number}: {problem}");
+            let target = Self::parse(config, kinds, dir).map_err(wrong)?;
+            if all.iter().any(|other| other.name == target.name) {
+                let name = &target.name;
+                return Err(wrong(format!("another one is called {name}: give it a `name`")));
+            }
+            all.push(target);
+        }
+        Ok(all)
+    }
+
+    fn parse(config: &FollowConfig, known: &[&str], dir: &Path) -> Result<Self, String> {
+        let way = Way::parse(config, dir)?;
+        let name = config.name.clone().unwrap_or_else(|| match &way {
+            Way::WebHook(hook) => hook.origin(),
+            _ => config.to.clone(),
+        });
+        // It is the value of a label, which nothing escapes.
+        if name.is_empty() || name.contains(|c: char| !is_printable(c) || c == '"' || c == '\\') {
+            return Err("give it a `name` without quotation marks and backslashes".into());
+        }
+        let kinds = match (&config.only, config.whole_record, &way) {
+            (Some(_), true, _) => return Err("either `only` or `whole_record`".into()),
+            (None, true, Way::Mail(_)) => return Err("the whole record is not for mail".into()),
+            (None, true, _) | (None, _, Way::File(_) | Way::Syslog(_)) => None,
+            (None, false, _) => Some(known.iter().map(|&kind| kind.to_owned()).collect()),
+            (Some(only), false, _) => {
+                if only.is_empty() || only.iter().any(|kind| !known.contains(&kind.as_str())) {
+                    return Err(format!("only = {only:?}: choose of {}", known.join(", ")));
+                }
+                Some(only.clone())
+            }
+        };
+        Ok(Self { name, kinds, way })
+    }
+
+    /// Under which its place is kept. One that wants the whole record from now on has to begin again.
+    pub(super) fn place_name(&self) -> String {
+        format!("{}{}", self.name, if self.kinds.is_none() { OF_RECORD } else { "" })
+    }
+
+    pub(super) fn wants(&self, meaning: &Meaning) -> bool {
+        let Some(kinds) = &self.kinds else { return true };
+        meaning.kind.is_some_and(|kind| kinds.iter().any(|wanted| wanted == kind))
+    }
+
+    /// Whether each notice is a call of its own, after which the place moves.
+    pub(super) fn takes_one(&self) -> bool {
+        matches!(self.way, Way::WebHook(_) | Way::Program(..))
+    }
+
+    /// Whether it is a file that holds signed lines and nothing else.
+    pub(super) fn is_copy(&self) -> bool {
+        self.kinds.is_none() && matches!(self.way, Way::File(_))
+    }
+
+    /// What is wrong or unwise, as far as can be told without sending.
+    pub(super) fn check(&self) -> Result<(), String> {
+        match &self.way {
+            Way::File(path) if !path.parent().is_some_and(Path::is_dir) => {
+                Err(format!("there is no folder for {}", path.display()))
+            }
+            Way::Program(path, _) if !path.is_file() => {
+                Err(format!("there is no program {}", path.display()))
+            }
+            Way::File(_) | Way::Program(..) => Ok(()),
+            Way::Syslog(syslog) => syslog.check(),
+            Way::WebHook(hook) => hook.check(),
+            Way::Mail(mail) => mail.check(),
+        }
+    }
+
+    /// Returns when it has taken all of them, or not in time.
+    pub(super) async fn tell(&self, notices: Vec<Notice>, sender: &Sender) -> Result<(), String> {
+        let (target, sender, name) =
+            (self.clone(), sender.clone(), format!("follow {}", self.name));
+        let sent = apart::on_thread(&name, move || target.send(&notices, &sender));
+        let sent = tokio::time::timeout(4 * PATIENCE, sent).await;
+        let sent = sent.unwrap_or_else(|_| Err("a call does not come to an end".into()));
+        sent.map_err(|problem| clipped(&printable(&problem), MAX_PROBLEM_CHARS))
+    }
+
+    fn send(&self, notices: &[Notice], sender: &Sender) -> Result<(), String> {
+        let is_record = self.kinds.is_none();
+        match &self.way {
+            Way::File(path) => {
+                let line = |notice: &Notice| match is_record {
+                    true => format!("{}\n", notice.line),
+                    false => format!("{}\n", notice.json(sender)),
+                };
+                let lines: String = notices.iter().map(line).collect();
+                file::append(path, &lines).map_err(|error| format!("{}: {error}", path.display()))
+            }
+            Way::Syslog(syslog) => syslog.send(notices, is_record, sender),
+            Way::WebHook(hook) => notices.iter().try_for_each(|notice| hook.send(notice, sender)),
+            Way::Mail(mail) => mail.send(notices, sender),
+            Way::Program(path, arguments) => notices.iter().try_for_each(|notice| {
+                let mut command = Command::new(path);
+                command.args(arguments).env("TRIBUTARY_NOTICE_KIND", &notice.kind);
+                command.env("TRIBUTARY_NOTICE_TEXT", &notice.text);
+                apart::run(&mut command, Some(format!("{}\n", notice.json(sender))), PATIENCE)
+            }),
+        }
+    }
+}
+
+impl Way {
+    fn parse(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
+        let (scheme, rest) = config.to.split_once(':').unwrap_or_default();
+        // `file:///var/log` is `file:/var/log`.
+        let path = || match rest.strip_prefix("//") {
+            Some(full) if full.starts_with('/') => Ok(dir.join(full)),
+            None if !rest.is_empty() => Ok(dir.join(rest)),
+            _ => Err(format!("a path has to follow `{scheme}:`")),
+        };
+        match scheme {
+            "file" => config.has_only(&[]).and_then(|()| path()).map(Self::File),
+            "syslog" => {
+                config.has_only(&[])?;
+                Ok(Self::Syslog(Syslog::Socket(path()?)))
+            }
+            "syslog+tcp" => {
+                config.has_only(&[])?;
+                Ok(Self::Syslog(Syslog::Tcp(Server::parse(&config.to, 514)?)))
+            }
+            "syslog+tls" => Syslog::tls(config, dir).map(Self::Syslog),
+            "https" | "http" => Ok(Self::WebHook(Box::new(WebHook::parse(config, dir)?))),
+            "mailto" => Ok(Self::Mail(Box::new(Mail::parse(rest, config, dir)?))),
+            "command" if Path::new(rest).is_absolute() => {
+                config.has_only(&["arguments"])?;
+                Ok(Self::Program(rest.into(), config.arguments.clone()))
+            }
+            "command" => Err("the full path of a program has to follow `command:`".into()),
+            _ => Err(
+                "`to` begins with file:, syslog:, syslog+tcp://, syslog+tls://, https://, mailto: or command:"
+                    .into(),
+            ),
+        }
+    }
+}
+
+// By its name alone: an address may be a secret.
+impl fmt::Debug for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Target({})", self.name)
+    }
+}

@@ -1,0 +1,138 @@
+//! A notice as JSON by POST: with a `text` for chat tools, and a token or the signature of Standard Webhooks.
+//!
+//! No redirect is followed, no answer's body is read, and no error has the path, which may be a secret.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use url::Url;
+use zeroize::Zeroizing;
+
+use super::config::FollowConfig;
+use super::network::{self, PATIENCE, Server};
+use super::notice::{Notice, Sender};
+
+/// A web hook.
+#[derive(Clone)]
+pub(super) struct WebHook {
+    url: Url,
+    is_here: bool,
+    path: Option<PathBuf>,
+    token: Option<PathBuf>,
+    secret: Option<PathBuf>,
+    ca: Option<PathBuf>,
+}
+
+impl WebHook {
+    pub(super) fn parse(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
+        config.has_only(&["path_file", "token_file", "secret_file", "ca"])?;
+        let url = network::address(&config.to)?;
+        let is_here = Server::of(&url, 0)?.is_here();
+        if url.scheme() == "http" && !is_here {
+            return Err("https, since anybody on the way to another machine reads http".into());
+        }
+        if config.path_file.is_some() && (url.path() != "/" || url.query().is_some()) {
+            return Err("with `path_file`, `to` has scheme and host alone".into());
+        }
+        let [path, token, secret, ca] =
+            [&config.path_file, &config.token_file, &config.secret_file, &config.ca]
+                .map(|file| file.as_ref().map(|file| dir.join(file)));
+        Ok(Self { url, is_here, path, token, secret, ca })
+    }
+
+    /// Scheme, host and port.
+    pub(super) fn origin(&self) -> String {
+        self.url.origin().ascii_serialization()
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.address()?;
+        self.token.as_deref().map(network::secret).transpose()?;
+        self.secret.as_deref().map(signing_key).transpose()?;
+        self.agent().map(drop)
+    }
+
+    pub(super) fn send(&self, notice: &Notice, sender: &Sender) -> Result<(), String> {
+        let mut json = notice.json(sender);
+        if let Some(text) = json.get_mut("text") {
+            *text = for_chat(&format!("{}: {}", sender.name, notice.text)).into();
+        }
+        let body = json.to_string();
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let mut request = self
+            .agent()?
+            .post(self.address()?.as_str())
+            .header("content-type", "application/json")
+            .header("webhook-id", notice.id.as_str())
+            .header("webhook-timestamp", now.to_string());
+        if let Some(file) = &self.token {
+            let token = network::secret(file)?;
+            request = request.header("authorization", format!("Bearer {}", token.as_str()));
+        }
+        if let Some(file) = &self.secret {
+            let signed = format!("{}.{now}.{body}", notice.id);
+            let signature = STANDARD.encode(hmac::sign(&signing_key(file)?, signed.as_bytes()));
+            request = request.header("webhook-signature", format!("v1,{signature}"));
+        }
+        match request.send(body.as_bytes()) {
+            Ok(answer) if answer.status().is_success() => Ok(()),
+            Ok(answer) => Err(format!("it answers {}", answer.status())),
+            Err(ureq::Error::BadUri(_)) => Err("its address cannot be used".into()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    fn address(&self) -> Result<Url, String> {
+        let Some(file) = &self.path else { return Ok(self.url.clone()) };
+        let joined = self.url.join(&network::secret(file)?).ok();
+        joined.filter(|url| url.origin() == self.url.origin()).ok_or_else(|| {
+            format!("{} must hold a path or an address at {}", file.display(), self.origin())
+        })
+    }
+
+    fn agent(&self) -> Result<ureq::Agent, String> {
+        let mut config = ureq::Agent::config_builder()
+            .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .timeout_global(Some(PATIENCE));
+        if self.is_here {
+            config = config.proxy(None);
+        }
+        if self.url.scheme() == "https" {
+            let trusted = network::authorities(self.ca.as_deref())?;
+            let trusted: Vec<_> =
+                trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
+            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+            let tls = TlsConfig::builder()
+                .root_certs(RootCerts::Specific(Arc::new(trusted)))
+                .unversioned_rustls_crypto_provider(provider);
+            config = config.tls_config(tls.build());
+        }
+        Ok(config.build().into())
+    }
+}
+
+/// A secret's own bytes, or those that follow `whsec_` in Base64.
+fn signing_key(file: &Path) -> Result<hmac::Key, String> {
+    let secret = network::secret(file)?;
+    let bytes = Zeroizing::new(match secret.strip_prefix("whsec_") {
+        Some(encoded) => STANDARD
+            .decode(encoded)
+            .map_err(|_| format!("{}: no Base64 follows whsec_", file.display()))?,
+        None => secret.as_bytes().to_vec(),
+    });
+    Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+}
+
+/// A text in which chat tools find nobody to call and no link under another name.
+fn for_chat(text: &str) -> String {
+    text.replace('<', "\u{2039}")
+        .replace('>', "\u{203a}")
+        .replace('@', "\u{ff20}")
+        .replace("](", "] (")
+}
