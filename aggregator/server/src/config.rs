@@ -4,7 +4,7 @@ mod portal;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU64, NonZeroUsize};
 use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
@@ -38,7 +38,7 @@ pub struct Config {
     /// this service.
     #[serde(default = "default_lifetime")]
     pub certificate_lifetime: Lifetime,
-    /// How much of the machine a job may use.
+    /// How much of the machine jobs may use.
     #[serde(default)]
     pub capacity: CapacityConfig,
     /// How long each wait may take.
@@ -68,10 +68,17 @@ pub struct PkiConfig {
     pub crl: Option<PathBuf>,
 }
 
-/// How much of the machine a job may use.
+/// How much of the machine jobs may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct CapacityConfig {
+    /// Jobs that train at a time; 16 if it is left out. Questions do not count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub jobs: Option<NonZeroUsize>,
+    /// Memory for all jobs that train, MiB; three quarters of what the machine or the container has if it is left out. A
+    /// job waits until its estimate fits beside the others; alone it always begins.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_mib: Option<NonZeroU64>,
     /// Threads that unmask and hash; as many as there are cores if it is left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,

@@ -1,5 +1,4 @@
-//! The aggregator daemon: sessions over mutual TLS, one job that trains and a question between its attempts, everything
-//! durable before it is said.
+//! The aggregator daemon: sessions over mutual TLS, a task for each job, everything durable before it is said.
 //!
 //! A thin driver around `tributary-round`: this crate moves frames and persists; it decides nothing
 //! about rounds.
@@ -38,15 +37,27 @@ pub mod program;
 pub mod query;
 pub mod release;
 mod resource_estimate;
+mod runner;
 mod running;
 pub mod serve;
 mod service;
 pub mod status;
 pub mod studies;
 mod trust;
+mod turns;
 
 /// Unix seconds.
 fn unix_now() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX)
+}
+
+/// Unmasking takes seconds of pure computing, and so do the first values of a large model: other tasks go on meanwhile on
+/// other threads, if the runtime has any.
+fn blocking<T>(compute: impl FnOnce() -> T) -> T {
+    use tokio::runtime::{Handle, RuntimeFlavor};
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(compute),
+        _ => compute(),
+    }
 }

@@ -67,7 +67,9 @@ pub struct Metrics {
     sessions: Gauge,
     connected: Family<Agency, Gauge>,
     job: Family<Job, Gauge>,
-    current: Mutex<String>,
+    /// The jobs that train, in the order in which they came.
+    training: Mutex<Vec<(String, u32, u32)>>,
+    certified_of: Family<Job, Gauge>,
     round: Gauge,
     rounds: Gauge,
     certified: Counter,
@@ -99,7 +101,7 @@ impl Metrics {
             started: Instant::now(),
             seen: AtomicU64::new(0),
             disk: Mutex::default(),
-            current: Mutex::default(),
+            training: Mutex::default(),
             ready: set.made("ready", "Whether jobs and sessions are served, as /readyz says"),
             writable: set.made(
                 "state_writable",
@@ -110,8 +112,9 @@ impl Metrics {
                 "agency_connected",
                 "Whether an agency has an open session, since this process started",
             ),
-            job: set.made("job", "The job that trains; none if there is no sample"),
-            round: set.made("job_round", "Certified rounds of that job"),
+            job: set.made("job", "The jobs that train; none if there is no sample"),
+            certified_of: set.made("job_certified_rounds", "Certified rounds of each of them"),
+            round: set.made("job_round", "Certified rounds of the one that began first"),
             rounds: set.made("job_rounds", "Rounds of that job in all"),
             certified: set.made("rounds_certified", "Rounds certified by a quorum"),
             failed: set.made("attempts_failed", "Attempts of rounds that failed"),
@@ -179,27 +182,34 @@ impl Metrics {
         self.connected.get_or_create(&Agency { agency: agency.to_owned() }).set(0);
     }
 
-    /// The job that trains and how far it is.
+    /// A job trains, and is so far.
     pub fn job(&self, id: &str, round: u32, rounds: u32) {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if *current != id {
-            self.job.clear();
-            id.clone_into(&mut current);
-            self.job.get_or_create(&Job { job_id: id.to_owned() }).set(1);
+        let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
+        match training.iter_mut().find(|(known, ..)| known == id) {
+            Some((_, known, _)) if *known == round => return,
+            Some((_, known, _)) => *known = round,
+            None => training.push((id.to_owned(), round, rounds)),
         }
-        self.round.set(round.into());
-        self.rounds.set(rounds.into());
+        let job = Job { job_id: id.to_owned() };
+        self.job.get_or_create(&job).set(1);
+        self.certified_of.get_or_create(&job).set(round.into());
+        self.show_first(&training);
     }
 
-    /// No job trains.
-    pub fn no_job(&self) {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if !current.is_empty() {
-            current.clear();
-            self.job.clear();
-            self.round.set(0);
-            self.rounds.set(0);
-        }
+    /// A job trains here no longer.
+    pub fn job_gone(&self, id: &str) {
+        let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
+        training.retain(|(known, ..)| known != id);
+        let job = Job { job_id: id.to_owned() };
+        self.job.remove(&job);
+        self.certified_of.remove(&job);
+        self.show_first(&training);
+    }
+
+    fn show_first(&self, training: &[(String, u32, u32)]) {
+        let (round, rounds) = training.first().map_or((0, 0), |first| (first.1, first.2));
+        self.round.set(round.into());
+        self.rounds.set(rounds.into());
     }
 
     /// A round was certified, this long after the one before.
@@ -291,6 +301,9 @@ mod tests {
         metrics.session_closed("nasa");
         metrics.job("a-1", 3, 11);
         metrics.job("b-2", 4, 11);
+        metrics.job("c-3", 7, 9);
+        assert!(metrics.metrics().contains("tributary_aggregator_job_round 3\n"));
+        metrics.job_gone("a-1");
         metrics.round_certified(Duration::from_millis(250));
         metrics.phase_over("uploading", Duration::from_millis(40));
         metrics.received(1000);
@@ -306,6 +319,7 @@ mod tests {
             "tributary_aggregator_agency_connected{agency=\"nasa\"} 0",
             "tributary_aggregator_job{job_id=\"b-2\"} 1",
             "tributary_aggregator_job_round 4",
+            "tributary_aggregator_job_certified_rounds{job_id=\"c-3\"} 7",
             "tributary_aggregator_rounds_certified_total 1",
             "tributary_aggregator_received_bytes_total 1000",
             "tributary_aggregator_phase_duration_seconds_count{phase=\"uploading\"} 1",
@@ -318,7 +332,7 @@ mod tests {
             assert!(text.lines().any(|l| l == line), "{line} is not in:\n{text}");
         }
         assert!(!text.contains("a-1"), "a job that is over is gone");
-        metrics.no_job();
+        metrics.job_gone("b-2");
         assert!(!metrics.metrics().contains("b-2"));
     }
 }

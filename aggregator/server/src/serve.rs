@@ -14,7 +14,7 @@ use tributary_transport::{ServerOptions, routes, with_control};
 use crate::audit::{Act, Actor, SERVICE};
 use crate::control::{ControlService, Served};
 use crate::data_dir::DataDir;
-use crate::hub::Hub;
+use crate::hub::{Hub, Limits};
 #[cfg(unix)]
 use crate::local;
 use crate::membership::MembershipService;
@@ -24,9 +24,8 @@ use crate::running::Running;
 use crate::service::FederationService;
 use crate::trust::Trust;
 
-/// Frames of all nodes that may wait for the hub. Few, for each may be a chunk of a vector: beyond them flow control
-/// holds back whoever sends faster than the hub takes.
-const HUB_QUEUE: usize = 16;
+/// What all sessions may have waiting for the hub. Each session has a limit of its own, for the sake of memory.
+const HUB_QUEUE: usize = 256;
 
 /// Runs until SIGTERM or Ctrl-C.
 ///
@@ -93,6 +92,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     });
     let hub =
         Hub::new(store.clone(), identity, config.timeouts.timeouts(), config.capacity.capacity())
+            .with_limits(Limits::of(config.capacity.jobs, config.capacity.memory_mib))
             .with_metrics(metrics.clone())
             .with_submissions(submitted);
     let drain = Duration::from_secs(config.timeouts.drain_seconds.into());

@@ -1,10 +1,11 @@
 //! The gRPC service of the nodes: sessions for agencies.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_stream::{Stream, StreamExt, wrappers::ReceiverStream};
 use tonic::{Code, Request, Status};
 use tributary_transport::{Federation, NodeFrames, remote_of, require_agency};
@@ -12,7 +13,7 @@ use tributary_wire::session::{FromNode, Refused, SessionRefusalCode, ToNode, Wel
 use tributary_wire::v1::ServerFrame;
 use tributary_wire::{PROTOCOL_VERSION, Text};
 
-use crate::hub::{FromSession, frame_queue};
+use crate::hub::{FromSession, Message, frame_queue};
 
 /// Frames to a node.
 type Frames = Pin<Box<dyn Stream<Item = Result<ServerFrame, Status>> + Send>>;
@@ -20,9 +21,13 @@ type Frames = Pin<Box<dyn Stream<Item = Result<ServerFrame, Status>> + Send>>;
 /// How long a session may take to say hello.
 const HELLO: Duration = Duration::from_secs(10);
 
+/// Frames of one node that may wait for their jobs. Few, for each may be a chunk of a vector: beyond them flow control
+/// holds back this node, and no other.
+const WAITING_FRAMES: usize = 4;
+
 /// Carries frames between sessions and the hub.
 pub struct FederationService {
-    pub(crate) hub: mpsc::Sender<FromSession>,
+    pub(crate) hub: mpsc::Sender<Message>,
     pub(crate) next_id: AtomicU64,
 }
 
@@ -61,7 +66,7 @@ impl Federation for FederationService {
             .try_send(welcome())
             .map_err(|_| Status::internal("the session's queue is closed"))?;
         let stopping = |_| Status::unavailable("the aggregator is stopping; connect again later");
-        self.hub.send(opened).await.map_err(stopping)?;
+        self.hub.send((opened, None)).await.map_err(stopping)?;
         tokio::spawn(forward(id, agency, incoming, frames, self.hub.clone(), closed));
         let stream = ReceiverStream::new(outgoing).map(|frame| Ok(ServerFrame::from(frame)));
         Ok(Box::pin(stream))
@@ -74,14 +79,16 @@ async fn forward(
     agency: String,
     mut incoming: NodeFrames,
     frames: mpsc::Sender<ToNode>,
-    hub: mpsc::Sender<FromSession>,
+    hub: mpsc::Sender<Message>,
     mut closed: oneshot::Receiver<()>,
 ) {
+    let room = Arc::new(Semaphore::new(WAITING_FRAMES));
     loop {
-        let message = tokio::select! {
+        let next = async { (room.clone().acquire_owned().await, incoming.message().await) };
+        let (place, message) = tokio::select! {
             // The hub has let the session go: the stream ends when this task drops its sender.
             _ = &mut closed => return,
-            message = incoming.message() => message,
+            next = next => next,
         };
         let frame = match message {
             Ok(Some(frame)) => frame,
@@ -109,11 +116,11 @@ async fn forward(
             }
         };
         let event = FromSession::Frame { id, agency: agency.clone(), frame };
-        if hub.send(event).await.is_err() {
+        if hub.send((event, place.ok())).await.is_err() {
             return;
         }
     }
-    let _ = hub.send(FromSession::Closed { id, agency }).await;
+    let _ = hub.send((FromSession::Closed { id, agency }, None)).await;
 }
 
 pub(crate) fn check_version(found: u32) -> Result<(), String> {

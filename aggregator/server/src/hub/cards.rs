@@ -13,6 +13,7 @@ use tributary_wire::{DatasetName, Text};
 
 use super::Hub;
 use crate::catalogue;
+use crate::runner::messages::Command;
 
 /// Sessions that are written down with one tick: after a restart hundreds may begin at once, and rounds wait meanwhile.
 const AT_ONCE: usize = 16;
@@ -62,7 +63,10 @@ impl Hub {
         match self.keep_card(agency, card).await {
             Ok(card) => {
                 tracing::info!(%agency, %dataset, "the dataset has a new card");
-                self.add_card(agency, &card);
+                self.tell_jobs_of(agency, || Command::Card {
+                    agency: agency.to_owned(),
+                    card: card.clone(),
+                });
             }
             Err(error) => {
                 if error.is::<StoreError>() {

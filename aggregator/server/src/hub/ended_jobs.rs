@@ -51,6 +51,32 @@ impl Hub {
         Ok(self.store.job_state(id).await?.map(|(state, _)| state))
     }
 
+    /// A node that is still in a job that is over here is let go, or it could never join another. One that this
+    /// state has never heard of is not over: an older backup may have been restored.
+    pub(super) async fn let_go(
+        &mut self,
+        agency: &str,
+        hello: &Hello,
+        frames: &mpsc::Sender<ToNode>,
+    ) -> anyhow::Result<()> {
+        for resume in hello.resume.iter().chain(&hello.other_jobs) {
+            if self.jobs.iter().any(|job| job.view().hash == Some(resume.job)) {
+                continue;
+            }
+            match self.state_of(&resume.job).await? {
+                Some(JobState::Done | JobState::Failed) => _ = frames.try_send(end_of(resume.job)),
+                Some(_) => {}
+                None => tracing::error!(
+                    %agency, job = %hex::encode(resume.job),
+                    "the agency is in a job that this state has never heard of. If an older backup was restored, restore \
+                     the newest aggregator.db instead; if it is lost, the agency ends the job with `agency-node job \
+                     abandon`"
+                ),
+            }
+        }
+        Ok(())
+    }
+
     /// Answers for the jobs that a node says wait there and that are over here. One that this state has never heard of
     /// is not: an older backup may have been restored.
     pub(super) async fn answer_for_waiting(
@@ -58,8 +84,7 @@ impl Hub {
         hello: &Hello,
         frames: &mpsc::Sender<ToNode>,
     ) -> anyhow::Result<()> {
-        let jobs = || self.jobs.iter().chain(&self.postponed);
-        let runs = |hash: &[u8; 32]| jobs().any(|job| job.bridge.job() == *hash);
+        let runs = |hash: &[u8; 32]| self.jobs.iter().any(|job| job.view().hash == Some(*hash));
         let asked: BTreeSet<_> =
             hello.waiting_jobs.iter().filter(|job| !runs(job)).copied().collect();
         for job in asked {

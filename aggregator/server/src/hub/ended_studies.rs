@@ -40,8 +40,7 @@ impl Hub {
         if !self.studies.all.iter().any(|known| known.heard.ended.is_some()) {
             return;
         }
-        let running = self.jobs.iter().chain(&self.postponed);
-        let running = running.map(|job| &job.coordinator.manifest().spec);
+        let running = self.jobs.iter().map(|job| &job.spec);
         let waiting = self.waiting.values().map(|waiting| waiting.gathering.spec());
         let in_use = running.chain(waiting).filter_map(|spec| spec.study.clone());
         let in_use: BTreeSet<String> = in_use.collect();

@@ -4,9 +4,9 @@ use tributary_job::catalogue::{Study, card_digest, study_digest};
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::source::{ApprovalKind, SourceStatement};
 use tributary_job::{JobHash, MAX_WAITING_QUESTIONS};
-use tributary_store::{Commit, NewCertificate, Offer, Store, StoredStudy};
-use tributary_wire::session::{Card, Dataset, JobAnswer, JobReply, RefusalCode, Signed};
-use tributary_wire::{DatasetName, PROTOCOL_VERSION};
+use tributary_store::{Commit, JobState, NewCertificate, Offer, Store, StoredStudy};
+use tributary_wire::session::{Card, Dataset, FromNode, JobAnswer, JobReply, RefusalCode, Signed};
+use tributary_wire::{DatasetName, PROTOCOL_VERSION, Text};
 
 use super::*;
 use crate::catalogue::tests::published;
@@ -95,15 +95,14 @@ impl Scene {
             store.enrol(&[i; 32], Some(&key), &certificate, 1).await.unwrap().unwrap();
         }
         store.submit("long", "toy", JOB, "local", 1, None).await.unwrap();
-        store.submit("short", "query-toy", QUESTION, "local", 2, None).await.unwrap();
         let identity = Arc::new(Identity::generate().unwrap());
         let hub = hub(store, &identity);
         let mut new = Self { _dir: dir, identity, hub, received: Vec::new() };
         new.connect(&[]).await;
-        new.hub.tick().await.unwrap();
+        new.tick().await;
         let [Told::Offer(long)] = new.told()[..] else { panic!("one offer expected") };
-        assert!(new.hub.is_questions_turn());
-        new.hub.tick().await.unwrap();
+        new.hub.store.submit("short", "query-toy", QUESTION, "local", 2, None).await.unwrap();
+        new.tick().await;
         let [Told::Offer(short)] = new.told()[..] else { panic!("one offer expected") };
         assert_ne!(long, short);
         (new, long, short)
@@ -125,17 +124,39 @@ impl Scene {
     async fn waiting() -> (Self, [u8; 32], [u8; 32]) {
         let (mut new, first) = Self::asked_twice().await;
         new.refuse(AGENCIES.len() - 1, first, RefusalCode::NotApproved).await;
-        new.hub.tick().await.unwrap();
+        new.tick().await;
         let [Told::Offer(next)] = new.told()[..] else { panic!("one offer expected") };
         assert_ne!(first, next);
         (new, first, next)
+    }
+
+    async fn tick(&mut self) {
+        self.hub.tick().await.unwrap();
+        self.settle().await;
+    }
+
+    /// Goes on until the hub and all tasks have nothing more to do.
+    async fn settle(&mut self) {
+        let hub = &mut self.hub;
+        loop {
+            let is_idle = hub.jobs.iter().all(jobs::Begun::is_idle);
+            if let Ok(report) = hub.reports.1.try_recv() {
+                hub.on_report(report);
+            } else if let Some(ended) = hub.tasks.try_join_next_with_id() {
+                hub.on_exit(ended.unwrap()).unwrap();
+            } else if is_idle {
+                return;
+            } else {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        }
     }
 
     /// Somebody cancels a job, and the service notices.
     async fn cancel(&mut self, job: &str) {
         let state = Some((JobState::Failed, "cancelled by ada".to_owned()));
         self.hub.store.commit(job, &Commit { state, ..Commit::default() }).await.unwrap();
-        self.hub.tick().await.unwrap();
+        self.tick().await;
     }
 
     async fn connect(&mut self, waiting_jobs: &[[u8; 32]]) {
@@ -162,6 +183,7 @@ impl Scene {
             self.hub.on_session(opened).await.unwrap();
             self.received.push(received);
         }
+        self.settle().await;
     }
 
     /// What all agencies were told since the last look, the same for each.
@@ -194,6 +216,7 @@ impl Scene {
         let (id, agency) = (agency as u64 + 1, AGENCIES[agency].to_owned());
         let frame = FromNode::JobReply(reply);
         self.hub.on_session(FromSession::Frame { id, agency, frame }).await.unwrap();
+        self.settle().await;
     }
 
     /// An agency accepts a job and says that it takes part with this version of its dataset and this card, signed with
@@ -279,7 +302,7 @@ async fn what_agencies_say_with_their_acceptance_is_stored_before_the_first_roun
 
     // After a restart of the service only what is new is stored.
     scene.hub = hub(scene.hub.store.clone(), &scene.identity);
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     scene.connect(&[]).await;
     for (agency, version) in (0..).zip(["1", "2", "1", "1", "1"]) {
         scene.accept_with(agency, long, (version, None), agency).await;
@@ -297,7 +320,7 @@ async fn a_job_of_a_study_has_nobody_in_it_of_whom_its_evidence_would_lack_a_wor
         let question = format!("study = \"{}\"\n{QUESTION}", "77".repeat(32));
         let store = &scene.hub.store;
         store.submit("studied", "query-toy", &question, "local", 3, None).await.unwrap();
-        scene.hub.tick().await.unwrap();
+        scene.tick().await;
         let [Told::Offer(job)] = scene.told()[..] else { panic!("one offer expected") };
         for agency in 0..AGENCIES.len() - 1 {
             scene.accept_with(agency, job, ("1", None), agency).await;
@@ -353,10 +376,10 @@ async fn a_question_that_waits_for_a_steward_makes_room_for_the_next_one_and_com
     assert_eq!(scene.told(), [Told::Keys(next)]);
     // Approved while the other one is answered.
     scene.answer(4, first, JobAnswer::Accepted).await;
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     assert_eq!(scene.told(), [], "one at a time");
     scene.cancel("next").await;
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     assert_eq!(scene.told(), [Told::End(next), Told::Keys(first)], "nobody is asked again");
 }
 
@@ -365,11 +388,11 @@ async fn a_question_that_waits_too_long_ends_with_the_reason() {
     let (mut scene, first, next) = Scene::waiting().await;
     scene.cancel("next").await;
     for _ in 0..3 {
-        scene.hub.tick().await.unwrap();
+        scene.tick().await;
     }
     assert_eq!(scene.told(), [Told::End(next)], "no offer is repeated");
-    scene.hub.started -= Duration::from_secs(61);
-    scene.hub.tick().await.unwrap();
+    scene.hub.jobs[0].tell(Command::Later(Duration::from_secs(61)));
+    scene.tick().await;
     assert_eq!(scene.told(), [Told::End(first)]);
     let (state, reason) = scene.state("short").await;
     let expected = "not every agency accepted in time; missing: e; not yet: e (not-approved)";
@@ -379,10 +402,10 @@ async fn a_question_that_waits_too_long_ends_with_the_reason() {
 #[tokio::test]
 async fn an_agency_that_says_nothing_holds_up_one_question() {
     let (mut scene, first) = Scene::asked_twice().await;
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     assert_eq!(scene.told(), [], "it has a moment");
     scene.hub.timeouts.step = 0;
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     let [Told::Offer(next)] = scene.told()[..] else { panic!("one offer expected") };
     assert_ne!(first, next);
 }
@@ -396,7 +419,7 @@ async fn whoever_was_busy_with_a_question_is_asked_about_the_others_when_it_is_o
         scene.refuse(agency, first, RefusalCode::Busy).await;
     }
     scene.cancel("next").await;
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     assert_eq!(scene.told(), [Told::End(next), Told::Offer(first)]);
 }
 
@@ -409,15 +432,15 @@ async fn whoever_was_busy_is_asked_about_a_job_that_trains_again_without_a_new_s
     for agency in 0..AGENCIES.len() {
         scene.refuse(agency, long, RefusalCode::Busy).await;
     }
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     assert_eq!(scene.told(), [], "not with every tick");
     scene.hub.busy_asked -= Duration::from_secs(61);
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     assert_eq!(scene.told(), [Told::Offer(long)]);
     scene.all_accept(long).await;
     assert_eq!(scene.told(), [Told::Keys(long)]);
     scene.hub.busy_asked -= Duration::from_secs(61);
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     assert_eq!(scene.told(), [], "nobody is busy any more");
 }
 
@@ -426,7 +449,7 @@ async fn a_restart_ends_the_question_and_not_the_training() {
     let (mut scene, long, short) = Scene::begun().await;
     scene.all_accept(short).await;
     scene.hub = hub(scene.hub.store.clone(), &scene.identity);
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     let (state, reason) = scene.state("short").await;
     assert!(state == JobState::Failed && reason.contains("ask again"), "{state} {reason}");
     assert_eq!(scene.state("long").await.0, JobState::Training);
@@ -439,12 +462,14 @@ async fn a_restart_ends_the_question_and_not_the_training() {
 async fn questions_that_wait_for_a_steward_go_on_after_a_restart() {
     let (mut scene, first, next) = Scene::waiting().await;
     scene.hub = hub(scene.hub.store.clone(), &scene.identity);
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     scene.connect(&[first, next]).await;
-    assert_eq!(scene.told(), [Told::Offer(first), Told::Offer(next)]);
+    let told = scene.told();
+    assert!(told.len() == 2 && told.contains(&Told::Offer(first)), "{told:?}");
+    assert!(told.contains(&Told::Offer(next)), "{told:?}");
     scene.refuse(4, next, RefusalCode::NotApproved).await;
     scene.all_accept(first).await;
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     assert_eq!(scene.told(), [Told::Keys(first)]);
     assert_eq!(scene.state("next").await.0, JobState::Training);
 }
@@ -457,15 +482,18 @@ async fn no_more_questions_wait_after_a_restart_than_before() {
         scene.refuse(4, newest, RefusalCode::NotApproved).await;
         let (store, id) = (&scene.hub.store, format!("question-{i}"));
         store.submit(&id, "query-toy", QUESTION, "local", 4, None).await.unwrap();
-        scene.hub.tick().await.unwrap();
+        scene.tick().await;
         let [Told::Offer(next)] = scene.told()[..] else { panic!("one offer expected") };
         newest = next;
     }
-    let waiting = |hub: &Hub| (hub.postponed.len(), hub.jobs.question.is_some());
-    assert_eq!(waiting(&scene.hub), (MAX_WAITING_QUESTIONS, true));
+    scene.refuse(4, newest, RefusalCode::NotApproved).await;
+    scene.hub.store.submit("more", "query-toy", QUESTION, "local", 5, None).await.unwrap();
+    scene.tick().await;
+    assert_eq!(scene.told(), []);
+    assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUESTIONS + 1);
     scene.hub = hub(scene.hub.store.clone(), &scene.identity);
-    scene.hub.tick().await.unwrap();
-    assert_eq!(waiting(&scene.hub), (MAX_WAITING_QUESTIONS, true));
+    scene.tick().await;
+    assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUESTIONS + 1);
 }
 
 /// Else it refuses the job, which ends it for everybody.
@@ -483,7 +511,7 @@ async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
     scene.hub.store.put_study(&stored).await.unwrap();
     let job = format!("study = \"{}\"{QUESTION}", hex::encode(hash));
     scene.hub.store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
-    scene.hub.tick().await.unwrap();
+    scene.tick().await;
     // Also whoever was away when somebody asked for access.
     for is_back in [false, true] {
         if is_back {
@@ -496,4 +524,23 @@ async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
             assert!(study < at(|frame| matches!(frame, ToNode::JobOffer(_))), "{frames:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_job_whose_predecessor_is_lost_waits_for_a_backup_and_is_not_ended() {
+    let (scene, ..) = Scene::begun().await;
+    let store = scene.hub.store.clone();
+    let manifest = store.job("long").await.unwrap().unwrap().manifest;
+    store.submit("old", "toy", "", "local", 1, None).await.unwrap();
+    store.submit("next", "toy", "", "local", 2, Some("old")).await.unwrap();
+    // The old one has no state any more.
+    for (job, state) in [("old", JobState::Failed), ("next", JobState::Training)] {
+        let (state, manifest) = (Some((state, String::new())), manifest.clone());
+        store.commit(job, &Commit { state, manifest, ..Commit::default() }).await.unwrap();
+    }
+    let (_sessions, messages) = mpsc::channel(1);
+    let run = hub(store.clone(), &scene.identity).run(messages, std::future::pending(), TICK);
+    let error = run.await.unwrap_err().to_string();
+    assert!(error.contains("model of job old") && error.contains("backup restore"), "{error}");
+    assert_eq!(store.job_state("next").await.unwrap().unwrap().0, JobState::Training);
 }

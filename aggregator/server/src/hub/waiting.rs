@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use tributary_job::JobSpec;
+use tributary_job::{JobSpec, Manifest};
 use tributary_round::Gathering;
 
 use super::Session;
@@ -14,6 +14,12 @@ pub(super) struct Waiting {
     pub(super) gathering: Gathering,
     /// What was last said about it.
     pub(super) said: String,
+    /// Why it waits now.
+    pub(super) reason: String,
+    /// Its manifest, while everybody is there and nobody holds it back.
+    pub(super) ready: Option<Manifest>,
+    /// Bytes of memory that it takes, once somebody has wanted to know.
+    pub(super) memory: Option<u64>,
     /// The job from whose model it goes on.
     pub(super) from_job: Option<String>,
 }
@@ -23,7 +29,8 @@ impl Waiting {
     pub(super) fn new(spec: JobSpec, from_job: Option<String>) -> Self {
         let gathering = Gathering::new(spec);
         let gathering = if from_job.is_some() { gathering.going_on() } else { gathering };
-        Self { gathering, said: String::new(), from_job }
+        let (said, reason) = (String::new(), String::new());
+        Self { gathering, said, reason, ready: None, memory: None, from_job }
     }
 
     /// Takes over who is connected, and with which datasets.

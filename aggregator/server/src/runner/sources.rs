@@ -15,7 +15,7 @@ use tributary_store::{Store, StoredSource};
 use tributary_wire::Text;
 use tributary_wire::session::{JobAnswer, JobReply, RefusalCode, Signed};
 
-use super::{Hub, Running};
+use super::Runner;
 use crate::lineage::sources::{card, read};
 
 /// How often one agency may say something else in a job: it does when its approval or its card changes.
@@ -41,54 +41,50 @@ struct Said {
     times: u32,
 }
 
-impl Hub {
+impl Runner {
     /// Keeps what an agency says with its acceptance. Where nobody takes part without, an acceptance that lacks it becomes
     /// a refusal.
     pub(super) async fn take_source(&mut self, agency: &str, reply: &mut JobReply) {
         if reply.answer != JobAnswer::Accepted {
             return;
         }
-        let hash = reply.job;
-        let is_it = |job: &&mut Running| job.bridge.job() == hash;
-        let Some(job) = self.jobs.iter_mut().chain(&mut self.postponed).find(is_it) else { return };
-        if job.sources.said.is_none() {
+        let store = self.context.writer.store.clone();
+        if self.sources.said.is_none() {
             // What cannot be read now is at worst written down twice.
-            job.sources.said = Some(earlier(&self.store, &job.id).await.unwrap_or_default());
+            self.sources.said = Some(earlier(&store, &self.id).await.unwrap_or_default());
         }
         if let Some(source) = &reply.source
-            && let Err(error) = keep(&self.store, job, agency, source).await
+            && let Err(error) = keep(&store, self, agency, source).await
         {
             // The words may be the agency's own.
             let error = Text::clipped(format!("{error:#}"));
-            tracing::warn!(%agency, job = %job.id, %error, "what it says it takes part with is not kept");
+            tracing::warn!(%agency, job = %self.id, %error, "what it says it takes part with is not kept");
         }
-        let is_needed = job.coordinator.manifest().version().is_ok_and(Version::knows_studies);
-        let has_said = job.sources.said.as_ref().is_some_and(|said| said.contains_key(agency));
+        let is_needed = self.coordinator.manifest().version().is_ok_and(Version::knows_studies);
+        let has_said = self.sources.said.as_ref().is_some_and(|said| said.contains_key(agency));
         if is_needed && !has_said {
             let text = Text::clipped("it has not signed what it takes part with");
             reply.answer = JobAnswer::Refused { code: RefusalCode::Unsupported, text };
         }
     }
+}
 
+impl Sources {
     /// A card has come. Where its agency had named it before, what it said is written down once more, with the card:
     /// the next one will take its place in the catalogue.
     pub(super) fn add_card(&mut self, agency: &str, card: &str) {
         let hash = card_digest(card.as_bytes()).to_string();
-        for job in self.jobs.iter_mut().chain(&mut self.postponed) {
-            let said = job.sources.said.as_mut().and_then(|said| said.get_mut(agency));
-            let Some(said) = said.filter(|said| said.awaits.as_ref() == Some(&hash)) else {
-                continue;
-            };
-            said.awaits = None;
-            let source = SignedSource { card: Some(card.to_owned()), ..said.source.clone() };
-            job.sources.new.extend(stored(agency, &source).ok());
-        }
+        let said = self.said.as_mut().and_then(|said| said.get_mut(agency));
+        let Some(said) = said.filter(|said| said.awaits.as_ref() == Some(&hash)) else { return };
+        said.awaits = None;
+        let source = SignedSource { card: Some(card.to_owned()), ..said.source.clone() };
+        self.new.extend(stored(agency, &source).ok());
     }
 }
 
 async fn keep(
     store: &Store,
-    job: &mut Running,
+    job: &mut Runner,
     agency: &str,
     source: &Signed,
 ) -> anyhow::Result<()> {

@@ -4,9 +4,9 @@
 use tributary_job::JobSpec;
 use tributary_job::catalogue::Study;
 use tributary_round::Event;
+use tributary_store::Store;
 use tributary_wire::session::RefusalCode;
 
-use super::Hub;
 use crate::studies::{self, is_over};
 use crate::unix_now;
 
@@ -17,41 +17,37 @@ const CHANGED: &str = "the dataset there is not what the job began with, or a da
 /// Digits of a study's hash by which it is named.
 const SHORT: usize = 12;
 
-impl Hub {
-    /// Puts words behind a code that says too little.
-    pub(super) async fn explain(&self, event: Event, spec: &JobSpec) -> Event {
-        let Event::Refused(node, refusal, reason) = event else { return event };
-        let is_code = |code: RefusalCode| reason == code.as_str();
-        let words = if is_code(RefusalCode::UnknownStudy) {
-            self.study_is_over(spec).await
-        } else if is_code(RefusalCode::ApprovalRefused) && !spec.is_question() {
-            Some("a data steward there has decided against it".to_owned())
-        } else if is_code(RefusalCode::DatasetChanged) {
-            Some(CHANGED.to_owned())
-        } else {
-            None
-        };
-        let reason = words.map_or(reason.clone(), |words| format!("{reason}: {words}"));
-        Event::Refused(node, refusal, reason)
-    }
+/// Puts words behind a code that says too little.
+pub(super) async fn explain(store: &Store, event: Event, spec: &JobSpec) -> Event {
+    let Event::Refused(node, refusal, reason) = event else { return event };
+    let is_code = |code: RefusalCode| reason == code.as_str();
+    let words = if is_code(RefusalCode::UnknownStudy) {
+        study_is_over(store, spec).await
+    } else if is_code(RefusalCode::ApprovalRefused) && !spec.is_question() {
+        Some("a data steward there has decided against it".to_owned())
+    } else if is_code(RefusalCode::DatasetChanged) {
+        Some(CHANGED.to_owned())
+    } else {
+        None
+    };
+    let reason = words.map_or(reason.clone(), |words| format!("{reason}: {words}"));
+    Event::Refused(node, refusal, reason)
+}
 
-    /// That the last day of a job's study has passed, if it has.
-    async fn study_is_over(&self, spec: &JobSpec) -> Option<String> {
-        let stored = studies::resolve(&self.store, spec.study.as_ref()?).await.ok()?;
-        let study = Study::from_canonical(&stored.text).ok()?;
-        let short: String = hex::encode(stored.hash).chars().take(SHORT).collect();
-        is_over(&study, unix_now())
-            .then(|| format!("its study {short} was for jobs until {}", study.until))
-    }
+/// That the last day of a job's study has passed, if it has.
+async fn study_is_over(store: &Store, spec: &JobSpec) -> Option<String> {
+    let stored = studies::resolve(store, spec.study.as_ref()?).await.ok()?;
+    let study = Study::from_canonical(&stored.text).ok()?;
+    let short: String = hex::encode(stored.hash).chars().take(SHORT).collect();
+    is_over(&study, unix_now())
+        .then(|| format!("its study {short} was for jobs until {}", study.until))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use tributary_round::{Capacity, Refusal, Timeouts};
-    use tributary_secagg::{Identity, NodeIndex};
-    use tributary_store::{Store, StoredStudy};
+    use tributary_round::Refusal;
+    use tributary_secagg::NodeIndex;
+    use tributary_store::StoredStudy;
 
     use super::*;
 
@@ -67,9 +63,6 @@ mod tests {
             let stored = StoredStudy { hash, text, submitter, at: 1, ended_at: None };
             store.put_study(&stored).await.unwrap();
         }
-        let identity = Arc::new(Identity::generate().unwrap());
-        let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
-        let hub = Hub::new(store, identity, timeouts, Capacity::default());
         for (study, code, expected) in [
             (
                 "01",
@@ -88,7 +81,7 @@ mod tests {
             spec.study = Some(study.repeat(32));
             let refused =
                 |reason: &str| Event::Refused(NodeIndex(1), Refusal::Final, reason.to_owned());
-            assert_eq!(hub.explain(refused(code), &spec).await, refused(expected));
+            assert_eq!(explain(&store, refused(code), &spec).await, refused(expected));
         }
     }
 }

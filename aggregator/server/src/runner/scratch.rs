@@ -7,13 +7,11 @@ use tributary_files::ScratchFolder;
 use tributary_secagg::{Blob, Scratch};
 use tributary_store::{PiecewiseValue, Store};
 
-use super::Hub;
-
 /// What is shorter stays in memory, bytes: rounds of questions and small models touch no further file.
 const LONG: usize = 1 << 20;
 
 /// Beside the database and not in `/tmp`, which may be memory.
-pub(super) fn folder(store: &Store) -> Arc<ScratchFolder> {
+pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {
     Arc::new(ScratchFolder::new(store.folder(), |error| {
         tracing::error!(
             %error,
@@ -23,17 +21,14 @@ pub(super) fn folder(store: &Store) -> Arc<ScratchFolder> {
     }))
 }
 
-impl Hub {
-    /// For a job.
-    pub(super) fn scratch(&self) -> Scratch {
-        let folder = self.scratch_folder.clone();
-        Scratch::new(LONG, move || folder.file())
-    }
+/// For a job.
+pub(super) fn in_folder(folder: Arc<ScratchFolder>) -> Scratch {
+    Scratch::new(LONG, move || folder.file())
 }
 
 /// A sum or a state as the store reads it.
 #[derive(Debug)]
-pub struct StoredBlob(pub Blob);
+pub(crate) struct StoredBlob(pub(super) Blob);
 
 impl PiecewiseValue for StoredBlob {
     fn size(&self) -> usize {

@@ -1,0 +1,132 @@
+//! Which jobs begin, and whose turn it is: asks [`Room`] and [`Turns`], and tells the tasks.
+
+use tributary_job::{Job, JobSpec};
+use tributary_round::Standing;
+
+use super::Hub;
+use super::room::{Demand, Room};
+use crate::blocking;
+use crate::resource_estimate::ResourceEstimate;
+use crate::runner::messages::{Command, Opening};
+use crate::turns::{Party, Step};
+
+impl Hub {
+    /// After whatever may change the answer: a tick, a job that stands elsewhere, a job that is over.
+    pub(super) fn schedule(&mut self) {
+        if self.draining {
+            return;
+        }
+        let admitted = self.admit();
+        let begun = self.jobs.iter().map(|job| {
+            let view = job.view();
+            Party {
+                standing: job.is_fresh(&view).then_some(view.standing),
+                is_offered: view.is_offered,
+                last_attempt: view.last_attempt,
+                ..party(&job.id, &job.spec)
+            }
+        });
+        let next = admitted.iter().filter_map(|id| Some((id, self.waiting.get(id)?)));
+        let next = next.map(|(id, job)| party(id, job.gathering.spec()));
+        let parties: Vec<Party> = begun.chain(next).collect();
+        let now = self.started.elapsed().as_millis() as u64;
+        for (id, step) in self.turns.decide(now, self.timeouts, &parties) {
+            match (self.jobs.iter_mut().find(|job| job.id == id), step) {
+                (Some(job), Step::GoOn) => job.tell(Command::GoOn),
+                (Some(job), Step::Hold) => job.tell(Command::Hold),
+                (None, Step::GoOn) => self.begin(id),
+                (None, Step::Waits(reason)) => self.waits(&id, &reason),
+                (Some(_), Step::Waits(_)) | (None, Step::Hold) => {}
+            }
+        }
+    }
+
+    /// The waiting jobs that have their agencies and room, in their order. Of questions the next is the first of whoever was
+    /// answered longest ago.
+    fn admit(&mut self) -> Vec<String> {
+        let waiting = &self.waiting;
+        self.queue.retain(|job| waiting.get(&job.id).is_some_and(|job| job.ready.is_some()));
+        if self.queue.is_empty() {
+            return Vec::new();
+        }
+        self.estimate();
+        let waiting = &self.waiting;
+        let mut queue = self.queue.clone();
+        let asks = |id: &str| waiting.get(id).is_some_and(|job| job.gathering.spec().is_question());
+        self.askers.sort(&mut queue, |job| asks(&job.id));
+        let mut room = Room::new(self.limits);
+        for job in &self.jobs {
+            room.take(demand(&job.id, &job.spec, job.view().memory.or(job.estimate)));
+        }
+        let takes = |agency: &str| {
+            self.sessions
+                .get(agency)
+                .map_or(1, |session| session.hello.training_jobs.max(1) as usize)
+        };
+        let (mut admitted, mut reasons) = (Vec::new(), Vec::new());
+        for (id, job) in queue.iter().filter_map(|job| waiting.get_key_value(&job.id)) {
+            match room.admit(demand(id, job.gathering.spec(), job.memory), takes) {
+                Ok(()) => admitted.push(id.clone()),
+                Err(reason) => reasons.push((id.clone(), reason)),
+            }
+        }
+        reasons.iter().for_each(|(id, reason)| self.waits(id, reason));
+        admitted
+    }
+
+    /// Finds out how much memory a job takes that would train beside another. Deriving a plan can take a second, in which
+    /// frames wait: one at a time.
+    fn estimate(&mut self) {
+        let mut is_alone = self.jobs.iter().all(|job| job.spec.is_question());
+        for queued in &self.queue {
+            let Some(job) = self.waiting.get_mut(&queued.id) else { continue };
+            let Some(manifest) = job.ready.as_ref().filter(|ready| !ready.spec.is_question())
+            else {
+                continue;
+            };
+            if std::mem::take(&mut is_alone) || job.memory.is_some() {
+                continue;
+            }
+            let uploads = self.capacity.uploads;
+            let of = |job: Job| ResourceEstimate::of(job.plan(), &job.spec().training, uploads);
+            // One without a plan fails as soon as it begins.
+            job.memory =
+                Some(blocking(|| Job::new(manifest.clone())).map_or(0, |job| of(job).memory));
+            return;
+        }
+    }
+
+    fn waits(&mut self, id: &str, reason: &str) {
+        if let Some(job) = self.waiting.get_mut(id) {
+            job.reason = format!("every agency is there; {reason}");
+        }
+    }
+
+    fn begin(&mut self, id: String) {
+        let Some(job) = self.waiting.remove(&id) else { return };
+        let Some(manifest) = job.ready else { return };
+        let queued = self.queue.iter().find(|queued| queued.id == id);
+        if let Some(queued) = queued.filter(|_| manifest.spec.is_question()) {
+            self.askers.begins(&queued.submitter);
+        }
+        let spec = manifest.spec.clone();
+        let opening = Opening::Begin { manifest: Box::new(manifest), from_job: job.from_job };
+        self.start(id, spec, job.memory, opening);
+    }
+}
+
+/// A job that would begin at once.
+fn party<'a>(id: &'a str, spec: &'a JobSpec) -> Party<'a> {
+    Party {
+        id,
+        agencies: &spec.agencies,
+        is_question: spec.is_question(),
+        standing: Some(Standing::Ready),
+        is_offered: true,
+        last_attempt: 0,
+    }
+}
+
+fn demand<'a>(id: &'a str, spec: &'a JobSpec, memory: Option<u64>) -> Demand<'a> {
+    Demand { id, agencies: &spec.agencies, is_question: spec.is_question(), memory }
+}

@@ -1,0 +1,198 @@
+//! Sessions begin, speak and end. What a node says about a job goes to that job's task.
+
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tributary_job::plan::MAX_PARAMETERS;
+use tributary_round::bridge;
+use tributary_secagg::CHUNK_LANES;
+use tributary_wire::Text;
+use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
+use tributary_wire::session::{FromNode, Hello, Refused, SessionRefusalCode, ToNode};
+
+use super::{Hub, Session, books};
+use crate::runner::messages::Command;
+
+/// Frames that may wait for a slow node before it is cut off: the state and the sum of the largest
+/// model at once. Their bytes are shared by all nodes, so the queue holds no copies.
+const QUEUE: usize = 16384;
+
+// A state has up to four floats of four bytes per parameter and a little more, a sum a lane.
+const _: () = assert!(
+    QUEUE as u64
+        > MAX_PARAMETERS * 16 / MAX_STATE_CHUNK_BYTES as u64
+            + MAX_PARAMETERS / CHUNK_LANES as u64
+            + 64
+);
+
+/// What sessions tell the hub.
+#[derive(Debug)]
+pub enum FromSession {
+    /// A node said hello.
+    Opened {
+        /// Which session.
+        id: u64,
+        /// Whose, from its certificate.
+        agency: String,
+        /// Where it connects from.
+        address: String,
+        /// What it said.
+        hello: Hello,
+        /// Where frames for it go.
+        frames: mpsc::Sender<ToNode>,
+        /// Dropped to end the session.
+        keep: oneshot::Sender<()>,
+    },
+    /// A frame after the hello.
+    Frame {
+        /// Which session.
+        id: u64,
+        /// Whose.
+        agency: String,
+        /// The frame.
+        frame: FromNode,
+    },
+    /// The session is gone.
+    Closed {
+        /// Which session.
+        id: u64,
+        /// Whose.
+        agency: String,
+    },
+}
+
+/// A queue for frames to one node.
+pub fn frame_queue() -> (mpsc::Sender<ToNode>, mpsc::Receiver<ToNode>) {
+    mpsc::channel(QUEUE)
+}
+
+/// What a session says, with the place that a frame takes among those of its session until it is handled.
+pub type Message = (FromSession, Option<OwnedSemaphorePermit>);
+
+impl Hub {
+    #[cfg(test)]
+    pub(super) async fn on_session(&mut self, event: FromSession) -> anyhow::Result<()> {
+        self.on_message((event, None)).await
+    }
+
+    pub(super) async fn on_message(&mut self, (event, room): Message) -> anyhow::Result<()> {
+        match event {
+            FromSession::Opened { id, agency, address, hello, frames, keep } => {
+                return self
+                    .open(&agency, &address, Session { id, hello, frames, _keep: keep })
+                    .await;
+            }
+            FromSession::Frame { id, agency, frame } if self.is_current(&agency, id) => {
+                self.on_frame(agency, frame, room).await;
+            }
+            FromSession::Closed { id, agency } if self.is_current(&agency, id) => {
+                tracing::warn!(%agency, "agency disconnected");
+                self.close(&agency);
+                self.note_away(&agency).await;
+            }
+            FromSession::Frame { .. } | FromSession::Closed { .. } => {}
+        }
+        Ok(())
+    }
+
+    async fn open(&mut self, agency: &str, address: &str, session: Session) -> anyhow::Result<()> {
+        let Session { hello, frames, .. } = &session;
+        let known = match self.known_book(agency).await {
+            Ok(known) => known,
+            Err(error) => {
+                tracing::warn!(%agency, %error, "how far its budget book was cannot be read");
+                let text = "the aggregator cannot read its own state now; this node tries again";
+                session.refuse(SessionRefusalCode::Busy, text);
+                return Ok(());
+            }
+        };
+        if self.has_to_compare(agency, hello, known) {
+            books::remind(agency, hello, known, frames);
+            let text = "another node of this agency is connected: this one holds its budget book against the other's, \
+                                and comes again";
+            session.refuse(SessionRefusalCode::Busy, text);
+            return Ok(());
+        }
+        let for_earlier = match self.judge(agency, address, hello, known) {
+            Ok(text) => text,
+            Err((code, text)) => {
+                tracing::error!(%agency, %address, "{text}");
+                session.refuse(code, &text);
+                return Ok(());
+            }
+        };
+        tracing::info!(%agency, version = %hello.software_version, "agency connected");
+        if let Some(old) = self.close(agency) {
+            old.refuse(SessionRefusalCode::Replaced, &for_earlier);
+        }
+        self.remind(agency, hello, known, frames);
+        self.withdrawals.hear(agency, hello);
+        self.let_go(agency, hello, frames).await?;
+        self.answer_for_waiting(hello, frames).await?;
+        self.metrics.session_opened(agency);
+        self.sessions.insert(agency.to_owned(), session);
+        self.send_studies();
+        for job in 0..self.jobs.len() {
+            self.introduce(job, agency);
+        }
+        Ok(())
+    }
+
+    async fn on_frame(
+        &mut self,
+        agency: String,
+        frame: FromNode,
+        room: Option<OwnedSemaphorePermit>,
+    ) {
+        if let FromNode::Secagg(frame) = &frame {
+            self.metrics.received(frame.frame.len());
+        }
+        match frame {
+            FromNode::Card(card) => self.take_card(&agency, card).await,
+            FromNode::Book(book) => self.hear_book(&agency, book),
+            FromNode::StudyReply(reply) => self.take_study_reply(&agency, &reply),
+            frame => {
+                let Some(hash) = bridge::job_of(&frame) else { return };
+                let job = self.jobs.iter_mut().find(|job| job.view().hash == Some(hash));
+                if let Some(job) = job.filter(|job| job.has(&agency)) {
+                    job.tell(Command::Frame { agency, frame, room });
+                }
+            }
+        }
+    }
+
+    /// A job wants a session ended: it says why, or that the node takes no frames.
+    pub(super) fn break_off(&mut self, agency: &str, session: u64, why: Option<String>) {
+        if !self.is_current(agency, session) {
+            return;
+        }
+        match (self.close(agency), why) {
+            (Some(session), Some(reason)) => {
+                tracing::warn!(%agency, %reason, "session closed");
+                session.refuse(SessionRefusalCode::BadFrame, &reason);
+            }
+            _ => tracing::warn!(%agency, "the agency does not take its frames; session closed"),
+        }
+    }
+
+    /// Lets an agency's session go, and tells its jobs. It ends when what is returned is dropped.
+    pub(super) fn close(&mut self, agency: &str) -> Option<Session> {
+        let session = self.sessions.remove(agency)?;
+        self.metrics.session_closed(agency);
+        self.tell_jobs_of(agency, || Command::Disconnected(agency.to_owned()));
+        let has_it = |spec: &tributary_job::JobSpec| spec.agencies.iter().any(|a| a == agency);
+        for waiting in self.waiting.values_mut().filter(|job| has_it(job.gathering.spec())) {
+            waiting.ready = None;
+        }
+        Some(session)
+    }
+
+    fn is_current(&self, agency: &str, id: u64) -> bool {
+        self.sessions.get(agency).is_some_and(|session| session.id == id)
+    }
+}
+
+impl Session {
+    /// Says why. The session's task stops when this is dropped.
+    fn refuse(&self, code: SessionRefusalCode, text: &str) {
+        let _ = self.frames.try_send(ToNode::Refused(Refused { code, text: Text::clipped(text) }));
+    }
+}

@@ -1,0 +1,214 @@
+//! Carrying out what the coordinator wants, in order: durable first, then sent.
+
+use std::time::{Duration, Instant};
+
+use tributary_round::bridge::frame_bytes;
+use tributary_round::record::KIND_ABORT;
+use tributary_round::{DurableUpdate, Effect};
+use tributary_secagg::NodeIndex;
+use tributary_store::{CertifiedState, Commit, FailureCause, JobState};
+use tributary_wire::session::ToNode;
+
+use super::Runner;
+use super::messages::Report;
+use super::scratch::StoredBlob;
+use crate::audit::Act;
+
+/// How old the progress that `status` shows may be while a round runs.
+const PROGRESS_AGE: Duration = Duration::from_secs(1);
+
+impl Runner {
+    pub(super) async fn carry_out(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
+        for effect in effects {
+            if self.is_over {
+                break;
+            }
+            if let Some((node, mut frames)) = self.bridge.frames(&effect) {
+                if let (Effect::Offer(_), Some(agency)) = (&effect, self.agency(node))
+                    && let Some(link) = self.links.get(agency)
+                {
+                    frames.splice(..0, link.before_offer.iter().cloned());
+                }
+                self.send(node, frames);
+                continue;
+            }
+            match effect {
+                Effect::Persist(update) => self.persist(*update).await?,
+                Effect::Disconnect(node, reason) => self.break_off(node, Some(reason)),
+                Effect::Finished { complete, reason } => {
+                    let state = job_state(complete);
+                    tracing::info!(job = %self.id, %state, %reason, "job is over");
+                    self.finish(complete);
+                }
+                Effect::Note(text) => tracing::warn!(job = %self.id, "{text}"),
+                _ => {}
+            }
+        }
+        self.watch();
+        Ok(())
+    }
+
+    fn finish(&mut self, complete: bool) {
+        self.is_over = true;
+        let metrics = &self.context.writer.metrics;
+        match self.is_question() {
+            true => metrics.question_over(complete, self.began.elapsed()),
+            false => metrics.job_over(complete),
+        }
+    }
+
+    /// Makes a step durable; then every agency that is there gets the new head of the record, if the
+    /// step is one that nobody may take back.
+    async fn persist(&mut self, update: DurableUpdate) -> anyhow::Result<()> {
+        let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
+        let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
+        let (certified, finished) = (update.certified.is_some(), update.finished.clone());
+        if update.progress.is_some() {
+            self.progress_at = Instant::now();
+        }
+        let sources = std::mem::take(&mut self.sources.new);
+        if !self.commit(&Commit { sources, ..commit_of(update)? }).await? {
+            return Ok(());
+        }
+        if let Some((complete, reason)) = finished {
+            self.note(Act::JobEnded { job: self.id.clone(), complete, reason }).await?;
+        }
+        let (metrics, trains) = (&self.context.writer.metrics, !self.is_question());
+        if certified && trains {
+            metrics.round_certified(self.since_round.elapsed());
+        }
+        if aborted && trains {
+            metrics.attempt_failed();
+        }
+        if certified {
+            self.since_round = Instant::now();
+            self.bridge.begun();
+        }
+        if let Some(frame) = checkpoint {
+            self.roster().for_each(|node| self.send(node, vec![frame.clone()]));
+        }
+        Ok(())
+    }
+
+    /// Whether the step is durable. If it is this job alone that cannot be stored, it ends and lets its agencies go.
+    ///
+    /// # Errors
+    /// If nothing may go on.
+    pub(super) async fn commit(&mut self, commit: &Commit<StoredBlob>) -> anyhow::Result<bool> {
+        self.clock.rest();
+        let stored = self.context.writer.commit(&self.id, commit).await;
+        self.clock.stored();
+        let reason = match stored {
+            Ok(()) => return Ok(true),
+            Err(error) if error.failure_cause() != FailureCause::Operation => {
+                return Err(error.into());
+            }
+            Err(error) => format!("a step of this job cannot be stored: {error}"),
+        };
+        self.context.writer.fail(&self.id, reason.clone()).await?;
+        for node in self.roster() {
+            let end =
+                Effect::End { node, complete: false, reason: reason.clone(), certificate: None };
+            if let Some((node, frames)) = self.bridge.frames(&end) {
+                self.send(node, frames);
+            }
+        }
+        self.finish(false);
+        Ok(false)
+    }
+
+    pub(super) async fn note(&mut self, act: Act) -> anyhow::Result<()> {
+        self.clock.rest();
+        self.context.writer.note(act).await?;
+        self.clock.stored();
+        Ok(())
+    }
+
+    /// What `status` shows follows the phases of a round; not being written at once costs nothing.
+    pub(super) async fn show_progress(&mut self) -> anyhow::Result<()> {
+        if self.is_over || self.progress_at.elapsed() < PROGRESS_AGE {
+            return Ok(());
+        }
+        self.progress_at = Instant::now();
+        let text = serde_json::to_string(&self.coordinator.progress())?;
+        if self.progress_said != text {
+            self.progress_said.clone_from(&text);
+            self.commit(&Commit { progress: Some(text), ..Commit::default() }).await?;
+        }
+        Ok(())
+    }
+
+    /// Tells the metrics where a job stands that trains.
+    fn watch(&mut self) {
+        if self.is_question() || self.is_over {
+            return;
+        }
+        let (metrics, stage) = (&self.context.writer.metrics, self.coordinator.stage());
+        if stage != self.stage {
+            metrics.phase_over(self.stage, self.since_stage.elapsed());
+            (self.stage, self.since_stage) = (stage, Instant::now());
+        }
+        let (round, plan) = (self.coordinator.state().completed, self.coordinator.job().plan());
+        metrics.job(&self.id, round, plan.rounds);
+    }
+
+    pub(super) fn send(&mut self, node: NodeIndex, frames: Vec<ToNode>) {
+        let link = self.agency(node).and_then(|agency| self.links.get(agency));
+        let Some(queue) = link.and_then(|link| link.frames.upgrade()) else { return };
+        for frame in frames {
+            self.context.writer.metrics.sent(frame_bytes(&frame));
+            if queue.try_send(frame).is_err() {
+                // Gone, or too slow to be waited for.
+                return self.break_off(node, None);
+            }
+        }
+    }
+
+    /// Has the hub end an agency's session. Every job of the agency hears of that, this one too.
+    fn break_off(&mut self, node: NodeIndex, why: Option<String>) {
+        let agency = self.agency(node).map(str::to_owned);
+        if let Some(link) = agency.and_then(|agency| self.links.remove(&agency)) {
+            self.context.report(Report::Broken { agency: link.agency, session: link.session, why });
+        }
+    }
+
+    fn agency(&self, node: NodeIndex) -> Option<&str> {
+        Some(&self.coordinator.manifest().roster.get(usize::from(node.0))?.agency)
+    }
+
+    fn roster(&self) -> impl Iterator<Item = NodeIndex> + use<> {
+        (0..self.coordinator.manifest().roster.len() as u16).map(NodeIndex)
+    }
+}
+
+fn job_state(complete: bool) -> JobState {
+    if complete { JobState::Done } else { JobState::Failed }
+}
+
+/// A coordinator's step as the store takes it.
+pub(super) fn commit_of(update: DurableUpdate) -> anyhow::Result<Commit<StoredBlob>> {
+    let record = update
+        .entries
+        .iter()
+        .map(|e| Ok((e.sequence, e.to_line()?)))
+        .collect::<anyhow::Result<Vec<_>>>()?;
+    let progress = update.progress.as_ref().map(serde_json::to_string).transpose()?;
+    let (sum, certified) = match update.certified {
+        Some(c) => {
+            let sum = (c.round, StoredBlob(c.sum));
+            let bytes = StoredBlob(c.state);
+            (Some(sum), Some(CertifiedState { round: c.round, bytes, certificate: c.certificate }))
+        }
+        None => (None, None),
+    };
+    let state = update.finished.map(|(complete, reason)| (job_state(complete), reason));
+    Ok(Commit {
+        state,
+        progress,
+        snapshot: update.snapshot,
+        record,
+        sum,
+        certified,
+        ..Commit::default()
+    })
+}

@@ -1,0 +1,224 @@
+//! The task of one job that has begun: it owns the coordinator, and does what that wants in order.
+//!
+//! What it computes or stores holds up no other job. Must not know: other jobs, and how a session comes about. The hub says
+//! who is there and whose turn it is.
+
+mod clock;
+mod effects;
+pub(crate) mod messages;
+mod opening;
+mod refusals;
+pub(crate) mod scratch;
+mod sources;
+pub(crate) mod storing;
+
+use std::collections::{HashMap, HashSet};
+use std::time::Instant;
+
+use tokio::sync::{mpsc, watch};
+use tributary_round::bridge::Bridge;
+use tributary_round::{Coordinator, Event};
+use tributary_secagg::NodeIndex;
+use tributary_store::JobState;
+use tributary_wire::session::FromNode;
+
+use crate::blocking;
+use clock::Clock;
+use messages::{Command, Context, Exit, Link, Opening, Report, View};
+
+/// A job that has begun.
+struct Runner {
+    id: String,
+    context: Context,
+    coordinator: Coordinator,
+    bridge: Bridge,
+    clock: Clock,
+    /// Agencies of the roster that have a session.
+    links: HashMap<String, Link>,
+    sources: sources::Sources,
+    began: Instant,
+    /// Where it stood when the metrics were last told, and since when.
+    stage: &'static str,
+    since_stage: Instant,
+    since_round: Instant,
+    /// The progress that was last written for `status`, and when.
+    progress_said: String,
+    progress_at: Instant,
+    is_over: bool,
+}
+
+/// Runs a job until it is over, or the hub lets go of its commands.
+///
+/// # Errors
+/// If the state cannot be read or written, for a reason that is not this job's alone.
+pub(crate) async fn run(
+    id: String,
+    opening: Opening,
+    context: Context,
+    mut commands: mpsc::UnboundedReceiver<Command>,
+    view: watch::Sender<View>,
+) -> anyhow::Result<Exit> {
+    let Some(mut job) = opening::open(id, opening, context, &view).await? else {
+        return Ok(Exit::Over(HashSet::new()));
+    };
+    // The opening counts as one.
+    let (mut handled, mut is_about_turn) = (1, true);
+    while !job.is_over {
+        job.show(&view, handled, is_about_turn);
+        job.clock.rest();
+        let Some(command) = commands.recv().await else { return Ok(Exit::Stopped) };
+        job.clock.wake();
+        (handled, is_about_turn) = (handled + 1, command.is_about_turn());
+        job.obey(command).await?;
+    }
+    Ok(Exit::Over(job.links.values().map(|link| link.session).collect()))
+}
+
+impl Runner {
+    fn new(id: String, context: Context, (coordinator, bridge): (Coordinator, Bridge)) -> Self {
+        let (stage, now) = (coordinator.stage(), Instant::now());
+        Self {
+            id,
+            context,
+            coordinator,
+            bridge,
+            clock: Clock::default(),
+            links: HashMap::new(),
+            sources: sources::Sources::default(),
+            began: now,
+            stage,
+            since_stage: now,
+            since_round: now,
+            progress_said: String::new(),
+            progress_at: now,
+            is_over: false,
+        }
+    }
+
+    async fn obey(&mut self, command: Command) -> anyhow::Result<()> {
+        match command {
+            Command::Connected(link) => {
+                let agency = link.agency.clone();
+                self.links.insert(agency.clone(), *link);
+                self.arrived(&agency).await
+            }
+            Command::Disconnected(agency) => {
+                self.links.remove(&agency);
+                let Some(node) = self.index_of(&agency) else { return Ok(()) };
+                self.handle(Event::Disconnected(node)).await
+            }
+            Command::Frame { agency, frame, room: _until_handled } => {
+                self.on_frame(&agency, frame).await
+            }
+            Command::Card { agency, card } => {
+                self.sources.add_card(&agency, &card);
+                Ok(())
+            }
+            Command::Tick { is_open } => {
+                if !is_open {
+                    self.check_cancelled().await?;
+                }
+                self.handle(Event::Tick).await?;
+                self.show_progress().await
+            }
+            Command::AskBusy if self.coordinator.is_offered() => {
+                for agency in self.coordinator.away() {
+                    self.arrived(&agency).await?;
+                }
+                Ok(())
+            }
+            Command::AskBusy => Ok(()),
+            Command::Hold => {
+                self.coordinator.hold();
+                Ok(())
+            }
+            Command::GoOn => {
+                let now = self.clock.now();
+                let effects = blocking(|| self.coordinator.go_on(now));
+                self.carry_out(effects).await
+            }
+            Command::Drain => {
+                self.coordinator.drain();
+                Ok(())
+            }
+            #[cfg(test)]
+            Command::Later(time) => {
+                self.clock.skip(time);
+                Ok(())
+            }
+        }
+    }
+
+    /// Tells the coordinator that an agency is there, if it is.
+    async fn arrived(&mut self, agency: &str) -> anyhow::Result<()> {
+        let (Some(link), Some(node)) = (self.links.get(agency), self.index_of(agency)) else {
+            return Ok(());
+        };
+        let resume = match self.is_question() {
+            true => self.bridge.resume_question(&link.hello, self.coordinator.epoch()),
+            false => self.bridge.resume(&link.hello),
+        };
+        // What it was told before must still be true.
+        let head = self.coordinator.checkpoint();
+        let checkpoint = head.and_then(|head| self.bridge.checkpoint(head));
+        self.send(node, checkpoint.into_iter().collect());
+        self.handle(Event::Connected(node, resume)).await
+    }
+
+    async fn on_frame(&mut self, agency: &str, mut frame: FromNode) -> anyhow::Result<()> {
+        let node = self.index_of(agency).filter(|_| self.links.contains_key(agency));
+        let Some(node) = node else { return Ok(()) };
+        if let FromNode::JobReply(reply) = &mut frame {
+            self.take_source(agency, reply).await;
+        }
+        let Some(event) = self.bridge.event(node, frame) else { return Ok(()) };
+        let spec = self.coordinator.job().spec();
+        let event = refusals::explain(&self.context.writer.store, event, spec).await;
+        self.handle(event).await
+    }
+
+    async fn check_cancelled(&mut self) -> anyhow::Result<()> {
+        match self.context.writer.store.job_state(&self.id).await {
+            Ok(Some((JobState::Failed, reason))) => self.handle(Event::Cancelled(reason)).await,
+            // The next tick looks again.
+            Err(error) if !error.failure_cause().is_temporary() => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives the coordinator an event and does what it wants.
+    async fn handle(&mut self, event: Event) -> anyhow::Result<()> {
+        if self.is_over {
+            return Ok(());
+        }
+        let now = self.clock.now();
+        let effects = blocking(|| self.coordinator.handle(now, event));
+        self.carry_out(effects).await
+    }
+
+    /// Lets the hub see where the job stands, and wakes it if turns may depend on that.
+    fn show(&self, view: &watch::Sender<View>, handled: u64, is_awaited: bool) {
+        let (before, job) = (*view.borrow(), &self.coordinator);
+        let now = View {
+            handled,
+            standing: job.standing(),
+            is_offered: job.is_offered(),
+            in_attempt: job.in_attempt(),
+            last_attempt: job.last_attempt(),
+            ..before
+        };
+        view.send_replace(now);
+        if is_awaited || (now.standing, now.in_attempt) != (before.standing, before.in_attempt) {
+            self.context.report(Report::Changed);
+        }
+    }
+
+    fn is_question(&self) -> bool {
+        self.coordinator.job().spec().is_question()
+    }
+
+    /// An agency's place in the roster.
+    fn index_of(&self, agency: &str) -> Option<NodeIndex> {
+        self.coordinator.manifest().index_of(agency).map(NodeIndex)
+    }
+}

@@ -1,0 +1,185 @@
+//! A job begins, or is taken up again from what is stored.
+
+use anyhow::bail;
+use tokio::sync::watch;
+use tributary_job::{Job, Manifest, StartModel};
+use tributary_round::bridge::Bridge;
+use tributary_round::{Coordinator, Effect, Event, Now, Setup, Snapshot, Timeouts};
+use tributary_store::{Commit, JobState, StoreError};
+
+use super::Runner;
+use super::effects::commit_of;
+use super::messages::{Context, Opening, View};
+use crate::audit::Act;
+use crate::operations::OperationError;
+use crate::predecessor::Predecessor;
+use crate::resource_estimate::ResourceEstimate;
+use crate::{blocking, unix_now};
+
+/// Why a question ends that was running when the service stopped.
+const INTERRUPTED: &str = "the service restarted while it was answered: ask again. What agencies had charged for it \
+                           stays charged";
+
+/// `None` if the job has failed before it had a coordinator.
+pub(super) async fn open(
+    id: String,
+    opening: Opening,
+    context: Context,
+    view: &watch::Sender<View>,
+) -> anyhow::Result<Option<Runner>> {
+    let (made, is_new) = match opening {
+        Opening::Begin { manifest, from_job } => {
+            (begin(&context, *manifest, from_job).await?, true)
+        }
+        Opening::Restore(job) => (restore(&context, *job).await?, false),
+    };
+    let (mut coordinator, bridge, effects) = match made {
+        Ok(made) => made,
+        Err(error) => {
+            context.writer.fail(&id, format!("{error:#}")).await?;
+            return Ok(None);
+        }
+    };
+    coordinator.set_capacity(context.capacity);
+    let job = coordinator.job();
+    let needs = ResourceEstimate::of(job.plan(), &job.spec().training, context.capacity.uploads);
+    view.send_modify(|view| (view.hash, view.memory) = (Some(bridge.job()), Some(needs.memory)));
+    let mut runner = Runner::new(id, context, (coordinator, bridge));
+    match is_new {
+        true => runner.store_beginning(effects).await?,
+        false => runner.go_on_after_restart().await?,
+    }
+    Ok(Some(runner))
+}
+
+/// A coordinator with its first effects, or why the job cannot be.
+type Made = anyhow::Result<(Coordinator, Bridge, Vec<Effect>)>;
+
+/// # Errors
+/// From a database that cannot be read now, which is no reason to fail the job.
+async fn begin(
+    context: &Context,
+    mut manifest: Manifest,
+    from_job: Option<String>,
+) -> anyhow::Result<Made> {
+    let other = match predecessor(context, from_job.as_deref()).await {
+        Ok(other) => other,
+        Err(OperationError::Store(error)) => return Err(error.into()),
+        Err(error) => return Ok(Err(error.into())),
+    };
+    // The first values of a large model are drawn here.
+    Ok(blocking(|| {
+        manifest.start = other.as_ref().map(Predecessor::start).transpose()?;
+        let job = Job::new(manifest)?;
+        let (bridge, start, setup) = parts(context, &job, other.as_ref())?;
+        let (coordinator, effects) = Coordinator::begin(job, start, setup, at_first())?;
+        Ok((coordinator, bridge, effects))
+    }))
+}
+
+/// # Errors
+/// From the database, or if the job that it goes on from is lost there: that one had all that it takes, and an end of this
+/// one would be for good.
+async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result<Made> {
+    let certified = context.writer.store.state(&job.id).await?.map(|s| (s.bytes, s.certificate));
+    let other = match predecessor(context, job.from_job.as_deref()).await {
+        Ok(other) => other,
+        Err(OperationError::Store(error)) => return Err(error.into()),
+        Err(_) => {
+            let (id, other) = (&job.id, job.from_job.as_deref().unwrap_or_default());
+            bail!(
+                "job {id} goes on from the model of job {other}, which is not in aggregator.db any more: put the newest \
+                 backup back that has it (`aggregator backup restore`) and start the service again, or end the job with \
+                 `aggregator job cancel {id}`"
+            );
+        }
+    };
+    Ok(blocking(|| {
+        let text = job.manifest.as_deref().ok_or(StoreError::Corrupt("job.manifest"))?;
+        let planned = Job::from_canonical(text)?;
+        let snapshot = job.snapshot.as_deref().ok_or(StoreError::Corrupt("job.snapshot"))?;
+        let snapshot: Snapshot = serde_json::from_slice(snapshot)?;
+        let (mut bridge, start, setup) = parts(context, &planned, other.as_ref())?;
+        if certified.is_some() {
+            bridge.begun();
+        }
+        let coordinator =
+            Coordinator::restore(planned, start, setup, at_first(), &snapshot, certified)?;
+        Ok((coordinator, bridge, Vec::new()))
+    }))
+}
+
+impl Runner {
+    /// One commit: a job that trains has its manifest, its first entry and its snapshot.
+    async fn store_beginning(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
+        let mut effects = effects.into_iter();
+        let first = match effects.next() {
+            Some(Effect::Persist(update)) => commit_of(*update)?,
+            _ => Commit::default(),
+        };
+        let job = self.coordinator.job();
+        let (hash, manifest) = (job.hash().to_string(), Some(job.text().to_owned()));
+        let state = Some((JobState::Training, String::new()));
+        if !self.commit(&Commit { state, manifest, ..first }).await? {
+            return Ok(());
+        }
+        tracing::info!(job = %self.id, "job begins");
+        self.note(Act::JobStarted { job: self.id.clone(), hash }).await?;
+        self.carry_out(effects.collect()).await
+    }
+
+    /// A question that was being answered ends instead: some of its agencies may have restarted, too, and they have closed
+    /// it. One that waits for agencies to accept it goes on waiting.
+    async fn go_on_after_restart(&mut self) -> anyhow::Result<()> {
+        self.coordinator.hold();
+        let (job, state) = (self.coordinator.job(), self.coordinator.state());
+        if !self.is_question() {
+            tracing::info!(job = %self.id, round = state.completed, "job goes on after a restart");
+            return self.carry_out(Vec::new()).await;
+        }
+        match job.plan().next(state.outline()) {
+            // Nobody was asked for keys yet.
+            _ if self.coordinator.epoch() == 0 => Ok(()),
+            // Its sum is certified, and only its end was not written down.
+            None => self.handle(Event::Tick).await,
+            Some(_) => self.handle(Event::Cancelled(INTERRUPTED.into())).await,
+        }
+    }
+}
+
+/// When a job's clock begins.
+fn at_first() -> Now {
+    Now { millis: 0, unix: unix_now() }
+}
+
+/// The job from whose model another one goes on.
+async fn predecessor(
+    context: &Context,
+    from_job: Option<&str>,
+) -> Result<Option<Predecessor>, OperationError> {
+    match from_job {
+        Some(other) => Predecessor::load(&context.writer.store, other).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// What speaks for a job, the model that it goes on from, and what its coordinator is given.
+fn parts(
+    context: &Context,
+    job: &Job,
+    other: Option<&Predecessor>,
+) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
+    let (writer, all) = (&context.writer, context.timeouts);
+    let timeouts = match job.spec().is_question() {
+        // It trains nothing, and nobody is waited for that cannot be back in a moment.
+        true => Timeouts { train: all.step, rejoin: crate::turns::longest(all), ..all },
+        false => all,
+    };
+    let scratch = super::scratch::in_folder(writer.scratch_folder.clone());
+    let setup = Setup { identity: writer.identity.clone(), timeouts, scratch };
+    let bridge = Bridge::new(job, &writer.identity);
+    let Some(other) = other else { return Ok((bridge, None, setup)) };
+    let (state, certificate) = (other.state.clone(), other.certificate.clone());
+    let bridge = bridge.going_on_from(&other.job, other.round, state, certificate)?;
+    Ok((bridge, Some(other.model(job.manifest())?), setup))
+}

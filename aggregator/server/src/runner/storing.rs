@@ -1,0 +1,121 @@
+//! Writing the state while rounds run. A store that takes nothing is waited for: whoever has to write stands still, and goes
+//! on by itself.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Mutex, watch};
+use tributary_files::ScratchFolder;
+use tributary_secagg::Identity;
+use tributary_store::{Commit, JobState, Store, StoreError};
+
+use super::scratch::{self, StoredBlob};
+use crate::audit::{Act, Actor, SERVICE};
+use crate::blocking;
+use crate::metrics::Metrics;
+
+/// Until a store is tried again.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// Until it is said again what is wrong with it.
+const SAY_AGAIN: Duration = Duration::from_secs(60);
+
+/// Writes for the hub, or for one job.
+#[derive(Clone)]
+pub(crate) struct Writer {
+    pub(crate) store: Store,
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) scratch_folder: Arc<ScratchFolder>,
+    /// True once the service is to stop.
+    pub(crate) stop: watch::Receiver<bool>,
+    /// How many wait for the store.
+    stalled: Arc<AtomicUsize>,
+    /// SQLite has one writer, and lets the others sleep and try again: here they stand in line.
+    line: Arc<Mutex<()>>,
+}
+
+/// Counts among those who wait for as long as it lives.
+struct Stalled<'a>(&'a AtomicUsize);
+
+impl Drop for Stalled<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Writer {
+    pub(crate) fn new(store: Store, identity: Arc<Identity>, metrics: Arc<Metrics>) -> Self {
+        let (scratch_folder, stop) = (scratch::folder(&store), watch::channel(false).1);
+        let (stalled, line) = (Arc::default(), Arc::default());
+        Self { store, identity, metrics, scratch_folder, stop, stalled, line }
+    }
+
+    /// Makes a step of a job durable, as soon as the store takes it.
+    ///
+    /// # Errors
+    /// If waiting does not help, or the service is to stop.
+    pub(crate) async fn commit(
+        &self,
+        job: &str,
+        commit: &Commit<StoredBlob>,
+    ) -> Result<(), StoreError> {
+        self.insist(|| self.store.commit_piecewise(job, commit)).await
+    }
+
+    /// Appends to the aggregator's own record, in the same way.
+    pub(crate) async fn note(&self, act: Act) -> Result<(), StoreError> {
+        let actor = Actor::new(self.identity.clone(), SERVICE);
+        self.insist(|| actor.note(&self.store, act.clone())).await
+    }
+
+    /// Ends a job that cannot be, in the same way.
+    pub(crate) async fn fail(&self, id: &str, reason: String) -> Result<(), StoreError> {
+        tracing::error!(job = %id, %reason, "job failed");
+        let state = Some((JobState::Failed, reason.clone()));
+        self.commit(id, &Commit { state, ..Commit::default() }).await?;
+        self.note(Act::JobEnded { job: id.to_owned(), complete: false, reason }).await
+    }
+
+    /// Whether somebody waits for the store.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.stalled.load(Ordering::Relaxed) > 0
+    }
+
+    async fn insist<F>(&self, write: impl Fn() -> F) -> Result<(), StoreError>
+    where
+        F: Future<Output = Result<(), StoreError>>,
+    {
+        let (mut said, mut stalled) = (None::<Instant>, None);
+        loop {
+            let turn = self.line.lock().await;
+            let error = match write().await {
+                Err(error) if error.failure_cause().is_temporary() => error,
+                done => return done,
+            };
+            drop(turn);
+            stalled.get_or_insert_with(|| {
+                self.stalled.fetch_add(1, Ordering::Relaxed);
+                Stalled(&self.stalled)
+            });
+            // They may hold the room that is missing.
+            blocking(|| self.scratch_folder.close_idle());
+            self.metrics.disk(Some(&error.to_string()));
+            if said.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
+                tracing::error!("{error}. All jobs pause until then, and go on by themselves");
+                said = Some(Instant::now());
+            }
+            tokio::select! {
+                () = asked(self.stop.clone()) => return Err(error),
+                () = tokio::time::sleep(AGAIN) => {}
+            }
+        }
+    }
+}
+
+/// Returns when the service is to stop.
+pub(crate) async fn asked(mut stop: watch::Receiver<bool>) {
+    // An error means that the sender is gone, which is as good as a signal.
+    let _ = stop.wait_for(|stop| *stop).await;
+}

@@ -1,0 +1,123 @@
+//! Jobs that do nothing but take time, under the turns that they are given.
+
+use super::*;
+
+const TIMEOUTS: Timeouts = Timeouts { gather: 1000, step: 1000, train: 1000, rejoin: 1000 };
+
+/// A job whose attempts all take the same time. A question has one.
+#[derive(Debug, Default)]
+struct Toy {
+    id: String,
+    agencies: Vec<String>,
+    attempt: u64,
+    has_turn: bool,
+    /// When the running attempt ends.
+    until: Option<u64>,
+    /// When each of them began.
+    began: Vec<u64>,
+}
+
+/// Agencies are letters; the names of questions begin with `q`.
+fn toy(id: &str, agencies: &str, attempt: u64) -> Toy {
+    let agencies = agencies.chars().map(String::from).collect();
+    Toy { id: id.to_owned(), agencies, attempt, ..Toy::default() }
+}
+
+impl Toy {
+    fn party(&self) -> Option<Party<'_>> {
+        let (is_question, runs) = (self.id.starts_with('q'), self.until.is_some());
+        (!is_question || runs || self.began.is_empty()).then(|| Party {
+            id: &self.id,
+            agencies: &self.agencies,
+            is_question,
+            standing: Some(if runs { Standing::Running } else { Standing::Ready }),
+            is_offered: self.began.is_empty(),
+            last_attempt: if self.began.len() > usize::from(runs) { self.attempt } else { 0 },
+        })
+    }
+
+    fn go_on(&mut self, now: u64) {
+        if self.has_turn && self.until.is_none() && self.party().is_some() {
+            self.began.push(now);
+            self.until = Some(now + self.attempt);
+        }
+    }
+}
+
+/// Lets so many milliseconds pass. No agency is ever in two attempts.
+fn play(mut toys: Vec<Toy>, time: u64) -> Vec<Vec<u64>> {
+    let mut turns = Turns::default();
+    for now in 0..time {
+        for toy in toys.iter_mut().filter(|toy| toy.until == Some(now)) {
+            toy.until = None;
+            toy.go_on(now);
+        }
+        for _ in 0..3 {
+            let parties: Vec<Party> = toys.iter().filter_map(Toy::party).collect();
+            for (id, step) in turns.decide(now, TIMEOUTS, &parties) {
+                let toy = toys.iter_mut().find(|toy| toy.id == id).unwrap();
+                match step {
+                    Step::GoOn => toy.has_turn = true,
+                    Step::Hold => toy.has_turn = false,
+                    Step::Waits(_) => {}
+                }
+                toy.go_on(now);
+            }
+        }
+        let busy = toys.iter().filter(|toy| toy.until.is_some()).flat_map(|toy| &toy.agencies);
+        let mut seen = HashSet::new();
+        assert!(busy.into_iter().all(|agency| seen.insert(agency)), "at {now}: {toys:#?}");
+    }
+    toys.into_iter().map(|toy| toy.began).collect()
+}
+
+#[test]
+fn jobs_without_a_common_agency_never_wait_and_others_take_turns() {
+    let began = play(vec![toy("1", "ab", 10), toy("2", "cd", 10), toy("3", "de", 10)], 60);
+    assert_eq!(began, [vec![0, 10, 20, 30, 40, 50], vec![0, 20, 40], vec![10, 30, 50]]);
+}
+
+#[test]
+fn a_job_of_short_rounds_gets_about_as_much_time_as_one_of_long_rounds() {
+    let began = play(vec![toy("long", "ab", 100), toy("short", "bc", 5)], 2000);
+    let (long, short) = (began[0].len() * 100, began[1].len() * 5);
+    assert!(long.abs_diff(short) <= 200, "{long} {short}");
+}
+
+#[test]
+fn a_job_that_needs_everybody_is_not_kept_waiting_by_those_that_need_few() {
+    let began = play(vec![toy("1", "a", 7), toy("2", "b", 11), toy("all", "ab", 5)], 200);
+    assert!(began[2].len() >= 10, "{began:?}");
+}
+
+#[test]
+fn questions_in_a_row_get_as_long_as_an_attempt_and_one_always_has_its_turn() {
+    let questions = |time| (0..9).map(move |i| toy(&format!("q{i}"), "ab", time));
+    let first = |began: &[Vec<u64>]| began.iter().map(|at| at[0]).collect::<Vec<_>>();
+    let began = play(questions(10).chain([toy("job", "ab", 30)]).collect(), 200);
+    assert_eq!(first(&began[..7]), [0, 40, 50, 60, 100, 110, 120]);
+    // Slow questions beside two jobs of short rounds.
+    let began = play(questions(50).chain([toy("1", "a", 3), toy("2", "a", 3)]).collect(), 200);
+    assert_eq!(first(&began[..3]), [0, 56, 112]);
+}
+
+#[test]
+fn a_question_that_does_not_get_on_gives_way() {
+    for (stuck, other, at) in [
+        (Standing::Away, "job", 0),
+        (Standing::Away, "q2", 0),
+        (Standing::Asking, "job", longest(TIMEOUTS)),
+        (Standing::Asking, "q2", TIMEOUTS.step / PART),
+    ] {
+        let first = toy("q1", "a", 5);
+        let mut turns = Turns::default();
+        let (mut one, two) = (first.party().unwrap(), toy(other, "a", 5));
+        assert_eq!(turns.decide(0, TIMEOUTS, &[one]), [("q1".to_owned(), Step::GoOn)]);
+        one.standing = Some(stuck);
+        let holds = |now: &u64| {
+            let steps = turns.decide(*now, TIMEOUTS, &[one, two.party().unwrap()]);
+            steps.contains(&("q1".to_owned(), Step::Hold))
+        };
+        assert_eq!((0..9000).find(holds), Some(at), "{stuck:?} {other}");
+    }
+}
