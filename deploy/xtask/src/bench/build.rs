@@ -1,49 +1,78 @@
-//! Building our measuring program, and where cargo put it.
+//! The programs that measure, and how each comes to be there.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
+use super::peers::Peer;
 use crate::support::command::{self, cargo, executable};
 use crate::support::repo::Repo;
 
-const PACKAGE: &str = "tributary-tests";
-const PROGRAM: &str = "secagg-bench";
-
 /// The variable and value that the service unit of a node sets: glibc keeps the memory of
 /// vectors and asks for huge pages. What is measured runs as what is installed.
-pub const ALLOCATOR: (&str, &str) = (
+const ALLOCATOR: (&str, &str) = (
     "GLIBC_TUNABLES",
     "glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:\
      glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=67108864",
 );
 
-/// Builds `secagg-bench` in the release profile, with cargo's progress on the terminal.
-pub fn secagg_bench(repo: &Repo) -> Result<PathBuf> {
-    program(build_command(repo), PROGRAM)
+/// A program that prints measurements as JSON lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Program {
+    /// `secagg-bench`.
+    Secagg,
+    /// `load-bench`, with the aggregator beside it.
+    Load,
+    /// `dp-bench`: our noise samplers and opendp's.
+    Samplers,
+    /// An example of the torch crate.
+    Torch(&'static str),
+    /// A script in `deploy/bench`, in a peer's environment.
+    Script(&'static Peer, &'static str),
 }
 
-/// Builds the aggregator and `load-bench` in the release profile: the folder of both, and the latter.
-pub fn load_bench(repo: &Repo) -> Result<(PathBuf, PathBuf)> {
-    let message = "--message-format=json-render-diagnostics";
-    let build = |package: &str, name: &str| {
-        let args = ["build", "--locked", "--release", "-p", package, "--bin", name, message];
-        program(cargo(repo, args), name)
-    };
-    let aggregator = build("tributary-server", "aggregator")?;
-    let folder = aggregator.parent().context("the aggregator lies nowhere")?.to_owned();
-    Ok((folder, build(PACKAGE, "load-bench")?))
+impl Program {
+    /// Builds or installs it; returns what is to be started. `out` is the folder of results.
+    pub fn prepare(self, repo: &Repo, out: &Path) -> Result<PathBuf> {
+        let (name, what) = match self {
+            Self::Secagg => ("secagg-bench", "-p simulate -p tributary-tests --bin"),
+            Self::Load => (
+                "load-bench",
+                "-p simulate -p tributary-tests -p tributary-server --bin aggregator --bin",
+            ),
+            // opendp stands outside the workspace, and so does what is built with it.
+            Self::Samplers => (
+                "dp-bench",
+                "--manifest-path dp/oracle/Cargo.toml --target-dir target/oracle --bin",
+            ),
+            Self::Torch(name) => (name, "-p simulate -p tributary-torch --example"),
+            Self::Script(peer, _) => return peer.install(repo, out),
+        };
+        executable(&command::build(&mut release_build(repo, what, name))?, name)
+    }
+
+    /// Its command, where `path` is what [`Self::prepare`] returned.
+    pub fn command(self, path: &Path, repo: &Repo, out: &Path) -> Command {
+        let mut command = Command::new(path);
+        match self {
+            Self::Secagg | Self::Torch(_) => command.envs([ALLOCATOR]),
+            Self::Load => command
+                .envs([tributary_harness::AGGREGATOR_ALLOCATOR])
+                .envs(path.parent().map(|folder| ("TRIBUTARY_TEST_BINARIES", folder))),
+            Self::Samplers => &mut command,
+            // Without our allocator's setting: as its users run it.
+            Self::Script(peer, script) => return peer.command(path, script, repo, out),
+        };
+        command
+    }
 }
 
-/// Runs a build that reports in JSON, with cargo's progress on the terminal, and finds its program.
-pub fn program(mut command: Command, name: &str) -> Result<PathBuf> {
-    executable(&command::build(&mut command)?, name)
-}
-
-fn build_command(repo: &Repo) -> Command {
-    let message = "--message-format=json-render-diagnostics";
-    cargo(repo, ["build", "--locked", "--release", "-p", PACKAGE, "--bin", PROGRAM, message])
+/// With `simulate` among the packages, dependencies have the features of `pip install .`: what that has compiled is
+/// not compiled again.
+fn release_build(repo: &Repo, what: &str, name: &str) -> Command {
+    let args = ["build", "--locked", "--release", "--message-format=json-render-diagnostics"];
+    cargo(repo, args.into_iter().chain(what.split(' ')).chain([name]))
 }
 
 #[cfg(test)]
@@ -53,7 +82,8 @@ mod tests {
 
     #[test]
     fn figures_come_from_the_release_profile() {
-        let line = describe(&build_command(&Repo::at("/r".as_ref(), "/c".as_ref())));
-        assert!(line.contains("--release -p tributary-tests --bin secagg-bench"), "{line}");
+        let repo = Repo::at("/r".as_ref(), "/c".as_ref());
+        let line = describe(&release_build(&repo, "-p a --bin", "b"));
+        assert!(line.contains("--release") && line.ends_with("-p a --bin b"), "{line}");
     }
 }

@@ -1,21 +1,15 @@
 //! `cargo xtask bench load`: what many agencies cost the aggregator: idle sessions with the real daemon,
 //! and a round of many agencies over mutual TLS. Memory is the aggregator's, as the system counts it.
 
-use std::fs;
-use std::process::Command;
-use std::time::Duration;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use clap::Args;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::machine::{self, Machine};
-use super::{FOLDER, build, child};
+use super::build::Program;
+use super::cell::{self, Cell};
+use super::figures::like;
+use super::secagg;
 use crate::support::repo::Repo;
-use crate::support::ui;
-
-/// Longer than anything here takes on a slow machine.
-const LIMIT: Duration = Duration::from_secs(30 * 60);
 
 /// Options of `cargo xtask bench load`.
 #[derive(Debug, Args)]
@@ -35,66 +29,31 @@ pub struct LoadArgs {
     parameters: u32,
 }
 
-/// Runs the benchmark.
+/// Measures and writes `load.json`.
 pub fn run(repo: &Repo, args: &LoadArgs) -> Result<()> {
-    let out = repo.root().join(FOLDER);
-    let logs = out.join("logs");
-    fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
-    ui::heading("Build");
-    let (folder, idle) = build::load_bench(repo)?;
-    let round = (args.agencies > 0).then(|| build::secagg_bench(repo)).transpose()?;
-    let (name, value) = build::ALLOCATOR;
-
-    ui::heading("Measure");
-    let mut command = Command::new(idle);
-    command.env("TRIBUTARY_TEST_BINARIES", folder).envs([tributary_harness::AGGREGATOR_ALLOCATOR]);
-    command.args(["--nodes", &args.idle.to_string(), "--hold", &args.hold.to_string()]);
-    let said = child::run(&mut command, &logs, "load-idle", LIMIT)?;
-    let idle = line(&said, "idle")?;
-    let mib = |value: &Value| value.as_f64().unwrap_or(f64::NAN) / f64::from(1 << 20);
-    println!(
-        "  {} idle sessions: {:.0} MiB instead of {:.0} MiB, {:.1} s to connect, {:.2} s of processor \
-         time in {} s",
-        args.idle,
-        mib(&idle["rss_bytes_after"]),
-        mib(&idle["rss_bytes_before"]),
-        idle["connect_s"].as_f64().unwrap_or(f64::NAN),
-        idle["cpu_s_holding"].as_f64().unwrap_or(f64::NAN),
-        args.hold
+    let idle = Cell::new(
+        "load-idle",
+        Program::Load,
+        format!("--nodes {} --hold {}", args.idle, args.hold),
     );
-    let round = match round {
-        None => Value::Null,
-        Some(program) => {
-            let mut command = Command::new(program);
-            let (n, dim) = (args.agencies.to_string(), args.parameters.to_string());
-            command.env(name, value).args(["round", "--nodes", &n, "--dim", &dim, "--rounds", "1"]);
-            let said = child::run(&mut command, &logs, "load-round", LIMIT)?;
-            let round = line(&said, "round")?;
-            let peak = round.pointer("/aggregator/peak_rss_bytes").or(round.get("peak_rss_bytes"));
-            println!(
-                "  a round of {n} agencies with {dim} parameters: {:.0} MiB at most",
-                mib(peak.unwrap_or(&Value::Null))
-            );
-            round
-        }
-    };
-    let summary = serde_json::json!({
-        "machine": Machine::describe(), "commit": machine::commit(repo), "idle": idle, "round": round,
-    });
-    let path = out.join("load.json");
-    fs::write(&path, serde_json::to_string_pretty(&summary)? + "\n")
-        .with_context(|| format!("cannot write {}", path.display()))?;
-    println!("\n  all figures: {}", path.display());
-    Ok(())
+    let mut cells = vec![idle.wants(json!({"bench": "idle"}), "connect_s")];
+    if args.agencies > 0 {
+        cells.push(secagg::round(args.agencies.into(), args.parameters.into(), 1));
+    }
+    cell::run(repo, "load", &cells, figures)
 }
 
-/// The JSON line of a measurement.
-fn line(said: &str, bench: &str) -> Result<Value> {
-    let lines = said.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let mut fitting = lines.filter(|line| line["bench"] == bench);
-    let found = fitting.next().with_context(|| format!("no line with \"bench\":\"{bench}\""))?;
-    ensure!(fitting.next().is_none(), "two lines with \"bench\":\"{bench}\"");
-    Ok(found)
+fn figures(lines: &[Value]) -> Value {
+    let line = |bench: &str| like(lines, &json!({"bench": bench})).next().unwrap_or(&Value::Null);
+    let (idle, round) = (line("idle"), line("round"));
+    let mib = |bytes: &Value| bytes.as_f64().map(|bytes| bytes / f64::from(1 << 20));
+    json!({
+        "idle_mib": {"before": mib(&idle["rss_bytes_before"]), "with sessions": mib(&idle["rss_bytes_after"])},
+        "idle_seconds": {"to connect": idle["connect_s"], "of processor time": idle["cpu_s_holding"]},
+        "round_peak_mib": mib(&round["peak_rss_bytes"]),
+        "idle": idle,
+        "round": round,
+    })
 }
 
 #[cfg(test)]
@@ -103,8 +62,11 @@ mod tests {
 
     #[test]
     fn the_line_of_a_measurement_is_found() {
-        let said = "talk\n{\"bench\":\"idle\",\"nodes\":5}\n{\"bench\":\"round\"}\n";
-        assert_eq!(line(said, "idle").unwrap()["nodes"], 5);
-        assert!(line(said, "mask").is_err());
+        let file = figures(&[json!({"bench": "idle", "nodes": 5, "rss_bytes_after": 3 << 20})]);
+        assert_eq!(
+            (&file["idle"]["nodes"], &file["idle_mib"]["with sessions"]),
+            (&json!(5), &json!(3.0))
+        );
+        assert!(file["round"].is_null());
     }
 }

@@ -4,37 +4,20 @@ use std::fs;
 use std::process::Command;
 use std::thread;
 
-use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::support::command::capture;
 use crate::support::repo::Repo;
 
-/// The machine. What cannot be told is `unknown` or zero: a benchmark does not fail for it.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Machine {
-    /// The processor's name.
-    pub cpu_model: String,
-    /// Cores that this process may use.
-    pub cores: usize,
-    /// Memory in bytes.
-    pub memory_bytes: u64,
-    /// Release of the operating system's kernel.
-    pub kernel: String,
-}
-
-impl Machine {
-    /// Describes this machine, from Linux' `/proc`.
-    pub fn describe() -> Self {
-        let read = |path| fs::read_to_string(path).unwrap_or_default();
-        let unless_empty =
-            |text: &str| if text.is_empty() { unknown() } else { text.trim().to_owned() };
-        Self {
-            cpu_model: unless_empty(field(&read("/proc/cpuinfo"), "model name").unwrap_or("")),
-            cores: thread::available_parallelism().map_or(0, usize::from),
-            memory_bytes: memory_bytes(&read("/proc/meminfo")),
-            kernel: unless_empty(&read("/proc/sys/kernel/osrelease")),
-        }
-    }
+/// This machine, from Linux' `/proc`. What cannot be told is `unknown` or zero: a benchmark does not fail for it.
+pub fn describe() -> Value {
+    let read = |path| fs::read_to_string(path).unwrap_or_else(|_| unknown());
+    json!({
+        "cpu_model": field(&read("/proc/cpuinfo"), "model name").unwrap_or("unknown"),
+        "cores": thread::available_parallelism().map_or(0, usize::from),
+        "memory_bytes": memory_bytes(&read("/proc/meminfo")),
+        "kernel": read("/proc/sys/kernel/osrelease").trim(),
+    })
 }
 
 /// The commit that is checked out, with `-dirty` if tracked files differ from it.
@@ -79,6 +62,6 @@ mod tests {
     fn a_folder_without_git_has_no_commit() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(commit(&Repo::at(dir.path(), dir.path())), "unknown");
-        assert!(Machine::describe().cores > 0);
+        assert!(describe()["cores"].as_u64() > Some(0));
     }
 }

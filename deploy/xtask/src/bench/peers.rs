@@ -1,6 +1,5 @@
-//! Flower beside us: a virtual environment with the pinned version, and our scripts in it.
+//! Other systems beside us, each in a virtual environment of its own with pinned versions.
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,122 +8,149 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::child;
-use super::run::Program;
 use crate::support::command::capture;
-use crate::support::interrupt::Interrupted;
 use crate::support::repo::Repo;
 
 /// Holds the requirements that were installed, once all of them are.
 const STAMP: &str = "installed-requirements.txt";
-/// A slow mirror may take long for 200 MB.
-const INSTALL_LIMIT: Duration = Duration::from_secs(30 * 60);
+/// PyTorch and its libraries are some gigabytes.
+const INSTALL_LIMIT: Duration = Duration::from_secs(60 * 60);
 
-/// The folder of the scripts and their requirements.
-pub fn scripts(repo: &Repo) -> PathBuf {
-    repo.root().join("deploy").join("bench")
+/// A system that is measured by scripts in `deploy/bench`.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub struct Peer {
+    name: &'static str,
+    /// Folder of its environment, among the results.
+    venv: &'static str,
+    /// File of its requirements, beside the scripts.
+    requirements: &'static str,
+    /// Python that works if they are installed.
+    probe: &'static str,
+    env: &'static [(&'static str, &'static str)],
 }
 
-/// Sets the environment up, unless it is there and complete, and returns the programs for one
-/// node's computation and for whole rounds.
-pub fn prepare(repo: &Repo, out: &Path) -> Result<(Program, Program)> {
-    let scripts = scripts(repo);
-    let venv = out.join("venv");
-    let requirements = scripts.join("requirements.txt");
-    let wanted = fs::read_to_string(&requirements)
-        .with_context(|| format!("cannot read {}", requirements.display()))?;
-    if is_complete(&venv, &wanted) {
-        println!("  {} is there and complete", venv.display());
-    } else {
-        println!("  installing Flower into {} (some minutes, once)", venv.display());
-        install(&venv, &requirements, &wanted, &out.join("logs"))?;
+/// Flower, with one thread for each client as for each of our nodes.
+pub const FLOWER: Peer = Peer {
+    name: "Flower",
+    venv: "venv",
+    requirements: "requirements.txt",
+    probe: "import flwr, numpy, psutil, ray",
+    env: &[
+        ("FLWR_TELEMETRY_ENABLED", "0"),
+        ("RAY_USAGE_STATS_ENABLED", "0"),
+        ("OMP_NUM_THREADS", "1"),
+        ("OPENBLAS_NUM_THREADS", "1"),
+    ],
+};
+
+/// Opacus and PyTorch.
+pub const OPACUS: Peer = Peer {
+    name: "Opacus",
+    venv: "venv-opacus",
+    requirements: "opacus-requirements.txt",
+    probe: "import opacus, torch",
+    env: &[],
+};
+
+impl Peer {
+    /// Sets the environment up in `out`, unless it is there and complete; returns its Python.
+    pub fn install(&self, repo: &Repo, out: &Path) -> Result<PathBuf> {
+        let requirements = scripts(repo).join(self.requirements);
+        let wanted = fs::read_to_string(&requirements)
+            .with_context(|| format!("cannot read {}", requirements.display()))?;
+        let venv = out.join(self.venv);
+        let (python, stamp) = (venv.join("bin/python"), venv.join(STAMP));
+        if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted)
+            && capture(Command::new(&python).args(["-c", self.probe])).is_ok()
+        {
+            return Ok(python);
+        }
+        println!("  installing {} into {} (some minutes, once)", self.name, venv.display());
+        let advice = format!(
+            "cannot install {}; it needs Python 3.11 or newer with `venv` (Debian: python3-venv) and a \
+             package index that pip reaches. Without --peers nothing is installed",
+            self.name
+        );
+        let run = |step: &str, command: &mut Command| {
+            let name = format!("{}-{step}", self.venv);
+            child::run(command, &out.join("logs"), &name, INSTALL_LIMIT).context(advice.clone())
+        };
+        run("make", Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
+        let pip = ["-m", "pip", "install", "--disable-pip-version-check", "--no-input", "-r"];
+        run("pip", Command::new(&python).args(pip).arg(&requirements))?;
+        fs::write(&stamp, wanted).with_context(|| format!("cannot write {}", stamp.display()))?;
+        Ok(python)
     }
-    let program = |script: &str| program(&venv, &scripts, script, out);
-    Ok((program("flower_node.py"), program("flower_round.py")))
-}
 
-fn program(venv: &Path, scripts: &Path, script: &str, out: &Path) -> Program {
-    let set = |name, value: &str| (name, OsString::from(value));
-    Program {
-        path: python(venv),
-        before: vec![scripts.join(script).into()],
-        env: vec![
-            set("FLWR_TELEMETRY_ENABLED", "0"),
-            set("RAY_USAGE_STATS_ENABLED", "0"),
-            // One thread for each client, as for each of our nodes.
-            set("OMP_NUM_THREADS", "1"),
-            set("OPENBLAS_NUM_THREADS", "1"),
-            // Flower's own files stay out of the person's home, Python's out of the scripts.
-            ("FLWR_HOME", out.join("flower").into()),
-            set("PYTHONDONTWRITEBYTECODE", "1"),
-            // Ray's workers import the apps by name.
-            ("PYTHONPATH", scripts.into()),
-        ],
+    /// The command that runs one of the scripts.
+    pub fn command(&self, python: &Path, script: &str, repo: &Repo, out: &Path) -> Command {
+        let mut command = Command::new(python);
+        command.arg(scripts(repo).join(script)).envs(self.env.iter().copied());
+        // Ray's workers import the apps by name.
+        command.env("PYTHONPATH", scripts(repo));
+        // Flower's own files stay out of the person's home, Python's out of the scripts.
+        command.env("FLWR_HOME", out.join("flower")).env("PYTHONDONTWRITEBYTECODE", "1");
+        command
     }
 }
 
-fn python(venv: &Path) -> PathBuf {
-    venv.join("bin").join("python")
-}
-
-/// Whether the requirements were installed to the end, and still work.
-fn is_complete(venv: &Path, wanted: &str) -> bool {
-    let installed = fs::read_to_string(venv.join(STAMP));
-    installed.is_ok_and(|installed| installed == wanted)
-        && capture(Command::new(python(venv)).args(["-c", "import flwr, numpy, psutil, ray"]))
-            .is_ok()
-}
-
-fn install(venv: &Path, requirements: &Path, wanted: &str, logs: &Path) -> Result<()> {
-    let advice = "cannot install Flower; it needs Python 3.11 or newer with `venv` (Debian: \
-                  python3-venv) and a package index that pip reaches. Without --peers nothing is \
-                  installed";
-    let run = |name: &str, command: &mut Command| {
-        child::run(command, logs, name, INSTALL_LIMIT).map(drop).map_err(|error| {
-            // Ctrl-C stays what it is.
-            if error.is::<Interrupted>() { error } else { error.context(advice) }
-        })
-    };
-    run("venv", Command::new("python3").args(["-m", "venv", "--clear"]).arg(venv))?;
-    let pip =
-        ["-m", "pip", "install", "--disable-pip-version-check", "--no-input", "--requirement"];
-    run("pip", Command::new(python(venv)).args(pip).arg(requirements))?;
-    let stamp = venv.join(STAMP);
-    fs::write(&stamp, wanted).with_context(|| format!("cannot write {}", stamp.display()))
+fn scripts(repo: &Repo) -> PathBuf {
+    repo.root().join("deploy/bench")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn here() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench")
+    fn requirements(peer: &Peer) -> String {
+        let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench");
+        fs::read_to_string(here.join(peer.requirements)).unwrap()
     }
 
     #[test]
-    fn every_requirement_is_pinned() {
-        let text = fs::read_to_string(here().join("requirements.txt")).unwrap();
-        let packages: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
-        assert_eq!(packages.len(), 3, "{packages:?}");
-        assert!(packages.iter().all(|line| line.contains("==")), "{packages:?}");
-    }
-
-    #[test]
-    fn the_scripts_are_where_programs_look() {
-        let out = Path::new("/out");
-        for script in ["flower_node.py", "flower_round.py"] {
-            let program = program(&out.join("venv"), &here(), script, out);
-            assert!(Path::new(&program.before[0]).is_file(), "{script}");
-            assert_eq!(program.path, Path::new("/out/venv/bin/python"));
-            assert!(program.env.contains(&("FLWR_TELEMETRY_ENABLED", "0".into())));
+    fn requirements_are_pinned_and_fit_libtorch() {
+        for peer in [FLOWER, OPACUS] {
+            let text = requirements(&peer);
+            let packages: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
+            assert!(
+                !packages.is_empty() && packages.iter().all(|line| line.contains("==")),
+                "{text}"
+            );
         }
+        // The same kernels on both sides.
+        let text = requirements(&OPACUS);
+        let torch = text.lines().find_map(|line| line.strip_prefix("torch==")).unwrap();
+        let pinned = include_str!("../setup/packages.rs");
+        assert!(pinned.contains(&format!("/// PyTorch {torch}:")), "{torch}");
     }
 
     #[test]
-    fn an_unfinished_environment_is_not_complete() {
+    fn flower_tells_nobody_that_it_runs() {
+        let repo = Repo::at("/r".as_ref(), "/c".as_ref());
+        let command = FLOWER.command("python".as_ref(), "a.py", &repo, "/out".as_ref());
+        assert_eq!(command.get_args().collect::<Vec<_>>(), ["/r/deploy/bench/a.py"]);
+        assert!(
+            command
+                .get_envs()
+                .any(|(name, value)| name == "FLWR_TELEMETRY_ENABLED" && value.unwrap() == "0")
+        );
+    }
+
+    /// Without a folder for logs an installation fails before it starts anything.
+    #[test]
+    fn an_unfinished_environment_is_installed_again() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(!is_complete(dir.path(), "flwr==1\n"));
-        fs::write(dir.path().join(STAMP), "flwr==1\n").unwrap();
+        let (repo, venv) = (Repo::at(dir.path(), dir.path()), dir.path().join("venv"));
+        fs::create_dir_all(scripts(&repo)).unwrap();
+        fs::create_dir_all(venv.join("bin")).unwrap();
+        fs::write(scripts(&repo).join(FLOWER.requirements), "flwr==1\n").unwrap();
+        let install = || FLOWER.install(&repo, dir.path());
         // The stamp alone does not do: its Python must run.
-        assert!(!is_complete(dir.path(), "flwr==1\n"));
+        fs::write(venv.join(STAMP), "flwr==1\n").unwrap();
+        assert!(install().unwrap_err().to_string().contains("cannot install Flower"));
+        std::os::unix::fs::symlink("/bin/true", venv.join("bin/python")).unwrap();
+        assert_eq!(install().unwrap(), venv.join("bin/python"));
+        fs::write(venv.join(STAMP), "flwr==0\n").unwrap();
+        assert!(install().is_err());
     }
 }

@@ -1,6 +1,4 @@
-//! Figures, ratios and the written JSON, from lines as the programs print them.
-
-use serde_json::{Value, json};
+//! Which cells run, and figures from lines as the programs print them.
 
 use super::*;
 
@@ -25,23 +23,14 @@ const FLOWER: &str = r#"
 {"bench":"flower_round","nodes":10,"dim":1000000,"secagg":false,"round_s":{"median":0.5}}
 "#;
 
-fn machine() -> Machine {
-    Machine { cpu_model: "c".into(), cores: 2, memory_bytes: 8, kernel: "k".into() }
-}
-
 fn written(ours: &str, flower: &str, peers: bool) -> Value {
-    let failed = vec![Failure { cell: "50x1e7".into(), error: "no memory".into() }];
-    let parse = |text| Line::parse_all(text).unwrap();
-    let outcome = Outcome { ours: parse(ours), flower: parse(flower), failed };
-    serde_json::to_value(Summary::new(machine(), "abc".into(), outcome, peers)).unwrap()
+    let lines = Cell::new("", Program::Secagg, "").read(&format!("{ours}{flower}"));
+    figures(&lines.unwrap(), peers)
 }
 
 #[test]
 fn our_figures() {
     let file = written(OURS, "", false);
-    assert_eq!(file["version"], 1);
-    assert_eq!(file["machine"]["cores"], 2);
-    assert_eq!(file["commit"], "abc");
     assert_eq!(file["mask_ns_per_parameter_u16"], 0.17);
     assert_eq!(file["mask_ns_per_parameter_u32"], 0.36);
     assert_eq!(file["round_seconds"], json!({"10x1e7": 1.25, "100x1": 0.2}));
@@ -51,7 +40,6 @@ fn our_figures() {
     assert_eq!(file["overhead_seconds_100_nodes"], 0.2);
     assert_eq!(file["virtual"]["exact"], true);
     assert_eq!(file["virtual"]["later"], "kept");
-    assert_eq!(file["failed"], json!([{"cell": "50x1e7", "error": "no memory"}]));
     let lines = file["lines"].as_array().unwrap();
     assert_eq!(lines.len(), 10);
     assert_eq!(lines[7]["transport"], "mtls-loopback");
@@ -74,13 +62,70 @@ fn nothing_measured_is_still_a_file() {
     assert_eq!(file["round_seconds"], json!({}));
     assert_eq!(file["flower_round_ratio"], json!({}));
     for absent in ["mask_ns_per_parameter_u16", "virtual", "flower_node_ratio"] {
-        assert!(file.get(absent).is_none(), "{absent}");
+        assert!(file[absent].is_null(), "{absent}");
+    }
+}
+
+fn cells(quick: bool, rounds: Option<u32>, names: &[&str]) -> Result<Vec<Cell>> {
+    let cells = names.iter().map(ToString::to_string).collect();
+    let args = SecaggArgs { peers: !quick, quick, cells, rounds };
+    select(plan(&args), &args.cells)
+}
+
+fn names(quick: bool, wanted: &[&str]) -> String {
+    let cells = cells(quick, None, wanted).unwrap();
+    cells.into_iter().map(|cell| cell.name).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_full_plan_has_flower_beside_ours_and_the_quick_one_is_small() {
+    assert_eq!(
+        names(false, &[]),
+        "kernel flower-node-1e6 flower-node-1e7 10x1e6 flower-secagg-10x1e6 flower-plain-10x1e6 10x1e7 \
+         flower-secagg-10x1e7 flower-plain-10x1e7 50x1e7 100x1e7 10x1e8 100x1 virtual-1000x1e5"
+    );
+    assert_eq!(names(true, &[]), "kernel 10x1e6 100x1 virtual-200x1e4");
+}
+
+#[test]
+fn a_chosen_cell_brings_flowers_beside_it() {
+    assert_eq!(names(false, &["10x1e6"]), "10x1e6 flower-secagg-10x1e6 flower-plain-10x1e6");
+    assert_eq!(names(false, &["flower-node-1e6"]), "flower-node-1e6");
+    let error = cells(false, None, &["10x1e9"]).unwrap_err().to_string();
+    assert!(error.contains("10x1e9") && error.contains("virtual-1000x1e5"), "{error}");
+}
+
+#[test]
+fn arguments_are_those_of_the_programs_and_rounds_apply_to_every_round() {
+    let scripts = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench");
+    let cells = cells(false, Some(7), &[]).unwrap();
+    let arguments: Vec<_> = cells.iter().map(|cell| cell.arguments.as_str()).collect();
+    assert_eq!(
+        arguments[2..6],
+        ["10000000 9 5", "round --nodes 10 --dim 1000000 --rounds 7", "1000000 1 7", "1000000 0 7"]
+    );
+    assert!(arguments[3..13].iter().all(|line| line.ends_with(" 7")), "{arguments:?}");
+    assert_eq!(arguments[13], "virtual --nodes 1000 --dim 100000 --dropout 0.05");
+    for cell in &cells {
+        if let Program::Script(_, script) = cell.program {
+            assert!(scripts.join(script).is_file(), "{script}");
+        }
     }
 }
 
 #[test]
-fn quotients_are_numbers() {
-    assert_eq!(ratio(1.0, 3.0), Some(0.333));
-    assert_eq!(ratio(1.0, 0.0), None);
-    assert_eq!(ratio(0.0, 0.0), None);
+fn a_wrong_sum_is_no_result() {
+    let cell = cells(false, None, &["virtual-1000x1e5"]).unwrap().remove(0);
+    assert!(cell.read(OURS).is_ok());
+    assert!(cell.read(&OURS.replace("true", "false")).is_err());
+}
+
+#[test]
+fn round_numbers_are_short_and_others_are_digits() {
+    for (d, key) in [(10_000, "1e4"), (10_000_000, "1e7"), (10_000_000_000_000_000_000, "1e19")] {
+        assert_eq!(dimension(d), key);
+    }
+    for d in [0, 1, 9, 10, 1000, 9_999, 20_000, 999_999, 1_000_001, u64::MAX] {
+        assert_eq!(dimension(d), d.to_string());
+    }
 }

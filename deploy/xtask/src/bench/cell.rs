@@ -1,0 +1,187 @@
+//! A benchmark is a list of cells, each one call of one program, and a function from their lines to figures.
+//!
+//! A cell that fails is named in the result, and the next one runs. Only Ctrl-C ends the whole.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use serde_json::{Value, json};
+
+use super::build::Program;
+use super::figures::{self, like, time};
+use super::{child, machine};
+use crate::support::command::describe;
+use crate::support::repo::Repo;
+use crate::support::{interrupt, ui};
+
+/// Longer than any cell takes on a slow machine: beyond it, it hangs.
+const LIMIT: Duration = Duration::from_secs(40 * 60);
+
+/// One call of one program.
+#[derive(Debug, Clone)]
+pub struct Cell {
+    /// Unique name, as `--cells`, logs and errors spell it.
+    pub name: String,
+    /// What is called.
+    pub program: Program,
+    /// Its arguments, with blanks between them.
+    pub arguments: String,
+    /// Lines that it has to print: fields with their values, and a field that holds a time.
+    wanted: Vec<(Value, &'static str)>,
+}
+
+impl Cell {
+    /// A cell of which nothing is asked yet.
+    pub fn new(name: impl Into<String>, program: Program, arguments: impl Into<String>) -> Self {
+        Self { name: name.into(), program, arguments: arguments.into(), wanted: Vec::new() }
+    }
+
+    /// It fails unless it prints a line with these fields, and with a time in `field`.
+    pub fn wants(mut self, fields: Value, field: &'static str) -> Self {
+        self.wanted.push((fields, field));
+        self
+    }
+
+    /// Its lines, out of what it printed. What does not begin with `{` is talk.
+    pub fn read(&self, output: &str) -> Result<Vec<Value>> {
+        let lines = output.lines().map(str::trim).filter(|line| line.starts_with('{'));
+        let parse = |line: &str| {
+            serde_json::from_str(line).with_context(|| format!("this is not JSON: {line:.120}"))
+        };
+        let lines = lines.map(parse).collect::<Result<Vec<Value>>>()?;
+        for (fields, field) in &self.wanted {
+            let found = like(&lines, fields).any(|line| time(line, field).is_some());
+            ensure!(found, "it printed no line with {fields} and a time in {field:?}");
+        }
+        Ok(lines)
+    }
+}
+
+/// Builds and measures, writes `target/bench/NAME.json` and prints its figures. Fails if a cell failed.
+pub fn run(
+    repo: &Repo,
+    name: &str,
+    cells: &[Cell],
+    sum_up: impl FnOnce(&[Value]) -> Value,
+) -> Result<()> {
+    let out = repo.root().join("target/bench");
+    let logs = out.join("logs");
+    fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+    ui::heading("Build");
+    let mut paths = HashMap::new();
+    for Cell { program, .. } in cells {
+        paths.entry(*program).or_insert_with(|| program.prepare(repo, &out));
+        interrupt::check()?;
+    }
+    ui::heading("Measure: leave the machine idle");
+    let (lines, failed) = measure(cells, &logs, |program| match &paths[&program] {
+        Ok(path) => Ok(program.command(path, repo, &out)),
+        Err(error) => Err(anyhow!("{error:#}")),
+    })?;
+    let mut file = sum_up(&lines);
+    file["version"] = json!(1);
+    file["machine"] = machine::describe();
+    file["commit"] = json!(machine::commit(repo));
+    conclude(&out.join(format!("{name}.json")), file, &failed)
+}
+
+/// A cell without a result, and what happened.
+type Failure = (String, String);
+
+/// Runs the cells one after the other; returns their lines.
+fn measure(
+    cells: &[Cell],
+    logs: &Path,
+    command: impl Fn(Program) -> Result<Command>,
+) -> Result<(Vec<Value>, Vec<Failure>)> {
+    let (mut lines, mut failed) = (Vec::new(), Vec::new());
+    for (index, cell) in cells.iter().enumerate() {
+        println!("  [{}/{}] {}: {}", index + 1, cells.len(), cell.name, cell.arguments);
+        let start = Instant::now();
+        let measured = command(cell.program).and_then(|mut command| {
+            command.args(cell.arguments.split_whitespace());
+            let output = child::run(&mut command, logs, &cell.name, LIMIT)?;
+            cell.read(&output).with_context(|| format!("`{}` has no result", describe(&command)))
+        });
+        interrupt::check()?;
+        let end = if measured.is_ok() { "done in" } else { "FAILED after" };
+        println!("        {end} {}", ui::seconds(start.elapsed()));
+        match measured {
+            Ok(more) => lines.extend(more),
+            Err(error) => failed.push((cell.name.clone(), format!("{error:#}"))),
+        }
+    }
+    Ok((lines, failed))
+}
+
+/// Writes and prints what there is: what was not measured is absent or empty. Readers never see half of the file.
+fn conclude(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
+    file["failed"] =
+        failed.iter().map(|(cell, error)| json!({"cell": cell, "error": error})).collect();
+    let file = file.as_object_mut().context("figures without names")?;
+    file.retain(|_, value| !value.is_null());
+    let part = path.with_extension("json.part");
+    fs::write(&part, serde_json::to_string_pretty(file)? + "\n")
+        .and_then(|()| fs::rename(&part, path))
+        .with_context(|| format!("cannot write {}", path.display()))?;
+    ui::heading("Results");
+    figures::table(file).iter().for_each(|line| println!("  {line}"));
+    println!("\n  all figures: {}", path.display());
+    let told: String = failed.iter().map(|(cell, error)| format!("\n{cell}: {error}")).collect();
+    ensure!(failed.is_empty(), "{} of the cells failed\n{told}", failed.len());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A stand-in for a program, by its first argument.
+    const FAKE: &str = r#"
+        echo "some talk"
+        case "$0" in
+        good) echo '  {"bench":"round","nodes":10,"round_s":{"median":0.5},"more":"kept"}' ;;
+        other) echo '{"bench":"round","nodes":11,"round_s":0.5}' ;;
+        timeless) echo '{"bench":"round","nodes":10,"round_s":0}' ;;
+        broken) echo '{"bench":' ;;
+        *) echo "no file descriptors left" >&2; exit 3 ;;
+        esac
+    "#;
+
+    #[test]
+    fn a_failed_cell_does_not_stop_the_others_and_is_named_in_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let cell = |name: &str| {
+            let program = if name == "unbuilt" { Program::Load } else { Program::Secagg };
+            Cell::new(name, program, name).wants(json!({"bench": "round", "nodes": 10}), "round_s")
+        };
+        let cells = ["unbuilt", "dies", "other", "timeless", "broken", "good"].map(cell);
+        let (lines, failed) = measure(&cells, dir.path(), |program| {
+            ensure!(program == Program::Secagg, "no compiler");
+            let mut command = Command::new("sh");
+            command.args(["-c", FAKE]);
+            Ok(command)
+        })
+        .unwrap();
+        assert_eq!((lines.len(), &lines[0]["more"], failed.len()), (1, &json!("kept"), 5));
+        let reasons =
+            ["no compiler", "no file descriptors", "no line with", "no line with", "not JSON"];
+        for ((_, error), reason) in failed.iter().zip(reasons) {
+            assert!(error.contains(reason), "{error}");
+        }
+
+        let path = dir.path().join("results/a.json");
+        assert!(conclude(&path, json!({}), &[]).is_err());
+        fs::create_dir(path.parent().unwrap()).unwrap();
+        conclude(&path, json!({}), &[]).unwrap();
+        let error = conclude(&path, json!({"a": 2, "b": null}), &failed[..1]).unwrap_err();
+        assert!(error.to_string().contains("unbuilt: no compiler"), "{error}");
+        let file: Value = serde_json::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
+        assert_eq!(file, json!({"a": 2, "failed": [{"cell": "unbuilt", "error": "no compiler"}]}));
+        assert_eq!(fs::read_dir(path.parent().unwrap()).unwrap().count(), 1);
+    }
+}

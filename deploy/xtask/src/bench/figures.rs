@@ -1,0 +1,98 @@
+//! From the lines of measured programs to figures, and from figures to the terminal. Knows no benchmark.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value};
+
+/// A figure for each size, model or parameter.
+pub type ByKey = BTreeMap<String, f64>;
+
+/// The lines that have these fields with these values.
+pub fn like<'a>(lines: &'a [Value], fields: &Value) -> impl Iterator<Item = &'a Value> + use<'a> {
+    let fields = fields.as_object().cloned().unwrap_or_default();
+    lines.iter().filter(move |line| fields.iter().all(|(name, value)| line[name] == *value))
+}
+
+/// A positive time: the field itself, or the median if several were taken.
+pub fn time(line: &Value, field: &str) -> Option<f64> {
+    line[field].get("median").unwrap_or(&line[field]).as_f64().filter(|time| *time > 0.0)
+}
+
+/// The times in a field of one kind of lines, by the text in their field `key`.
+pub fn times(lines: &[Value], bench: &str, key: &str, field: &str) -> ByKey {
+    let kind = lines.iter().filter(|line| line["bench"] == bench);
+    kind.filter_map(|line| Some((line[key].as_str()?.to_owned(), time(line, field)?))).collect()
+}
+
+/// Ratios for the keys that both have.
+pub fn over(theirs: &ByKey, ours: &ByKey) -> ByKey {
+    let entry =
+        |(key, theirs): (&String, &f64)| Some((key.clone(), ratio(*theirs, *ours.get(key)?)?));
+    theirs.iter().filter_map(entry).collect()
+}
+
+/// A quotient, to three digits after the point, if it is a number.
+pub fn ratio(above: f64, below: f64) -> Option<f64> {
+    let quotient = above / below;
+    quotient.is_finite().then(|| (quotient * 1000.0).round() / 1000.0)
+}
+
+/// A line for every number and every map of numbers in a result.
+pub fn table(file: &Map<String, Value>) -> Vec<String> {
+    let figures = file.iter().filter(|(name, _)| *name != "version");
+    let line = |(name, value): (&String, &Value)| {
+        Some(format!("{}: {}", name.replace('_', " "), shown(value)?))
+    };
+    let mut lines: Vec<_> = figures.filter_map(line).collect();
+    lines.sort_unstable();
+    lines
+}
+
+fn shown(value: &Value) -> Option<String> {
+    let Some(map) = value.as_object() else {
+        return value
+            .as_f64()
+            .map(|x| if x < 100.0 { format!("{x:.3}") } else { format!("{x:.0}") });
+    };
+    let mut cells: Vec<_> = map.iter().collect();
+    // Ten nodes before a hundred.
+    cells.sort_by_key(|(key, _)| (key.bytes().take_while(u8::is_ascii_digit).count(), *key));
+    let cells = cells.into_iter().map(|(key, value)| Some(format!("{key}: {}", shown(value)?)));
+    Some(cells.collect::<Option<Vec<_>>>()?.join(", ")).filter(|text| !text.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn times_are_positive_and_quotients_are_numbers() {
+        assert_eq!(time(&json!({"t": 0.5}), "t"), Some(0.5));
+        assert_eq!(time(&json!({"t": {"median": 0.4, "min": 0.3}}), "t"), Some(0.4));
+        for wrong in [json!(0), json!(-1), json!(null), json!("1"), json!({"min": 1})] {
+            assert_eq!(time(&json!({"t": wrong}), "t"), None, "{wrong}");
+        }
+        assert_eq!([ratio(1.0, 3.0), ratio(1.0, 0.0), ratio(0.0, 0.0)], [Some(0.333), None, None]);
+    }
+
+    #[test]
+    fn numbers_are_shown_in_the_order_of_their_sizes() {
+        let file = json!({
+            "version": 1,
+            "machine": {"cores": 2, "cpu_model": "c"},
+            "round_seconds": {"100x1": 7200.0, "50x1e7": 2.0, "10x1e6": 0.25},
+            "flower_node_ratio": 12.0,
+            "empty_ns": {},
+            "lines": [1],
+        });
+        assert_eq!(
+            table(file.as_object().unwrap()),
+            [
+                "flower node ratio: 12.000",
+                "round seconds: 10x1e6: 0.250, 50x1e7: 2.000, 100x1: 7200"
+            ]
+        );
+    }
+}

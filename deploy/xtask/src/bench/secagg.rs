@@ -1,0 +1,209 @@
+//! `cargo xtask bench secagg`: its cells, in the order in which they run, and its figures.
+//!
+//! Flower's cells follow the cell of ours that they are compared with, so that both see the machine in the same state.
+
+use anyhow::{Result, bail};
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::build::Program;
+use super::cell::{self, Cell};
+use super::figures::{ByKey, like, over, ratio, time};
+use super::peers::FLOWER;
+use crate::support::repo::Repo;
+
+/// Pairwise masks of a node among ten.
+const MASKS: u64 = 9;
+/// Nodes of a round that Flower repeats.
+const NODES: u64 = 10;
+/// Dimensions at which Flower is measured beside us.
+const COMPARED: [u64; 2] = [1_000_000, 10_000_000];
+/// The time in a line of the mask kernel.
+const MASK_NS: &str = "ns_per_parameter_and_mask";
+
+/// Options of `cargo xtask bench secagg`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Takes about 5 minutes after the build, with --peers about 10, with --quick \
+        about one. Leave the machine idle meanwhile.\n\n\
+        Results: target/bench/secagg.json. Logs of the programs: target/bench/logs.\n\n\
+        Examples:\n  \
+        cargo xtask bench secagg --quick\n  \
+        cargo xtask bench secagg --peers\n  \
+        cargo xtask bench secagg --peers --cells kernel,10x1e6"
+)]
+pub struct SecaggArgs {
+    /// Measure Flower beside us: installs it into target/bench/venv, with pip.
+    #[arg(long)]
+    peers: bool,
+    /// Fewer and smaller cells.
+    #[arg(long)]
+    quick: bool,
+    /// Only these cells, as `10x1e6` (with what Flower is asked beside them); a wrong name lists
+    /// all.
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    cells: Vec<String>,
+    /// Timed rounds of every cell that has rounds, instead of each cell's own number.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    rounds: Option<u32>,
+}
+
+/// Measures and writes `secagg.json`.
+pub fn run(repo: &Repo, args: &SecaggArgs) -> Result<()> {
+    cell::run(repo, "secagg", &select(plan(args), &args.cells)?, |lines| figures(lines, args.peers))
+}
+
+/// Our rounds over real connections.
+pub fn round(nodes: u64, dim: u64, rounds: u32) -> Cell {
+    let arguments = format!("round --nodes {nodes} --dim {dim} --rounds {rounds}");
+    Cell::new(cohort(nodes, dim), Program::Secagg, arguments)
+        .wants(json!({"bench": "round", "nodes": nodes, "dim": dim}), "round_s")
+}
+
+/// All cells of a run: each of ours, with those of Flower that are compared with it.
+fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
+    let rounds = |full, short| args.rounds.unwrap_or(if args.quick { short } else { full });
+    let beside = |cells: [Cell; 2]| if args.peers { cells.to_vec() } else { Vec::new() };
+    let kernel = Cell::new("kernel", Program::Secagg, "kernel")
+        .wants(json!({"bench": "mask", "bits": 16}), MASK_NS)
+        .wants(json!({"bench": "mask", "bits": 32}), MASK_NS)
+        .wants(json!({"bench": "node"}), "total_s");
+    let mut cells = vec![(kernel, beside(COMPARED.map(flower_node)))];
+    for dim in COMPARED.into_iter().take(if args.quick { 1 } else { 2 }) {
+        let flower = [true, false].map(|secagg| flower_round(dim, secagg, rounds(3, 2)));
+        cells.push((round(NODES, dim, rounds(5, 3)), beside(flower)));
+    }
+    // For the memory, which one round shows; the last has the size of a foundation model's first step.
+    let large = [(50, 10_000_000, 2), (100, 10_000_000, 1), (NODES, 100_000_000, 1)];
+    for (nodes, dim, usual) in large.into_iter().filter(|_| !args.quick) {
+        cells.push((round(nodes, dim, rounds(usual, 1)), Vec::new()));
+    }
+    // One parameter each: what a round costs apart from its vectors.
+    cells.push((round(100, 1, rounds(5, 2)), Vec::new()));
+    let (nodes, dim) = if args.quick { (200, 10_000) } else { (1000, 100_000) };
+    let arguments = format!("virtual --nodes {nodes} --dim {dim} --dropout 0.05");
+    let many = Cell::new(format!("virtual-{}", cohort(nodes, dim)), Program::Secagg, arguments);
+    let exact = json!({"bench": "virtual", "nodes": nodes, "dim": dim, "exact": true});
+    cells.push((many.wants(exact, "round_s"), Vec::new()));
+    cells
+}
+
+/// One node's computation in Flower's functions.
+fn flower_node(dim: u64) -> Cell {
+    let name = format!("flower-node-{}", dimension(dim));
+    Cell::new(name, Program::Script(&FLOWER, "flower_node.py"), format!("{dim} {MASKS} 5"))
+        .wants(json!({"bench": "flower_node", "d": dim}), "total_s")
+}
+
+/// Rounds of Flower's simulation, with SecAgg+ or plain.
+fn flower_round(dim: u64, secagg: bool, rounds: u32) -> Cell {
+    let name = format!("flower-{}-{}", if secagg { "secagg" } else { "plain" }, cohort(NODES, dim));
+    let arguments = format!("{dim} {} {rounds}", u8::from(secagg));
+    let line = json!({"bench": "flower_round", "nodes": NODES, "dim": dim, "secagg": secagg});
+    Cell::new(name, Program::Script(&FLOWER, "flower_round.py"), arguments).wants(line, "round_s")
+}
+
+/// The cells that carry one of the names, or are compared with one that does; all if no name is given.
+fn select(plan: Vec<(Cell, Vec<Cell>)>, names: &[String]) -> Result<Vec<Cell>> {
+    let (mut all, mut chosen) = (Vec::new(), Vec::new());
+    for (ours, theirs) in plan {
+        let whole = names.is_empty() || names.contains(&ours.name);
+        for cell in [ours].into_iter().chain(theirs) {
+            all.push(cell.name.clone());
+            chosen.extend((whole || names.contains(&cell.name)).then_some(cell));
+        }
+    }
+    if let Some(unknown) = names.iter().find(|name| !all.contains(name)) {
+        bail!(
+            "there is no cell `{unknown}` in this run; --cells takes some of: {}",
+            all.join(", ")
+        );
+    }
+    Ok(chosen)
+}
+
+/// The result file. Ratios are Flower's time over ours, memory is over the bytes of the model in float32.
+fn figures(lines: &[Value], peers: bool) -> Value {
+    let seconds = |fields: Value| by_cohort(like(lines, &fields), |line| time(line, "round_s"));
+    let round_seconds = seconds(json!({"bench": "round"}));
+    // For one parameter, what goes per parameter says nothing.
+    let large = || like(lines, &json!({"bench": "round"})).filter(|line| line["dim"] != 1);
+    let memory = |field: &str| {
+        by_cohort(large(), |line| ratio(line[field].as_f64()?, line["model_bytes"].as_f64()?))
+    };
+    let is_flower =
+        |line: &&Value| line["bench"] == "flower_node" || line["bench"] == "flower_round";
+    let (flower, ours): (Vec<_>, Vec<_>) = lines.iter().partition(is_flower);
+    let mut file = json!({
+        "mask_ns_per_parameter_u16": mask_ns(lines, 16),
+        "mask_ns_per_parameter_u32": mask_ns(lines, 32),
+        "round_seconds": round_seconds,
+        "peak_rss_over_model": memory("peak_rss_bytes"),
+        "node_peak_rss_over_model": memory("node_peak_rss_bytes"),
+        "bytes_up_per_parameter": by_cohort(large(), |line| line["bytes_up_per_parameter"].as_f64()),
+        "overhead_seconds_100_nodes": round_seconds.get(&cohort(100, 1)),
+        "virtual_round_seconds": seconds(json!({"bench": "virtual"})),
+        "virtual": like(lines, &json!({"bench": "virtual"})).last(),
+        "lines": ours,
+    });
+    if peers {
+        let rounds = |secagg| {
+            over(&seconds(json!({"bench": "flower_round", "secagg": secagg})), &round_seconds)
+        };
+        let nodes = over(&node_seconds(lines, "flower_node"), &node_seconds(lines, "node"));
+        file["flower_node_ratio"] = json!(nodes.get("1e7"));
+        file["flower_node_ratios"] = json!(nodes);
+        file["flower_round_ratio"] = json!(rounds(true));
+        file["flower_plain_ratio"] = json!(rounds(false));
+        file["flower"] = json!(flower);
+    }
+    file
+}
+
+/// The fastest kernel's time at the largest dimension, so that caches do not flatter.
+fn mask_ns(lines: &[Value], bits: u64) -> Option<f64> {
+    let masks = || like(lines, &json!({"bench": "mask", "bits": bits}));
+    let largest = masks().filter_map(|line| line["d"].as_u64()).max()?;
+    let there = masks().filter(|line| line["d"] == largest);
+    there.filter_map(|line| time(line, MASK_NS)).min_by(f64::total_cmp)
+}
+
+/// A node's computation with nine pairwise masks, by dimension. Of several lane widths the slowest counts.
+fn node_seconds(lines: &[Value], bench: &str) -> ByKey {
+    let mut seconds = ByKey::new();
+    for line in like(lines, &json!({"bench": bench, "masks": MASKS})) {
+        if let (Some(d), Some(total)) = (line["d"].as_u64(), time(line, "total_s")) {
+            let slowest = seconds.entry(dimension(d)).or_insert(total);
+            *slowest = slowest.max(total);
+        }
+    }
+    seconds
+}
+
+fn by_cohort<'a>(
+    lines: impl Iterator<Item = &'a Value>,
+    figure: impl Fn(&Value) -> Option<f64>,
+) -> ByKey {
+    let entry = |line: &Value| {
+        Some((cohort(line["nodes"].as_u64()?, line["dim"].as_u64()?), figure(line)?))
+    };
+    lines.filter_map(entry).collect()
+}
+
+/// A number of parameters: powers of ten from 10,000 on as `1e7`, everything else in digits.
+fn dimension(d: u64) -> String {
+    match d.checked_ilog10() {
+        Some(exponent) if exponent >= 4 && 10_u64.checked_pow(exponent) == Some(d) => {
+            format!("1e{exponent}")
+        }
+        _ => d.to_string(),
+    }
+}
+
+/// A cohort of nodes that sums vectors of `dim` parameters.
+fn cohort(nodes: u64, dim: u64) -> String {
+    format!("{nodes}x{}", dimension(dim))
+}
+
+#[cfg(test)]
+mod tests;
