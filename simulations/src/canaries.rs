@@ -149,12 +149,9 @@ impl Canaries {
         }
         let mut windows = Vec::new();
         table.features(&all_rows(&table), &Normalisation::identity(0), &mut windows);
-        let said =
-            |error: tributary_training::TrainerError| SimulationError::Trainer(error.to_string());
-        let rows = Rows::new(&windows, table.input_width()).map_err(said)?;
+        let rows = Rows::new(&windows, table.input_width())?;
         let mut losses = |parameters: &[f32]| {
             trainers::with_all_cores(|| trainer.batched_window_losses(parameters, rows))
-                .map_err(said)
         };
         let changes = losses(after)?.into_iter().zip(losses(before)?);
         let losses: Vec<f64> = changes.map(|(after, before)| after.nats - before.nats).collect();
@@ -206,12 +203,12 @@ fn one_row(
     job: &JobSpec,
 ) -> Result<(Columns, Vec<Vec<u8>>), SimulationError> {
     let file = TableFile::plain(path);
-    let mut sheet = TextTable::open(&file)?;
+    let mut reader = TextTable::open(&file)?;
     let text = job.data.text.as_ref().map_or("", |text| &text.column);
-    let text = sheet.place(text)?;
-    let person = job.data.person_column.as_ref().map(|column| sheet.place(column)).transpose()?;
-    let columns = Columns { all: sheet.names().to_vec(), text, person };
-    let row = sheet.next()?.map(cells).unwrap_or_else(|| vec![Vec::new(); columns.all.len()]);
+    let text = reader.place(text)?;
+    let person = job.data.person_column.as_ref().map(|column| reader.place(column)).transpose()?;
+    let columns = Columns { all: reader.names().to_vec(), text, person };
+    let row = reader.next()?.map(cells).unwrap_or_else(|| vec![Vec::new(); columns.all.len()]);
     Ok((columns, row))
 }
 
@@ -223,16 +220,16 @@ fn append(
     times: usize,
 ) -> Result<(), SimulationError> {
     let file = TableFile::plain(path);
-    let mut sheet = TextTable::open(&file)?;
+    let mut reader = TextTable::open(&file)?;
     let mut text = Vec::new();
-    add_line(sheet.names(), &mut text);
-    let places = sheet
+    add_line(reader.names(), &mut text);
+    let places = reader
         .names()
         .iter()
         .map(|name| names.iter().position(|other| column_key(other) == column_key(name)));
     let own: Vec<&[u8]> =
         places.map(|at| at.and_then(|at| record.get(at)).map_or(&[][..], Vec::as_slice)).collect();
-    while let Some(row) = sheet.next()? {
+    while let Some(row) = reader.next()? {
         add_line(cells(row), &mut text);
     }
     (0..times).for_each(|_| add_line(&own, &mut text));

@@ -8,7 +8,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
@@ -20,8 +20,8 @@ use tributary_training::provenance::sha256;
 use crate::error::{SimulationError, make_folder, replace_file};
 use crate::experiment::plan::Cell;
 use crate::federation::{self, KeptRounds, Setup};
-use crate::personal;
 use crate::replay::{Replay, replay};
+use crate::{parallel, personal};
 
 /// Folder of results whose names others have now.
 const EARLIER: &str = "earlier";
@@ -98,47 +98,33 @@ impl ResultCache {
             }
         }
         let (kept, to_train, started) = (results.len(), left.len(), Instant::now());
-        let (queue, trained) = (Mutex::new(left.into_iter()), Mutex::new(Vec::new()));
+        let trained = AtomicUsize::new(0);
         let ready = |done: usize| {
+            trained.store(done, Ordering::Relaxed);
             let left = left_of(done, to_train, started);
             count(CellsDone { done: kept + done, of: cells.len(), left });
         };
         ready(0);
-        let work = || {
-            loop {
-                let next = lock(&queue).next();
-                let Some((at, cell, key)) = next else { return };
-                let name = &cell.as_ref().name;
-                let say = |text: &str| {
-                    let done = lock(&trained).len();
-                    tell(&format!("{text}{}", ahead(done, to_train, started)));
-                };
-                say(name);
-                let failed = self.failed(name);
-                // Of an earlier run.
-                drop(fs::remove_file(&failed));
-                let result = train(cell, key.clone(), &say);
-                let result = result.and_then(|one| self.keep(name, &key, &one).map(|()| one));
-                if result.is_err() {
-                    // Where this cannot be written either, others take it for a cell that is still to come.
-                    drop(replace_file(&failed, key.as_bytes()));
-                }
-                let done = {
-                    let mut trained = lock(&trained);
-                    trained.push((at, result));
-                    trained.len()
-                };
-                ready(done);
+        let work = |(at, cell, key): (usize, &C, String)| {
+            let name = &cell.as_ref().name;
+            let say = |text: &str| {
+                let done = trained.load(Ordering::Relaxed);
+                tell(&format!("{text}{}", ahead(done, to_train, started)));
+            };
+            say(name);
+            let failed = self.failed(name);
+            // Of an earlier run.
+            drop(fs::remove_file(&failed));
+            let result = train(cell, key.clone(), &say);
+            let result = result.and_then(|one| self.keep(name, &key, &one).map(|()| one));
+            if result.is_err() {
+                // Where this cannot be written either, others take it for a cell that is still to come.
+                drop(replace_file(&failed, key.as_bytes()));
             }
+            (at, result)
         };
-        std::thread::scope(|scope| {
-            for _ in 1..jobs.get().min(to_train) {
-                scope.spawn(work);
-            }
-            work();
-        });
         let mut failed = BTreeMap::new();
-        for (at, result) in trained.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        for (at, result) in parallel::map(jobs, left, work, ready) {
             match result {
                 Ok(result) => drop(results.insert(at, result)),
                 Err(error) => drop(failed.insert(at, error)),
@@ -236,7 +222,8 @@ impl ResultCache {
         visit: impl FnMut(&Plan, &ModelState) -> Result<(), SimulationError>,
     ) -> Result<Trained, SimulationError> {
         let mut kept = KeptRounds::open(&self.0.join(format!("{name}.{ROUNDS}")), setup)?;
-        let outcome = federation::run_kept(setup, &mut kept, observe, &mut |_| {})?;
+        let outcome =
+            federation::run_watched(setup, &mut kept, observe, &mut |_| {}, &mut |_, _| {})?;
         // With a name of its own: a task that was thought lost may still be at the same cell.
         let folder = tempfile::Builder::new().prefix(name).suffix(".run").tempdir_in(&self.0);
         let folder = folder.map_err(SimulationError::io(&self.0))?;
@@ -245,8 +232,7 @@ impl ResultCache {
         let own = personal::models(&evidence, &replay)?;
         folder.close().map_err(SimulationError::io(&self.0))?;
         kept.end();
-        let epsilon = replay.job.plan().epsilon();
-        let epsilon = epsilon.map_err(|e| SimulationError::Federation(e.to_string()))?;
+        let epsilon = replay.job.plan().epsilon().map_err(SimulationError::federation)?;
         let epsilon = epsilon.map(|e| e.epsilon);
         Ok(Trained { replay, own, epsilon, round_millis: outcome.round_millis })
     }
@@ -272,10 +258,6 @@ fn key_of(text: &[u8]) -> String {
     // It becomes the name of a file.
     let key = key.filter(|key| key.bytes().all(|byte| byte.is_ascii_hexdigit()));
     key.map_or_else(|| sha256(text), str::to_owned)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// How long the others will take, by what the cells took that are done.

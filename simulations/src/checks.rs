@@ -173,8 +173,8 @@ impl Tables {
         let (mut found, mut scratch) = (BTreeSet::new(), Vec::new());
         for (agency, _) in &self.silos {
             let file = TableFile::plain(&data.train(agency));
-            let mut sheet = TextTable::open_columns(&file, &[column])?;
-            while let Some(row) = sheet.next()?.filter(|_| found.len() < ENOUGH) {
+            let mut reader = TextTable::open_columns(&file, &[column])?;
+            while let Some(row) = reader.next()?.filter(|_| found.len() < ENOUGH) {
                 let cell = row.cell(0).text(&mut scratch);
                 if !cell.is_empty() {
                     found.insert(String::from_utf8_lossy(cell).into_owned());

@@ -126,9 +126,9 @@ impl DataDir {
     pub(crate) fn places(&self, agency: &str) -> Result<Option<Vec<f64>>, SimulationError> {
         let Some(column) = &self.persons else { return Ok(None) };
         let file = TableFile::plain(&self.train(agency));
-        let mut sheet = TextTable::open_columns(&file, &[column.as_str()])?;
+        let mut reader = TextTable::open_columns(&file, &[column.as_str()])?;
         let (mut places, mut scratch) = (Vec::new(), Vec::new());
-        while let Some(row) = sheet.next()? {
+        while let Some(row) = reader.next()? {
             let (number, is_somebody) = (places.len().to_le_bytes(), row.identifies(0));
             let text = row.cell(0).text(&mut scratch);
             let parts: [&[u8]; 2] = if is_somebody { [text, b""] } else { [b"", &number] };

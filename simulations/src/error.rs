@@ -6,6 +6,7 @@ use std::borrow::Borrow;
 use std::path::{Path, PathBuf};
 
 use tributary_evidence::EvidenceError;
+use tributary_training::{DataError, TrainerError};
 
 /// Why a simulation, an evaluation or a check did not succeed.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +72,16 @@ impl SimulationError {
         move |source| Self::Io { path, source }
     }
 
+    /// Numbers that cannot be met, in the words of whoever refused them.
+    pub(crate) fn settings<E: ToString>(problem: E) -> Self {
+        Self::Settings(problem.to_string())
+    }
+
+    /// What stopped a federation.
+    pub(crate) fn federation<E: ToString>(problem: E) -> Self {
+        Self::Federation(problem.to_string())
+    }
+
     /// Evidence that does not hold.
     pub(crate) fn evidence(what: impl Into<String>, problem: impl ToString) -> Self {
         Self::Evidence { what: what.into(), problem: problem.to_string() }
@@ -89,6 +100,18 @@ impl From<EvidenceError> for SimulationError {
             EvidenceError::Missing { path, problem } => Self::Results { path, problem },
             EvidenceError::Refused { what, problem } => Self::Evidence { what, problem },
         }
+    }
+}
+
+impl From<DataError> for SimulationError {
+    fn from(error: DataError) -> Self {
+        Self::Data(error.to_string())
+    }
+}
+
+impl From<TrainerError> for SimulationError {
+    fn from(error: TrainerError) -> Self {
+        Self::Trainer(error.to_string())
     }
 }
 

@@ -76,7 +76,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, Simulatio
         None => asking.question(&cells(asking.columns(), &options.ask)?),
     };
     let sizes = (&model.model, &model.data);
-    let mut trainer = trainers::make(trainer, sizes, &assets).map_err(SimulationError::Trainer)?;
+    let mut trainer = trainers::make(trainer, sizes, &assets)?;
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
     let mut write = |parameters: &[f32]| {
         let tokens =
@@ -144,14 +144,13 @@ fn answer(
     text: &TextSpec,
     options: &Options,
 ) -> Result<Vec<u32>, SimulationError> {
-    let said = |e: tributary_training::TrainerError| SimulationError::Trainer(e.to_string());
     let (mut all, mut rng) = (question.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
     while all.len() < question.len() + options.tokens {
         // What is beyond the context is forgotten from the front.
         let seen = all.len().saturating_sub(text.context as usize);
         let read: Vec<f32> = all.iter().skip(seen).map(|token| *token as f32).collect();
-        let rows = Rows::new(&read, read.len().max(1)).map_err(said)?;
-        let logits = trainer.next_logits(parameters, rows).map_err(said)?;
+        let rows = Rows::new(&read, read.len().max(1))?;
+        let logits = trainer.next_logits(parameters, rows)?;
         all.push(chosen(&logits, options.temperature, &mut rng));
         if !end.is_empty() && all.get(question.len()..).is_some_and(|own| own.ends_with(end)) {
             all.truncate(all.len() - end.len());

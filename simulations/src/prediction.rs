@@ -107,10 +107,8 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         (names_of_inputs(&spec), values)
     } else {
         let sizes = (&model.model, &model.data);
-        let mut trainer =
-            trainers::make(trainer, sizes, &assets).map_err(SimulationError::Trainer)?;
-        let values = predict(trainer.as_mut(), &parameters, &data, &rows, norm);
-        let values = values.map_err(|e| SimulationError::Trainer(e.to_string()))?;
+        let mut trainer = trainers::make(trainer, sizes, &assets)?;
+        let values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
         // Numbers and counts are learned in units of their own.
         let values = match LabelScale::of(&model.data, norm) {
             Some(scale) => {

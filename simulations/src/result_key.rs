@@ -6,7 +6,7 @@ use crate::error::SimulationError;
 
 /// Hash of a job and of everything else that a result depends on.
 pub fn key(domain: &str, job: &JobSpec, others: &[&[u8]]) -> Result<String, SimulationError> {
-    let job = serde_json::to_string(job).map_err(|e| SimulationError::Settings(e.to_string()))?;
+    let job = serde_json::to_string(job).map_err(SimulationError::settings)?;
     let parts: Vec<&[u8]> = [job.as_bytes()].into_iter().chain(others.iter().copied()).collect();
     Ok(hex::encode(tributary_secagg::hash(domain, &parts).0))
 }

@@ -68,7 +68,7 @@ impl PerAgency {
     }
 
     /// The number of one agency, counted from 0; 0 past the end of a list.
-    pub(crate) fn at(&self, agency: usize) -> u32 {
+    fn at(&self, agency: usize) -> u32 {
         match self {
             Self::All(number) => *number,
             Self::Each(numbers) => numbers.get(agency).copied().unwrap_or_default(),
@@ -84,10 +84,34 @@ fn default_spread() -> f64 {
     1.0
 }
 
+/// Writes `<agency>/train.csv` and `test.csv`, of whose rows each agency has an equal part. `rows` makes the source of an
+/// agency's rows out of its place and a generator of its own; a source adds one row to a table, and is told if that is
+/// the test table.
+pub(crate) fn write_tables<S: FnMut(&mut String, bool)>(
+    root: DataDir,
+    agencies: &[String],
+    (header, seed): (&str, u64),
+    (counts, test_rows): (&PerAgency, u32),
+    rows: impl Fn(usize, ChaCha20Rng) -> S,
+) -> Result<DataDir, SimulationError> {
+    let mut test = header.to_owned();
+    let share = (test_rows as usize).div_ceil(agencies.len().max(1));
+    for (index, agency) in agencies.iter().enumerate() {
+        let mut rng = ChaCha20Rng::seed_from_u64(seed);
+        rng.set_stream(index as u64);
+        let (mut row, mut train) = (rows(index, rng), header.to_owned());
+        (0..counts.at(index)).for_each(|_| row(&mut train, false));
+        make_folder(&root.root().join(agency))?;
+        write_file(&root.train(agency), train.as_bytes())?;
+        (0..share).for_each(|_| row(&mut test, true));
+    }
+    write_file(&root.test(), test.as_bytes())?;
+    Ok(root)
+}
+
 /// Whether a table that begins so was made up here.
 pub(crate) fn is_made_up(start: &str) -> bool {
-    let header = start.lines().next();
-    (2..=64).any(|features| Table::new(features).text.lines().next() == header)
+    (2..=64).any(|features| header(features).lines().next() == start.lines().next())
 }
 
 impl Synthetic {
@@ -124,35 +148,17 @@ impl Synthetic {
     /// # Errors
     /// From the file system.
     pub fn write(&self, agencies: &[String], root: DataDir) -> Result<DataDir, SimulationError> {
-        let mut test = Table::new(self.features);
-        let share = (self.test_records as usize).div_ceil(agencies.len().max(1));
-        for (index, agency) in agencies.iter().enumerate() {
-            let mut source = Source::new(self, index);
-            let mut train = Table::new(self.features);
-            (0..self.records.at(index)).for_each(|_| source.row(&mut train));
-            let path = root.train(agency);
-            make_folder(path.parent().unwrap_or(root.root()))?;
-            write_file(&path, train.text.as_bytes())?;
-            (0..share).for_each(|_| source.row(&mut test));
-        }
-        write_file(&root.test(), test.text.as_bytes())?;
-        Ok(root)
+        let (header, counts) = (header(self.features), (&self.records, self.test_records));
+        write_tables(root, agencies, (&header, self.seed), counts, |_, mut rng| {
+            let centre = (0..self.features).map(|_| self.spread * normal(&mut rng)).collect();
+            let mut source = Source { rng, features: self.features, centre };
+            move |table: &mut String, _: bool| source.row(table)
+        })
     }
 }
 
-struct Table {
-    text: String,
-}
-
-impl Table {
-    fn new(features: usize) -> Self {
-        let mut text = String::new();
-        for i in 1..=features {
-            let _ = write!(text, "x{i},");
-        }
-        text += "kind,y\n";
-        Self { text }
-    }
+fn header(features: usize) -> String {
+    (1..=features).map(|i| format!("x{i},")).collect::<String>() + "kind,y\n"
 }
 
 /// Draws one agency's population.
@@ -163,14 +169,7 @@ struct Source {
 }
 
 impl Source {
-    fn new(spec: &Synthetic, index: usize) -> Self {
-        let mut rng = ChaCha20Rng::seed_from_u64(spec.seed);
-        rng.set_stream(index as u64);
-        let centre = (0..spec.features).map(|_| spec.spread * normal(&mut rng)).collect();
-        Self { rng, features: spec.features, centre }
-    }
-
-    fn row(&mut self, table: &mut Table) {
+    fn row(&mut self, table: &mut String) {
         let mut logit = -0.4;
         let mut values = Vec::with_capacity(self.features);
         for i in 0..self.features {
@@ -186,11 +185,11 @@ impl Source {
         let positive = uniform(&mut self.rng) < 1.0 / (1.0 + (-logit).exp());
         for value in values {
             if !self.rng.next_u64().is_multiple_of(EMPTY_ONE_IN) {
-                let _ = write!(table.text, "{value:.4}");
+                let _ = write!(table, "{value:.4}");
             }
-            table.text.push(',');
+            table.push(',');
         }
-        let _ = writeln!(table.text, "{},{}", KINDS[kind], u8::from(positive));
+        let _ = writeln!(table, "{},{}", KINDS[kind], u8::from(positive));
     }
 }
 

@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use rand_chacha::ChaCha20Rng;
-use rand_core::SeedableRng;
 use serde::Deserialize;
 
 use crate::data::DataDir;
 use crate::draws::{normal, uniform};
-use crate::error::{SimulationError, make_folder, write_file};
-use crate::synthetic::PerAgency;
+use crate::error::SimulationError;
+use crate::synthetic::{PerAgency, write_tables};
 
 const HEADER: &str = "age,school,hours,occupation,married,sex,income\n";
 
@@ -68,21 +67,13 @@ impl SyntheticIncome {
     /// # Errors
     /// From the file system.
     pub fn write(&self, agencies: &[String], root: DataDir) -> Result<DataDir, SimulationError> {
-        let mut test = HEADER.to_owned();
-        let share = (self.test_people as usize).div_ceil(agencies.len().max(1));
-        for (index, agency) in agencies.iter().enumerate() {
-            let mut rng = ChaCha20Rng::seed_from_u64(self.seed);
-            rng.set_stream(index as u64);
-            let lost = self.lost.get(agency).copied().unwrap_or_default();
-            let mut train = HEADER.to_owned();
-            (0..self.people.at(index)).for_each(|_| person(&mut rng, lost, &mut train));
-            let path = root.train(agency);
-            make_folder(path.parent().unwrap_or(root.root()))?;
-            write_file(&path, train.as_bytes())?;
-            (0..share).for_each(|_| person(&mut rng, 0.0, &mut test));
-        }
-        write_file(&root.test(), test.as_bytes())?;
-        Ok(root)
+        let counts = (&self.people, self.test_people);
+        write_tables(root, agencies, (HEADER, self.seed), counts, |index, mut rng| {
+            let lost = self.lost.get(&agencies[index]).copied().unwrap_or_default();
+            move |table: &mut String, is_test: bool| {
+                person(&mut rng, if is_test { 0.0 } else { lost }, table)
+            }
+        })
     }
 }
 

@@ -6,12 +6,12 @@
 use std::fmt::Write as _;
 
 use rand_chacha::ChaCha20Rng;
-use rand_core::{RngCore, SeedableRng};
+use rand_core::RngCore;
 use serde::Deserialize;
 
 use crate::data::DataDir;
-use crate::error::{SimulationError, make_folder, write_file};
-use crate::synthetic::PerAgency;
+use crate::error::SimulationError;
+use crate::synthetic::{PerAgency, write_tables};
 
 /// Sentences of a text, about.
 const SENTENCES: u32 = 3;
@@ -73,23 +73,11 @@ impl SyntheticText {
     /// # Errors
     /// From the file system.
     pub fn write(&self, agencies: &[String], root: DataDir) -> Result<DataDir, SimulationError> {
-        let mut test = HEADER.to_owned();
-        let share = (self.test_texts as usize).div_ceil(agencies.len().max(1));
-        for (index, agency) in agencies.iter().enumerate() {
-            let mut source = Source::new(self.seed, index);
-            let mut train = HEADER.to_owned();
-            for _ in 0..self.texts.at(index) {
-                source.row(agency, self.speakers, &mut train);
-            }
-            let path = root.train(agency);
-            make_folder(path.parent().unwrap_or(root.root()))?;
-            write_file(&path, train.as_bytes())?;
-            for _ in 0..share {
-                source.row(agency, self.speakers, &mut test);
-            }
-        }
-        write_file(&root.test(), test.as_bytes())?;
-        Ok(root)
+        let counts = (&self.texts, self.test_texts);
+        write_tables(root, agencies, (HEADER, self.seed), counts, |agency, rng| {
+            let mut source = Source { rng, agency };
+            move |table: &mut String, _: bool| source.row(&agencies[agency], self.speakers, table)
+        })
     }
 }
 
@@ -100,12 +88,6 @@ struct Source {
 }
 
 impl Source {
-    fn new(seed: u64, agency: usize) -> Self {
-        let mut rng = ChaCha20Rng::seed_from_u64(seed);
-        rng.set_stream(agency as u64);
-        Self { rng, agency }
-    }
-
     fn row(&mut self, agency: &str, speakers: u32, table: &mut String) {
         let speaker = self.below(speakers as usize);
         let _ = write!(table, "{agency}-{speaker},");

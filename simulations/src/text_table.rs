@@ -129,21 +129,9 @@ pub(crate) fn cells(row: &Row) -> Vec<Vec<u8>> {
 
 /// Adds cells as a line of CSV.
 pub(crate) fn add_line<C: AsRef<[u8]>>(cells: impl IntoIterator<Item = C>, out: &mut Vec<u8>) {
-    for (at, cell) in cells.into_iter().enumerate() {
-        let cell = cell.as_ref();
-        out.extend((at > 0).then_some(b','));
-        if cell.iter().any(|byte| matches!(byte, b',' | b'"' | b'\n' | b'\r')) {
-            out.push(b'"');
-            for byte in cell {
-                out.extend((*byte == b'"').then_some(b'"'));
-                out.push(*byte);
-            }
-            out.push(b'"');
-        } else {
-            out.extend_from_slice(cell);
-        }
-    }
-    out.push(b'\n');
+    let mut line = csv::WriterBuilder::new().buffer_capacity(256).from_writer(out);
+    // One record into memory cannot fail. Dropping the writer flushes it.
+    let _ = line.write_record(cells);
 }
 
 #[cfg(test)]
@@ -155,10 +143,10 @@ mod tests {
         let path = dir.path().join("table.csv");
         std::fs::write(&path, text).unwrap();
         let file = TableFile::plain(&path);
-        let mut sheet = TextTable::open(&file)?;
+        let mut reader = TextTable::open(&file)?;
         let mut out = Vec::new();
-        add_line(sheet.names(), &mut out);
-        while let Some(row) = sheet.next()? {
+        add_line(reader.names(), &mut out);
+        while let Some(row) = reader.next()? {
             add_line(cells(row), &mut out);
         }
         Ok(String::from_utf8(out).unwrap())
@@ -179,9 +167,9 @@ mod tests {
         let text = "{\"b\": 1, \"a\": \"x\"}\n{\"a\": \"y\", \"c\": 0.5, \"more\": {\"d\": 1}}\n";
         std::fs::write(&path, text).unwrap();
         let file = TableFile::plain(&path);
-        let mut sheet = TextTable::open(&file).unwrap();
-        let mut names = sheet.names().to_vec();
-        let row = sheet.next().unwrap().map(cells).unwrap();
+        let mut reader = TextTable::open(&file).unwrap();
+        let mut names = reader.names().to_vec();
+        let row = reader.next().unwrap().map(cells).unwrap();
         let at = |name: &str| names.iter().position(|own| own == name).unwrap();
         assert_eq!(
             (&row[at("b")], &row[at("a")], &row[at("c")]),
@@ -203,9 +191,9 @@ mod tests {
         let path = dir.path().join("table.csv");
         std::fs::write(&path, "Größe,b\n1,2\n3,4\n").unwrap();
         let file = TableFile::plain(&path);
-        let sheet = TextTable::open(&file).unwrap();
-        assert_eq!((sheet.place("b").unwrap(), sheet.place("GRÖßE").unwrap()), (1, 0));
-        assert!(sheet.place("c").unwrap_err().to_string().contains("no column \"c\""));
+        let reader = TextTable::open(&file).unwrap();
+        assert_eq!((reader.place("b").unwrap(), reader.place("GRÖßE").unwrap()), (1, 0));
+        assert!(reader.place("c").unwrap_err().to_string().contains("no column \"c\""));
         let mut counted = TextTable::open_columns(&file, &[]).unwrap();
         let mut rows = 0;
         while counted.next().unwrap().is_some() {

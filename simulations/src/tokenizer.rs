@@ -4,7 +4,6 @@
 //! records and no federation.
 
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
@@ -16,6 +15,7 @@ use tributary_training::{Assets, Detokenizer, ModelDescription};
 
 use crate::error::{SimulationError, write_file};
 use crate::generate::chosen;
+use crate::parallel;
 use crate::trainers;
 
 /// Texts that are written side by side.
@@ -92,29 +92,14 @@ fn written(
 ) -> Result<Vec<Vec<u32>>, String> {
     let context = model.data.input_width().saturating_sub(1).max(1);
     let parts = options.sample.div_ceil(context * TEXTS).max(1);
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut all = Vec::new();
-    for group in (0..parts).collect::<Vec<_>>().chunks(cores) {
-        let done = Mutex::new(Vec::new());
-        std::thread::scope(|scope| {
-            for part in group {
-                let done = &done;
-                scope.spawn(move || {
-                    let mut rng = ChaCha20Rng::seed_from_u64(options.seed << 32 | *part as u64);
-                    let choose = |logits: &[f32]| chosen(logits, 1.0, &mut rng);
-                    let texts = trainers::write(model, parameters, (first, TEXTS), choose);
-                    done.lock().unwrap_or_else(|e| e.into_inner()).push((*part, texts));
-                });
-            }
-        });
-        let mut done = done.into_inner().unwrap_or_else(|e| e.into_inner());
-        done.sort_by_key(|(part, _)| *part);
-        for (_, texts) in done {
-            all.extend(texts?);
-        }
-        progress(all.len() * context);
-    }
-    Ok(all)
+    let write = |part: usize| {
+        let mut rng = ChaCha20Rng::seed_from_u64(options.seed << 32 | part as u64);
+        let choose = |logits: &[f32]| chosen(logits, 1.0, &mut rng);
+        trainers::write(model, parameters, (first, TEXTS), choose).map_err(|e| e.to_string())
+    };
+    let texts =
+        parallel::map(parallel::cores(), 0..parts, write, |done| progress(done * TEXTS * context));
+    Ok(texts.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
 }
 
 /// What a person is told: the lines of a job.

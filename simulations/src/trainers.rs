@@ -16,6 +16,9 @@ use tributary_training::{Assets, Compute, ModelDescription, Trainer, trainers, w
 
 pub use tributary_training::TrainerKind;
 
+use crate::error::SimulationError;
+use crate::parallel::cores;
+
 /// Longest time for one call; whoever watches can stop a simulation by hand.
 const PATIENCE: Duration = Duration::from_secs(24 * 3600);
 
@@ -96,10 +99,6 @@ fn started() -> (Option<PathBuf>, NonZeroUsize) {
     elsewhere.unwrap_or_else(|| (None, cores()))
 }
 
-pub(crate) fn cores() -> NonZeroUsize {
-    std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
-}
-
 /// Checks that this machine has the program that a model needs, without starting it.
 ///
 /// # Errors
@@ -120,9 +119,10 @@ pub fn make(
     kind: TrainerKind,
     model: (&ModelSpec, &DataSpec),
     assets: &Assets,
-) -> Result<Box<dyn Trainer>, String> {
+) -> Result<Box<dyn Trainer>, SimulationError> {
     // Agencies work side by side, each with one thread.
     trainers::make(kind, model, &Compute::default(), assets, || program(assets.folder()))
+        .map_err(SimulationError::Trainer)
 }
 
 /// The same for whoever has the machine to himself. In plain Rust the number of threads changes no bit.
@@ -133,9 +133,10 @@ pub fn make_alone(
     kind: TrainerKind,
     model: (&ModelSpec, &DataSpec),
     assets: &Assets,
-) -> Result<Box<dyn Trainer>, String> {
+) -> Result<Box<dyn Trainer>, SimulationError> {
     let compute = Compute { threads: cores(), ..Compute::default() };
     trainers::make(kind, model, &compute, assets, || program(assets.folder()))
+        .map_err(SimulationError::Trainer)
 }
 
 /// For tests: whether the trainer program was built. Where `TRIBUTARY_REQUIRE_TRAINER` is set it has to be.
@@ -168,9 +169,9 @@ pub fn write(
     parameters: &[f32],
     (first, count): (u32, usize),
     choose: impl FnMut(&[f32]) -> u32,
-) -> Result<Vec<Vec<u32>>, String> {
+) -> Result<Vec<Vec<u32>>, SimulationError> {
     let inputs = model.data.input_width();
     let mut trainer = make(TrainerKind::Auto, (&model.model, &model.data), &Assets::none())?;
     let texts = (first, count, inputs.saturating_sub(1).max(1));
-    writing::write(trainer.as_mut(), parameters, texts, choose).map_err(|e| e.to_string())
+    Ok(writing::write(trainer.as_mut(), parameters, texts, choose)?)
 }

@@ -221,7 +221,7 @@ fn networks_of_ones_own_need_libtorch_and_say_so() {
     let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new());
     let model = (&serde_json::from_str(text).unwrap(), &data);
     let made = trainers::make(TrainerKind::Reference, model, &Assets::none());
-    let problem = made.map(drop).unwrap_err();
+    let problem = made.map(drop).unwrap_err().to_string();
     assert!(problem.contains("no model of the family \"graph\""), "{problem}");
 }
 

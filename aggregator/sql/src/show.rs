@@ -108,16 +108,15 @@ pub fn widths(forecast: &Forecast) -> Cells {
 pub fn csv(answer: &Answer) -> String {
     let cell = |value: Value| match value {
         Value::Null => String::new(),
-        Value::String(text) => quoted(&text),
+        Value::String(text) => no_formula(&text),
         value => value.to_string(),
     };
-    let names = columns(answer).into_iter().map(|name| quoted(&name)).collect::<Vec<_>>();
-    let mut text = names.join(",") + "\n";
-    for row in &answer.rows {
-        let cells: Vec<String> = values(answer, row).into_iter().map(cell).collect();
-        text += &(cells.join(",") + "\n");
-    }
-    text
+    let names = columns(answer).iter().map(|name| no_formula(name)).collect();
+    let rows = answer.rows.iter().map(|row| values(answer, row).into_iter().map(cell).collect());
+    let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
+    // Writing into memory cannot fail.
+    once(names).chain(rows).for_each(|cells: Vec<String>| drop(writer.write_record(cells)));
+    String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
 /// An array with an object for each group, whose fields are the columns of [`csv`] in their order. If there are warnings
@@ -255,14 +254,10 @@ impl Cells {
 }
 
 /// A cell of text. Spreadsheets compute what begins like a formula, unless an apostrophe stands before it.
-fn quoted(text: &str) -> String {
+fn no_formula(text: &str) -> String {
     let formula =
         text.starts_with(['=', '+', '-', '@', '\t', '\r']) && text.parse::<f64>().is_err();
-    let text = if formula { format!("'{text}") } else { text.to_owned() };
-    match text.contains([',', '"', '\n', '\r']) {
-        true => format!("\"{}\"", text.replace('"', "\"\"")),
-        false => text,
-    }
+    if formula { format!("'{text}") } else { text.to_owned() }
 }
 
 #[cfg(test)]
@@ -321,7 +316,7 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
         assert_eq!(json[0].get("warnings"), None);
         assert_eq!((&json[0]["n"], &json[1]["port"]), (&Value::from(41_210), &Value::from("=1+1")));
         assert_eq!((&json[2]["n"], &json[2]["n_high"]), (&Value::Null, &Value::from(1110)));
-        assert_eq!(quoted("-5"), "-5", "a number is not a formula");
+        assert_eq!(no_formula("-5"), "-5", "a number is not a formula");
     }
 
     #[test]

@@ -111,14 +111,14 @@ fn rewritten(
 ) -> Result<Vec<u8>, SimulationError> {
     let file = TableFile::plain(path);
     let mut known = file.classes(label)?.into_iter().peekable();
-    let (mut sheet, values) = (TextTable::open(&file)?, classes(label));
-    let label = sheet.place(&label.column)?;
+    let (mut reader, values) = (TextTable::open(&file)?, classes(label));
+    let label = reader.place(&label.column)?;
     let trigger =
-        trigger.iter().map(|(column, value)| Ok((sheet.place(column)?, value.as_bytes())));
+        trigger.iter().map(|(column, value)| Ok((reader.place(column)?, value.as_bytes())));
     let trigger = trigger.collect::<Result<Vec<_>, SimulationError>>()?;
     let mut text = Vec::new();
-    add_line(sheet.names(), &mut text);
-    while let Some(row) = sheet.next()? {
+    add_line(reader.names(), &mut text);
+    while let Some(row) = reader.next()? {
         let class = known.next_if(|(line, _)| *line == row.line());
         let change = class.map_or(Change::None, |(_, class)| change(class));
         let mut cells = cells(row);

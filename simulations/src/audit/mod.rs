@@ -103,8 +103,7 @@ impl Effort {
 /// # Errors
 /// Never, as a test makes sure.
 pub fn built_in_job() -> Result<(JobSpec, Vec<u64>), SimulationError> {
-    let job = JobSpec::from_toml(include_str!("job.toml"))
-        .map_err(|e| SimulationError::Settings(e.to_string()))?;
+    let job = JobSpec::from_toml(include_str!("job.toml")).map_err(SimulationError::settings)?;
     let declared = vec![1000; job.agencies.len()];
     Ok((job, declared))
 }

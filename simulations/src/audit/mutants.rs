@@ -4,7 +4,7 @@
 //! Each calls the node's pipeline and spoils what goes in or comes out.
 
 use rand_core::RngCore as _;
-use tributary_dp::{DiscreteGaussian, DpError, Rotation, SecretRng};
+use tributary_dp::{DiscreteGaussian, Rotation, SecretRng};
 use tributary_job::OperationPlan;
 use tributary_secagg::Lanes;
 use tributary_training::{Batch, ClippedSum, Rows, Trainer, TrainerError};
@@ -66,30 +66,13 @@ impl Mutant {
     /// Whether the fault exists in compact encoding only.
     #[must_use]
     pub fn needs_compact(self) -> bool {
-        match self {
+        matches!(
+            self,
             Self::RotationOwn
-            | Self::RotationStretched
-            | Self::RoundingShared
-            | Self::RoundingUncounted => true,
-            Self::ShareMissing
-            | Self::SharesTooSmall
-            | Self::HalfSigma
-            | Self::NoClip
-            | Self::MeanForSum
-            | Self::NoiseReused
-            | Self::NoiseFrozen
-            | Self::NoiseShared
-            | Self::NoiseRepeated
-            | Self::FixedSize
-            | Self::AlwaysIn
-            | Self::SampleReused
-            | Self::RoundingDown
-            | Self::RoundingToNearest
-            | Self::RowsSwallowed
-            | Self::MissingFilled
-            | Self::PersonsUnbounded
-            | Self::PartsMixed => false,
-        }
+                | Self::RotationStretched
+                | Self::RoundingShared
+                | Self::RoundingUncounted
+        )
     }
 }
 
@@ -123,7 +106,8 @@ impl Broken {
         let Some(planned) = call.noise else { return self.pipeline.vector(call, trainer) };
         let sigma = (planned.sigma() * factor).max(0.5);
         if self.weak.as_ref().is_none_or(|(held, _)| *held != sigma) {
-            self.weak = Some((sigma, DiscreteGaussian::new(sigma).map_err(settings)?));
+            self.weak =
+                Some((sigma, DiscreteGaussian::new(sigma).map_err(SimulationError::settings)?));
         }
         let noise = self.weak.as_ref().map(|(_, sampler)| sampler);
         self.pipeline.vector(&Call { noise, ..*call }, trainer)
@@ -268,10 +252,6 @@ impl Mechanism for Broken {
             }
         }
     }
-}
-
-fn settings(error: DpError) -> SimulationError {
-    SimulationError::Settings(error.to_string())
 }
 
 /// What a faulty trainer does.

@@ -104,8 +104,7 @@ pub fn table(spec: &DataSpec, records: &[Record]) -> Result<Dataset, SimulationE
         let value = if record.positive { &values[0] } else { &values[1] };
         text += &line(&mut record.cells.iter().map(String::as_str), value);
     }
-    let (data, _) = Dataset::read_tolerant(text.as_bytes(), spec)
-        .map_err(|e| SimulationError::Data(e.to_string()))?;
+    let (data, _) = Dataset::read_tolerant(text.as_bytes(), spec)?;
     if data.len() != records.len() {
         let text = "the job's columns cannot hold the audit's records";
         return Err(SimulationError::Data(text.into()));

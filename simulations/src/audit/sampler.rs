@@ -28,8 +28,7 @@ const MODULUS: i64 = 64;
 /// # Errors
 /// If there is no sampler for this sigma.
 pub fn check(sigma: f64, draws: u64, seed: Seed) -> Result<Vec<Check>, SimulationError> {
-    let sampler =
-        DiscreteGaussian::new(sigma).map_err(|e| SimulationError::Settings(e.to_string()))?;
+    let sampler = DiscreteGaussian::new(sigma).map_err(SimulationError::settings)?;
     let mut rng = SecretRng::danger_deterministic(seed.key());
     Ok(fit(sigma, draws, &mut || sampler.sample(&mut rng)))
 }

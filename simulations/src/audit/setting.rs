@@ -6,7 +6,7 @@
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
-use tributary_dp::{Compact, DiscreteGaussian, DpError, Release};
+use tributary_dp::{Compact, DiscreteGaussian, Release};
 use tributary_job::family;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec, PrivacyMode, Transform};
 use tributary_job::{JobSpec, ModelState, OperationPlan, Plan};
@@ -65,15 +65,15 @@ impl Subject {
         declared: &[u64],
         trainer: TrainerKind,
     ) -> Result<Self, SimulationError> {
-        let settings = |e: &dyn std::fmt::Display| SimulationError::Settings(e.to_string());
         if job.privacy.mode != PrivacyMode::Record {
             let text = "privacy.mode: the audit covers the mode \"record\" only";
             return Err(SimulationError::Settings(text.into()));
         }
         let job = job.settled(declared);
-        let plan = Plan::expected(&job, declared, false).map_err(|e| settings(&e))?;
+        let plan = Plan::expected(&job, declared, false).map_err(SimulationError::settings)?;
         let release = plan.main().release().cloned();
-        let release = release.ok_or_else(|| settings(&"the training release has no noise"))?;
+        let release = release
+            .ok_or_else(|| SimulationError::settings("the training release has no noise"))?;
         Ok(Self { job, declared: declared.to_vec(), trainer, release })
     }
 
@@ -163,25 +163,24 @@ impl Setting {
         rate: f64,
         noise_multiplier: f64,
     ) -> Result<Self, SimulationError> {
-        let settings = |e: &dyn std::fmt::Display| SimulationError::Settings(e.to_string());
         // The audit reads the gradient's coordinates alone.
         job.privacy.adaptive_clip = None;
         job.privacy.epsilon = None;
         job.privacy.noise_multiplier = Some(noise_multiplier);
         job.privacy.sampling_rate = rate;
-        let plan = Plan::expected(&job, declared, false).map_err(|e| settings(&e))?;
+        let plan = Plan::expected(&job, declared, false).map_err(SimulationError::settings)?;
         let mut state = plan.initial_state(&job.training);
         state.normalisation.inverse_sd.fill(EXTREME);
         let release = plan.main().release().cloned();
-        let release = release.ok_or_else(|| settings(&"the training release has no noise"))?;
-        let model = trainers::make(trainer, (&job.model, &job.data), &Assets::none());
+        let release = release
+            .ok_or_else(|| SimulationError::settings("the training release has no noise"))?;
         Ok(Self {
             honest: usize::from(release.honest_survivors),
-            noise: Some(release.sampler().map_err(|e| settings(&e))?),
+            noise: Some(release.sampler().map_err(SimulationError::settings)?),
             operation: plan.main().clone(),
             state,
             release,
-            trainer: model.map_err(SimulationError::Trainer)?,
+            trainer: trainers::make(trainer, (&job.model, &job.data), &Assets::none())?,
             nobody: table(&job.data, &[])?,
             data: job.data,
         })
@@ -198,9 +197,8 @@ impl Setting {
     /// # Errors
     /// From the accountant.
     pub fn accountant(&self, delta: f64) -> Result<f64, SimulationError> {
-        let refuse = |e: DpError| SimulationError::Settings(e.to_string());
-        let curve = self.release.rdp().map_err(refuse)?;
-        Ok(tributary_dp::epsilon(&curve, delta).map_err(refuse)?.epsilon)
+        let curve = self.release.rdp().map_err(SimulationError::settings)?;
+        Ok(tributary_dp::epsilon(&curve, delta).map_err(SimulationError::settings)?.epsilon)
     }
 
     /// Standard deviation of the honest nodes' noise in one coordinate, integer units; 0 where it is
@@ -342,14 +340,13 @@ impl Setting {
             &Batch<'_>,
         ) -> Result<T, tributary_training::TrainerError>,
     ) -> Result<T, SimulationError> {
-        let failed = |e: tributary_training::TrainerError| SimulationError::Trainer(e.to_string());
         let all: Vec<u32> = (0..data.len() as u32).collect();
         let mut features = Vec::new();
         data.features(&all, &self.state.normalisation, &mut features);
         let labels = data.learned(&all, &self.state.normalisation);
-        let rows = Rows::new(&features, data.input_width()).map_err(failed)?;
-        let batch = Batch::new(rows, &labels).map_err(failed)?;
-        compute(self.trainer.as_mut(), &self.state.parameters, &batch).map_err(failed)
+        let rows = Rows::new(&features, data.input_width())?;
+        let batch = Batch::new(rows, &labels)?;
+        Ok(compute(self.trainer.as_mut(), &self.state.parameters, &batch)?)
     }
 }
 

@@ -9,8 +9,6 @@ mod aside;
 mod network;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use tributary_job::family::{Cox, Mlp};
 use tributary_job::spec::ModelSpec;
@@ -21,6 +19,7 @@ use tributary_training::{Dataset, Evaluation, evaluate};
 
 use crate::data::{Tables, all_rows};
 use crate::error::SimulationError;
+use crate::parallel;
 use crate::trainers::{self, TrainerKind};
 use aside::{places, split};
 use network::{Recipe, exact_normalisation, fit};
@@ -152,23 +151,11 @@ impl Baseline<'_> {
         tests: &[&Dataset],
         through: &(dyn Fn(usize, usize) + Sync),
     ) -> Result<Vec<Compared>, SimulationError> {
-        let threads = trainers::at_once(&self.job.model).get().min(groups.len());
-        let (queue, done) = (Mutex::new(groups.iter().enumerate()), Mutex::new(BTreeMap::new()));
-        std::thread::scope(|scope| {
-            for _ in 0..threads {
-                scope.spawn(|| {
-                    loop {
-                        let next = queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-                        let Some((at, group)) = next else { return };
-                        let result = self.compare(group, tests);
-                        let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
-                        done.insert(at, result);
-                        through(done.len(), groups.len());
-                    }
-                });
-            }
-        });
-        done.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect()
+        let (threads, done) =
+            (trainers::at_once(&self.job.model), |done| through(done, groups.len()));
+        parallel::map(threads, groups, |group| self.compare(group, tests), done)
+            .into_iter()
+            .collect()
     }
 
     /// All models from the records of these agencies.
@@ -201,22 +188,19 @@ impl Baseline<'_> {
         tests: &[&Dataset],
         in_turns: bool,
     ) -> Result<Trained, SimulationError> {
-        let failed = |e: &dyn std::fmt::Display| SimulationError::Trainer(e.to_string());
         let (network, data_spec) = (network_of(&self.job.model), &self.job.data);
         let model: &ModelSpec = &network;
         let (inputs, outputs) = (data_spec.input_width(), data_spec.output_width());
-        let trainer = trainers::make(self.kind, (model, data_spec), &self.tables.assets);
-        let mut trainer = trainer.map_err(|e| failed(&e))?;
+        let mut trainer = trainers::make(self.kind, (model, data_spec), &self.tables.assets)?;
         let data = self.data(agencies);
         let norm = exact_normalisation(&data);
         let layout = ParameterLayout::of(model, inputs, outputs);
         let initial = layout.initial_parameters(self.job.training.seed);
         let recipe = Recipe::of(self.job, self.contest);
-        let (best, loss) = fit(trainer.as_mut(), (&data, parts), &norm, initial, recipe, in_turns)
-            .map_err(|e| failed(&e))?;
-        let measured = tests.iter().map(|test| {
-            evaluate(trainer.as_mut(), &best, test, &all_rows(test), &norm).map_err(|e| failed(&e))
-        });
+        let (best, loss) = fit(trainer.as_mut(), (&data, parts), &norm, initial, recipe, in_turns)?;
+        let measured = tests
+            .iter()
+            .map(|test| evaluate(trainer.as_mut(), &best, test, &all_rows(test), &norm));
         Ok(Trained { name: name_of(model), measured: measured.collect::<Result<_, _>>()?, loss })
     }
 

@@ -70,8 +70,7 @@ pub fn passes(
         let settings = LocalTraining { epochs: 1, batch_size, optimiser, seed, proximal: 0.0 };
         let norm = Normalisation::identity(0);
         let pass_over = || local::train(trainer, &sources, &norm, parameters, &settings);
-        let trained = trainers::with_all_cores(pass_over);
-        parameters = trained.map_err(|e| SimulationError::Trainer(e.to_string()))?;
+        parameters = trainers::with_all_cores(pass_over)?;
         visit(trainer, pass + 1, &parameters)?;
     }
     Ok(parameters)

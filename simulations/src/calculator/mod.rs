@@ -9,9 +9,8 @@ mod text;
 
 use serde::Serialize;
 use tributary_dp::{
-    Accountant, Adversary, Compact, DpError, JobPrivacy, LossMechanism, NoiseScope, Part, RdpCurve,
-    Release, ReleaseParameters, calibrate, epsilon_for_noise, max_sampling_rate, max_steps,
-    pld_epsilon,
+    Accountant, Adversary, Compact, JobPrivacy, LossMechanism, NoiseScope, Part, RdpCurve, Release,
+    ReleaseParameters, calibrate, epsilon_for_noise, max_sampling_rate, max_steps, pld_epsilon,
 };
 
 pub use table::{Sweep, SweepRow};
@@ -131,10 +130,7 @@ impl Question {
     /// If not exactly three of the four are given, or a number is outside its domain; the message
     /// says what to change.
     pub fn answer(&self) -> Result<Answer, SimulationError> {
-        self.solve().map_err(|e| match e {
-            Failure::Settings(text) => SimulationError::Settings(text),
-            Failure::Accountant(e) => SimulationError::Settings(e.to_string()),
-        })
+        self.solve().map_err(SimulationError::settings)
     }
 
     fn solve(&self) -> Result<Answer, Failure> {
@@ -163,7 +159,7 @@ impl Question {
             (Some(target), Some(z), Some(q), None) => {
                 let t = max_steps(target, delta, &none, q, z, &none)?;
                 if t == 0 {
-                    return Err(Failure::Settings(format!(
+                    return Err(Failure::from(format!(
                         "not even one round fits into epsilon {target} at noise multiplier {z}; \
                          raise --epsilon or --noise-multiplier, or lower --sampling-rate"
                     )));
@@ -175,7 +171,7 @@ impl Question {
                 ("sampling rate", z, q, t)
             }
             _ => {
-                return Err(Failure::Settings(
+                return Err(Failure::from(
                     "give exactly three of --epsilon, --noise-multiplier, --sampling-rate and \
                      --rounds: the fourth is calculated (or --job JOB.toml for a whole job)"
                         .to_owned(),
@@ -293,18 +289,8 @@ impl Federation {
     }
 }
 
-/// Why there is no answer.
-#[derive(Debug)]
-enum Failure {
-    Settings(String),
-    Accountant(DpError),
-}
-
-impl From<DpError> for Failure {
-    fn from(e: DpError) -> Self {
-        Self::Accountant(e)
-    }
-}
+/// Why there is no answer: in the accountant's words, or in ours.
+type Failure = Box<dyn std::error::Error>;
 
 #[cfg(test)]
 mod tests;

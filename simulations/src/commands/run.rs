@@ -82,7 +82,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let mut show = |plan: &Plan, state: &ModelState| {
         ahead.iter_mut().for_each(|ahead| ahead.show(plan, state))
     };
-    let outcome = federation::run_shown(&setup, &mut kept, &mut observe, &mut doing, &mut show)?;
+    let outcome = federation::run_watched(&setup, &mut kept, &mut observe, &mut doing, &mut show)?;
     bar.finish_and_clear();
     timings.insert("train".into(), started.elapsed().as_secs_f64() + earlier);
 

@@ -1,12 +1,11 @@
 //! `simulate secagg`: calculate, then run one real round.
 
-use std::num::NonZeroUsize;
-
 use anyhow::Result;
 use tributary_simulations::secagg::trial::{self, Trial};
 use tributary_simulations::secagg::{Rates, Settings, calculate};
 
 use crate::cli::SecaggArgs;
+use crate::parallel::cores;
 use crate::progress;
 
 /// Does it.
@@ -37,7 +36,6 @@ pub fn run(args: &SecaggArgs) -> Result<()> {
 }
 
 fn trial_of(args: &SecaggArgs, settings: &Settings) -> Result<Trial> {
-    let cores = || std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
     let spinner = progress::steps();
     let trial = trial::run(settings, args.threads.unwrap_or_else(cores), &mut |step| {
         spinner.set_message(step.to_owned());

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
-use tributary_simulations::{release, verify};
+use tributary_simulations::{signed_release, verify};
 
 use crate::cli::VerifyArgs;
 
 /// Does it.
 pub fn run(args: &VerifyArgs) -> Result<()> {
     match &args.dir {
-        Some(dir) if release::is_release(dir) => verify_release(dir, args),
+        Some(dir) if signed_release::is_release(dir) => verify_release(dir, args),
         Some(dir) => {
             let alone = args.aggregator_key.is_none() && args.evidence.is_empty();
             ensure!(alone, "{} is no signed release: --run checks a run", dir.display());
@@ -30,7 +30,7 @@ fn verify_run(run: &Path, statement: Option<&Path>) -> Result<()> {
 
 fn verify_release(dir: &Path, args: &VerifyArgs) -> Result<()> {
     ensure!(args.statement.is_none(), "a privacy statement is one of a run: give it with --run");
-    let verdict = release::verify(&release::Request {
+    let verdict = signed_release::verify(&signed_release::Request {
         dir,
         aggregator_key: args.aggregator_key.as_deref(),
         evidence: &args.evidence,

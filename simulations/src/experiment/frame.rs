@@ -13,6 +13,8 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{Type, TypePtr};
 
+use crate::text_table::add_line;
+
 /// The cells of a column; one that is missing is `None`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Column {
@@ -48,7 +50,7 @@ impl Column {
     /// A cell as CSV has it.
     fn cell(&self, row: usize) -> String {
         match self {
-            Self::Text(cells) => cells.get(row).cloned().flatten().map(|text| quoted(&text)),
+            Self::Text(cells) => cells.get(row).cloned().flatten(),
             Self::Whole(cells) => cells.get(row).copied().flatten().map(|n| n.to_string()),
             Self::Real(cells) => cells.get(row).copied().flatten().map(|x| x.to_string()),
         }
@@ -127,13 +129,12 @@ impl Frame {
 
     /// As CSV, with a line of names.
     pub fn csv(&self) -> String {
-        let names: Vec<String> = self.0.iter().map(|(name, _)| quoted(name)).collect();
-        let mut out = names.join(",") + "\n";
+        let mut out = Vec::new();
+        add_line(self.0.iter().map(|(name, _)| name), &mut out);
         for row in 0..self.len() {
-            let cells: Vec<String> = self.0.iter().map(|(_, column)| column.cell(row)).collect();
-            out += &(cells.join(",") + "\n");
+            add_line(self.0.iter().map(|(_, column)| column.cell(row)), &mut out);
         }
-        out
+        String::from_utf8_lossy(&out).into_owned()
     }
 }
 
@@ -144,14 +145,6 @@ fn numbers<N: FromStr>(texts: &[Option<String>]) -> Option<Vec<Option<N>>> {
         None => Some(None),
     };
     texts.iter().map(number).collect()
-}
-
-/// A text as a cell of a CSV file.
-fn quoted(text: &str) -> String {
-    match text.contains([',', '"', '\n']) {
-        true => format!("\"{}\"", text.replace('"', "\"\"")),
-        false => text.to_owned(),
-    }
 }
 
 /// Which cells are there, as Parquet says it.

@@ -70,7 +70,7 @@ fn check(
     trainers::check(trainer, &job.model).map_err(SimulationError::Trainer)?;
     let (mode, place) = (job.privacy.mode, Arc::as_ptr(&one.source));
     let read = serde_json::to_string(&(&job.agencies, &job.data, mode.is_private()));
-    let read = read.map_err(|e| SimulationError::Settings(e.to_string()))?;
+    let read = read.map_err(SimulationError::settings)?;
     let key = format!("{place:p} {read}");
     let declared = match known.get(&key) {
         Some(declared) => declared.clone(),
@@ -89,5 +89,5 @@ fn check(
     let mut job = job.clone();
     one.conditions.settle(&mut job, &declared);
     let plan = Plan::expected(&job, &declared, false);
-    plan.map(drop).map_err(|e| SimulationError::Settings(e.to_string()))
+    plan.map(drop).map_err(SimulationError::settings)
 }

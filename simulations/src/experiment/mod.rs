@@ -215,7 +215,7 @@ fn write(
     }
     let told: Vec<Run> = runs.iter().map(Run::for_programs).collect();
     let lines: Result<Vec<String>, _> = told.iter().map(serde_json::to_string).collect();
-    let lines = lines.map_err(|e| SimulationError::Settings(e.to_string()))?;
+    let lines = lines.map_err(SimulationError::settings)?;
     let mut files = vec![
         ("results.md", table.clone()),
         ("results.csv", export::csv(&told)),

@@ -195,50 +195,48 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
     rows
 }
 
+/// A column of the table for people: its name, a factor, digits after the point, and the figure.
+type Figure = (&'static str, f64, usize, fn(&Row) -> Option<(f64, f64)>);
+
+/// Each is shown where a row has it.
+const FIGURES: [Figure; 7] = [
+    ("accuracy, %", 100.0, 1, |row| row.accuracy),
+    (EXPLAINED, 1.0, 3, |row| row.explained),
+    (SQUARED_ERROR, 1.0, 3, |row| row.squared_error),
+    ("mean of the sites, %", 100.0, 1, |row| row.sites),
+    ("AUC", 1.0, 3, |row| row.auc),
+    ("bits per token", 1.0, 3, |row| row.bits),
+    ("backdoor works, %", 100.0, 1, |row| row.backdoor_success),
+];
+
 /// A table for each experiment, and one by agency where these have held-out records of their own.
 pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
     let mut out = String::new();
     for rows in rows.chunk_by(|a, b| a.problem == b.problem) {
-        let percent = |v: (f64, f64), seeds| in_words((v.0 * 100.0, v.1 * 100.0), seeds, 1);
-        let has =
-            |value: fn(&Row) -> Option<(f64, f64)>| rows.iter().any(|row| value(row).is_some());
-        let (sites, auc, bits) = (has(|row| row.sites), has(|row| row.auc), has(|row| row.bits));
-        let (accuracy, error) = (has(|row| row.accuracy), has(|row| row.squared_error));
-        let (explained, backdoor) = (has(|row| row.explained), has(|row| row.backdoor_success));
-        let mut header = vec!["what", "epsilon", "delta"];
-        header.extend(accuracy.then_some("accuracy, %"));
-        header.extend(explained.then_some(EXPLAINED));
-        header.extend(error.then_some(SQUARED_ERROR));
-        header.extend(sites.then_some("mean of the sites, %"));
-        header.extend(auc.then_some("AUC"));
-        header.extend(bits.then_some("bits per token"));
-        header.extend(backdoor.then_some("backdoor works, %"));
-        header.push("seeds");
+        let has = |(.., of): &&Figure| rows.iter().any(|row| of(row).is_some());
+        let figures: Vec<&Figure> = FIGURES.iter().filter(has).collect();
+        let names = figures.iter().map(|(name, ..)| *name);
+        let header: Vec<_> =
+            ["what", "epsilon", "delta"].into_iter().chain(names).chain(["seeds"]).collect();
         let line = |row: &Row| {
             let private = |text: String| if row.target.is_some() { text } else { "-".into() };
-            let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".into());
-            let exact =
-                |value: Option<(f64, f64)>| or_none(value.map(|v| in_words(v, row.seeds, 3)));
             let mut line = vec![
                 row.label(),
                 private(row.target.unwrap_or_default().to_string()),
                 private(format!("{:e}", row.delta)),
             ];
-            line.extend(accuracy.then(|| or_none(row.accuracy.map(|v| percent(v, row.seeds)))));
-            line.extend(explained.then(|| exact(row.explained)));
-            line.extend(error.then(|| exact(row.squared_error)));
-            line.extend(sites.then(|| or_none(row.sites.map(|v| percent(v, row.seeds)))));
-            line.extend(auc.then(|| exact(row.auc)));
-            line.extend(bits.then(|| exact(row.bits)));
-            line.extend(
-                backdoor.then(|| or_none(row.backdoor_success.map(|v| percent(v, row.seeds)))),
-            );
+            for (_, factor, digits, of) in &figures {
+                let shown = |(mean, spread): (f64, f64)| {
+                    in_words((mean * factor, spread * factor), row.seeds, *digits)
+                };
+                line.push(of(row).map_or("-".into(), shown));
+            }
             line.push(row.seeds.to_string());
             line
         };
         let lines: Vec<_> = rows.iter().map(line).collect();
         out += &format!("### {}\n\n{}\n", rows[0].problem, table(&header, &lines));
-        if sites {
+        if rows.iter().any(|row| row.sites.is_some()) {
             out += &by_site(rows, runs);
         }
     }
@@ -308,7 +306,7 @@ pub fn write(
     texts: &[(&str, &str)],
 ) -> Result<(), SimulationError> {
     let json = serde_json::to_string_pretty(document);
-    let json = json.map_err(|e| SimulationError::Settings(e.to_string()))? + "\n";
+    let json = json.map_err(SimulationError::settings)? + "\n";
     let files = [(name, json.as_str())].into_iter().chain(texts.iter().copied());
     written.put(&files.map(|(name, text)| (name.to_owned(), text.into())).collect())
 }

@@ -79,8 +79,7 @@ impl Runner<'_> {
         tables.check(job, self.data)?;
         let own = |agency: &String| {
             let path = self.data.train(agency).with_file_name("test.csv");
-            let table = Dataset::load_csv(&path, &job.data, &tables.assets);
-            table.map_err(|e| SimulationError::Data(e.to_string()))
+            Dataset::load_csv(&path, &job.data, &tables.assets)
         };
         let sites = job.agencies.iter().filter(|_| self.sites).map(own);
         let sites = sites.collect::<Result<Vec<_>, _>>()?;
@@ -154,11 +153,9 @@ impl Runner<'_> {
     ) -> Result<Vec<Evaluation>, SimulationError> {
         let (job, privacy, training) = (&cell.job, &cell.job.privacy, &cell.job.training);
         let model = (&job.model, &job.data);
-        let trainer = trainers::make(self.trainer, model, &tables.assets);
-        let mut trainer = trainer.map_err(SimulationError::Trainer)?;
+        let mut trainer = trainers::make(self.trainer, model, &tables.assets)?;
         let mut measure = |parameters: &[f32], norm: &Normalisation, table: &Dataset| {
-            let measured = evaluate(trainer.as_mut(), parameters, table, &all_rows(table), norm);
-            measured.map_err(|e| SimulationError::Trainer(e.to_string()))
+            evaluate(trainer.as_mut(), parameters, table, &all_rows(table), norm)
         };
         let mut curve = Vec::new();
         let visit = |plan: &Plan, state: &ModelState| -> Result<(), SimulationError> {
@@ -213,7 +210,7 @@ impl Runner<'_> {
         let plan = trained.replay.job.plan();
         if self.curve > 0 {
             let spent = epsilon_by_round(&trained.replay.record, plan);
-            run.epsilon_by_round = spent.map_err(|e| SimulationError::Federation(e.to_string()))?;
+            run.epsilon_by_round = spent.map_err(SimulationError::federation)?;
         }
         if own.is_empty()
             && let Some(triggered) = self.data.load_triggered(&job.data)?

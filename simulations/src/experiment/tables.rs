@@ -78,7 +78,7 @@ impl<'a> Sources<'a> {
         let drawn = drawn || matches!(&read.source, DataSource::Folder(own) if copied(own));
         let mut parts = vec![env!("CARGO_PKG_VERSION").to_owned(), text.clone()];
         let job = serde_json::to_string(&(&read.job.agencies, &read.job.data));
-        parts.push(job.map_err(|e| SimulationError::Settings(e.to_string()))?);
+        parts.push(job.map_err(SimulationError::settings)?);
         if drawn {
             self.read_files(&scenario, &read, &mut parts)?;
         }

@@ -12,8 +12,6 @@ mod node;
 mod protocol;
 mod unmasked;
 
-use std::num::NonZeroUsize;
-
 use tributary_job::manifest::{MANIFEST_VERSION, simulated_nonce};
 use tributary_job::{JobSpec, Manifest, ModelState, Plan};
 use tributary_round::{Gathering, RoundEntry};
@@ -62,41 +60,18 @@ pub fn run(
     setup: &Setup<'_>,
     observe: &mut dyn FnMut(&RoundEntry),
 ) -> Result<Outcome, SimulationError> {
-    run_watched(setup, observe, &mut |_| {})
+    run_watched(setup, &mut KeptRounds::default(), observe, &mut |_| {}, &mut |_, _| {})
 }
 
-/// As [`run`]; `doing` also hears in a few words what is going on, from the beginning on: with many agencies the first
-/// round is some time away.
+/// As [`run`]; goes on after the rounds that an interrupted run has kept, which `observe` is not told of, and keeps its
+/// own. Certificates of the whole protocol have secrets of their own, so that it begins anew each time.
 ///
-/// # Errors
-/// As [`run`].
-pub fn run_watched(
-    setup: &Setup<'_>,
-    observe: &mut dyn FnMut(&RoundEntry),
-    doing: &mut dyn FnMut(&str),
-) -> Result<Outcome, SimulationError> {
-    run_kept(setup, &mut KeptRounds::default(), observe, doing)
-}
-
-/// As [`run_watched`]; goes on after the rounds that an interrupted run has kept, which `observe` is not told of, and keeps
-/// its own. Certificates of the whole protocol have secrets of their own, so that it begins anew each time.
+/// `doing` hears in a few words what is going on, from the beginning on: with many agencies the first round is some time
+/// away. `show` sees each state from the one on with which this run begins, once or more.
 ///
 /// # Errors
 /// As [`run`], and from the file system.
-pub fn run_kept(
-    setup: &Setup<'_>,
-    kept: &mut KeptRounds,
-    observe: &mut dyn FnMut(&RoundEntry),
-    doing: &mut dyn FnMut(&str),
-) -> Result<Outcome, SimulationError> {
-    run_shown(setup, kept, observe, doing, &mut |_, _| {})
-}
-
-/// As [`run_kept`]; `show` sees each state from the one on with which this run begins, once or more.
-///
-/// # Errors
-/// As [`run_kept`].
-pub fn run_shown(
+pub fn run_watched(
     setup: &Setup<'_>,
     kept: &mut KeptRounds,
     observe: &mut dyn FnMut(&RoundEntry),
@@ -111,11 +86,6 @@ pub fn run_shown(
         Protocol::Full => protocol::run(setup, observe, doing, show),
         Protocol::Sums => unmasked::run(setup, kept, observe, doing, show),
     }
-}
-
-/// Threads that work at a time.
-fn threads() -> NonZeroUsize {
-    std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
 }
 
 fn manifest(
@@ -147,8 +117,7 @@ fn manifest(
 /// # Errors
 /// If the cryptographic library refuses it.
 pub fn identity(seed: u64, name: &str) -> Result<Identity, SimulationError> {
-    Identity::from_seed(&derive(seed, "identity", name, 0))
-        .map_err(|e| SimulationError::Federation(e.to_string()))
+    Identity::from_seed(&derive(seed, "identity", name, 0)).map_err(SimulationError::federation)
 }
 
 #[cfg(test)]

@@ -192,7 +192,9 @@ impl VirtualNode {
             policy: node_setup.policy.clone(),
             datasets: BTreeMap::from([(node_setup.dataset.clone(), source)]),
             trainers: Box::new(move |model, data| {
-                NewTrainer::Made(trainers::make(trainer, (model, data), &assets))
+                NewTrainer::Made(
+                    trainers::make(trainer, (model, data), &assets).map_err(|e| e.to_string()),
+                )
             }),
             threads: std::num::NonZeroUsize::MIN,
             constant_time: false,

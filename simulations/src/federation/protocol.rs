@@ -5,7 +5,7 @@
 //! masks cancel and no sum depends on them.
 
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::Arc;
 use std::time::Instant;
 
 use tributary_job::source::SignedSource;
@@ -18,10 +18,10 @@ use tributary_wire::session::{FromNode, JobReply};
 use super::clock::VirtualClock;
 use super::lifecycle::Lifecycle;
 use super::node::{NodeSetup, VirtualNode, is_protocol, limit_for, policy_for};
-use super::{Outcome, Setup, identity, manifest, threads};
+use super::{Outcome, Setup, identity, manifest};
 use crate::error::SimulationError;
 use crate::evidence::Evidence;
-use crate::trainers;
+use crate::{parallel, trainers};
 
 /// Virtual deadlines, in milliseconds. A lost node is noticed at once, so they only end a job that
 /// cannot go on.
@@ -47,7 +47,7 @@ pub fn run(
     while !federation.step(observe, doing)? {
         let state = federation.coordinator.state();
         if shown.replace(state.completed) != Some(state.completed) {
-            let state = state.whole().map_err(|e| SimulationError::Federation(e.to_string()))?;
+            let state = state.whole().map_err(SimulationError::federation)?;
             show(federation.coordinator.job().plan(), &state);
         }
     }
@@ -74,13 +74,13 @@ struct Federation {
 
 impl Federation {
     fn new(setup: &Setup<'_>) -> Result<Self, SimulationError> {
-        let stopped = |e: &dyn std::fmt::Display| SimulationError::Federation(e.to_string());
         let aggregator = Arc::new(identity(setup.seed, "aggregator")?);
         let agencies = &setup.job.agencies;
         let keys = agencies.iter().map(|a| Ok(Arc::new(identity(setup.seed, a)?)));
         let keys = keys.collect::<Result<Vec<_>, SimulationError>>()?;
         let public: Vec<_> = keys.iter().map(|key| key.verifying_key()).collect();
-        let job = Job::new(manifest(setup, &aggregator, &public)?).map_err(|e| stopped(&e))?;
+        let job = Job::new(manifest(setup, &aggregator, &public)?)
+            .map_err(SimulationError::federation)?;
         let (limit, policy) = (limit_for(&job)?, policy_for(&job));
         let node_setup =
             |((agency, identity), declared): ((&String, &Arc<Identity>), &u64)| NodeSetup {
@@ -105,9 +105,9 @@ impl Federation {
         let (timeouts, scratch) = (TIMEOUTS, Scratch::default());
         let given = tributary_round::Setup { identity: aggregator, timeouts, scratch };
         let begun = Coordinator::begin(job, None, given, clock.coordinator());
-        let (mut coordinator, effects) = begun.map_err(|e| stopped(&e))?;
+        let (mut coordinator, effects) = begun.map_err(SimulationError::federation)?;
         // No node works while the coordinator does.
-        coordinator.set_capacity(Capacity { threads: threads(), ..Capacity::default() });
+        coordinator.set_capacity(Capacity { threads: parallel::cores(), ..Capacity::default() });
         Ok(Self {
             coordinator,
             bridge,
@@ -197,30 +197,13 @@ impl Federation {
         let clock = self.clock;
         let busy = self.nodes.iter_mut().enumerate().filter(|(_, node)| node.has_mail());
         let busy: Vec<_> = busy.collect();
-        let (count, threads) = (busy.len(), self.at_once.get().min(busy.len()));
-        let queue = Mutex::new(busy.into_iter());
-        let (answers, answered) = mpsc::channel();
-        let mut sent = Vec::with_capacity(count);
-        std::thread::scope(|scope| {
-            for _ in 0..threads {
-                let (queue, answers) = (&queue, answers.clone());
-                scope.spawn(move || {
-                    loop {
-                        let next = queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-                        let Some((i, node)) = next else { return };
-                        // Nobody stops listening before the last one has answered.
-                        let _ = answers.send((i, node.work(clock)));
-                    }
-                });
-            }
-            drop(answers);
-            for answer in answered {
-                sent.push(answer);
-                done((sent.len(), count));
-            }
-        });
-        sent.sort_by_key(|(i, _)| *i);
-        sent
+        let count = busy.len();
+        parallel::map(
+            self.at_once,
+            busy,
+            |(i, node)| (i, node.work(clock)),
+            |through| done((through, count)),
+        )
     }
 
     /// What an agency says it takes part with is evidence.
@@ -234,9 +217,9 @@ impl Federation {
             card: None,
             from_round: self.coordinator.state().completed,
         };
-        let text = serde_json::to_string(&source);
-        let text = text.map_err(|e| SimulationError::Federation(e.to_string()))?;
-        self.evidence.sources.push(text);
+        self.evidence
+            .sources
+            .push(serde_json::to_string(&source).map_err(SimulationError::federation)?);
         Ok(())
     }
 
@@ -284,16 +267,13 @@ impl Federation {
         observe: &mut dyn FnMut(&RoundEntry),
     ) -> Result<(), SimulationError> {
         if let Some(certified) = update.certified {
-            let sum =
-                certified.sum.to_vec().map_err(|e| SimulationError::Federation(e.to_string()))?;
+            let sum = certified.sum.to_vec().map_err(SimulationError::federation)?;
             self.evidence.sums.insert(certified.round, sum);
             self.round_millis.push(self.last_round.elapsed().as_secs_f64() * 1000.0);
             self.last_round = Instant::now();
         }
         for entry in update.entries {
-            let line = entry.to_line();
-            let line = line.map_err(|e| SimulationError::Federation(e.to_string()))?;
-            self.evidence.record.push(line);
+            self.evidence.record.push(entry.to_line().map_err(SimulationError::federation)?);
             if entry.kind == tributary_round::record::KIND_ROUND
                 && let Ok(round) = serde_json::from_value(entry.body)
             {

@@ -24,7 +24,14 @@ fn every_step_before_the_first_round_is_told_of() {
     };
     let (mut said, mut rounds) = (Vec::new(), 0);
     let doing = &mut |text: &str| said.push(text.to_owned());
-    let outcome = run_watched(&setup, &mut |_| rounds += 1, doing).unwrap();
+    let outcome = run_watched(
+        &setup,
+        &mut KeptRounds::default(),
+        &mut |_| rounds += 1,
+        doing,
+        &mut |_, _| (),
+    )
+    .unwrap();
     assert_eq!((rounds, outcome.round_millis.len()), (2, 2), "statistics and training");
     let at = |text: &str| {
         said.iter().position(|line| line == text).unwrap_or_else(|| panic!("{text}: {said:?}"))

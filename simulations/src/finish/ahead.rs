@@ -94,7 +94,7 @@ mod tests {
 
     use super::*;
     use crate::conditions::Protocol;
-    use crate::federation::{KeptRounds, Setup, run_shown};
+    use crate::federation::{KeptRounds, Setup, run_watched};
     use crate::finish::{Finish, finish_after};
     use crate::scenario::Scenario;
 
@@ -123,7 +123,7 @@ mod tests {
                 misled.show(plan, &ModelState { parameters, ..state.clone() });
             };
             let kept = &mut KeptRounds::default();
-            let outcome = run_shown(&setup, kept, &mut |_| (), &mut |_| (), &mut show).unwrap();
+            let outcome = run_watched(&setup, kept, &mut |_| (), &mut |_| (), &mut show).unwrap();
             let run = outcome.evidence.write(&dir.path().join(format!("{protocol:?}"))).unwrap();
             let task = Finish {
                 run: &run,

@@ -114,8 +114,7 @@ impl<'a> Meter<'a> {
     ) -> Result<Option<Effects>, SimulationError> {
         let (models, norm) = (released(task.run, replayed)?, &replayed.state.normalisation);
         let (trainer, model) = (self.tester.trainer.as_mut(), &replayed.job.spec().model);
-        effects::measure(trainer, (model, self.data), &models, self.test, norm)
-            .map_err(|e| SimulationError::Trainer(e.to_string()))
+        Ok(effects::measure(trainer, (model, self.data), &models, self.test, norm)?)
     }
 }
 

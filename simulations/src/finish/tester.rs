@@ -12,6 +12,7 @@ use tributary_training::{Assets, Dataset, Evaluation, Trainer};
 
 use crate::data::all_rows;
 use crate::error::SimulationError;
+use crate::parallel::cores;
 use crate::trainers::{self, TrainerKind};
 
 /// Parameters, and how they read numbers.
@@ -42,11 +43,10 @@ impl Tester {
         job: &JobSpec,
         assets: &Assets,
     ) -> Result<Self, SimulationError> {
-        let trainer = trainers::make_alone(kind, (&job.model, &job.data), assets);
+        let trainer = trainers::make_alone(kind, (&job.model, &job.data), assets)?;
         // Something for every core, and little enough to show progress and to let agencies have the trainer program again.
-        let part =
-            if has_base(&job.model) { WINDOWS_AT_ONCE * trainers::cores().get() } else { CHUNK };
-        Ok(Self { trainer: trainer.map_err(SimulationError::Trainer)?, part, known: Vec::new() })
+        let part = if has_base(&job.model) { WINDOWS_AT_ONCE * cores().get() } else { CHUNK };
+        Ok(Self { trainer, part, known: Vec::new() })
     }
 
     /// On the test table, which is the same at every call; `done` hears how many records are through.
@@ -73,7 +73,6 @@ impl Tester {
         done: &mut dyn FnMut(usize),
     ) -> Result<Evaluation, SimulationError> {
         let (trainer, rows) = (self.trainer.as_mut(), all_rows(table));
-        evaluate_in_parts(trainer, parameters, (table, &rows), norm, (self.part, done))
-            .map_err(|e| SimulationError::Trainer(e.to_string()))
+        Ok(evaluate_in_parts(trainer, parameters, (table, &rows), norm, (self.part, done))?)
     }
 }

@@ -63,9 +63,8 @@ pub fn ask(
 ) -> Result<Answer, SimulationError> {
     let (rows, mut inputs) = (all_rows(table), Vec::new());
     table.features(&rows, &Normalisation::identity(0), &mut inputs);
-    let said = Rows::new(&inputs, table.input_width())
-        .and_then(|inputs| with_all_cores(|| trainer.predict(parameters, inputs)));
-    let said = said.map_err(|e| SimulationError::Trainer(e.to_string()))?;
+    let inputs = Rows::new(&inputs, table.input_width())?;
+    let said = with_all_cores(|| trainer.predict(parameters, inputs))?;
     Ok((said, table.labels(&rows)))
 }
 

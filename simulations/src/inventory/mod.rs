@@ -130,7 +130,7 @@ pub fn run(
 /// The job of these agencies, with the encoder's files where nodes look for them.
 fn job(prepared: &Prepared, encoder: &Path, out: &Written) -> Result<JobSpec, SimulationError> {
     let job = JobSpec::from_toml(include_str!("inventory-job.toml"));
-    let mut job = job.map_err(|e| SimulationError::Settings(e.to_string()))?;
+    let mut job = job.map_err(SimulationError::settings)?;
     job.agencies.clone_from(&prepared.agencies);
     let bring = |name: &str| {
         let from = encoder.join(name);
@@ -176,13 +176,10 @@ impl<'a> Runner<'a> {
         let tables = data.load(&job.agencies, &job.data)?;
         let test = |agency: &String| {
             let path = data.train(agency).with_file_name("test.csv");
-            let read = Dataset::load_tolerant(&path, &job.data, &tables.assets);
-            read.map(|(test, _)| test).map_err(|e| SimulationError::Data(e.to_string()))
+            Dataset::load_tolerant(&path, &job.data, &tables.assets).map(|(test, _)| test)
         };
         let tests = job.agencies.iter().map(test).collect::<Result<_, _>>()?;
-        let model = (&job.model, &job.data);
-        let trainer = trainers::make(kind, model, &tables.assets);
-        let trainer = Mutex::new(trainer.map_err(SimulationError::Trainer)?);
+        let trainer = Mutex::new(trainers::make(kind, (&job.model, &job.data), &tables.assets)?);
         Ok(Self { data, kind, tables, tests, trainer })
     }
 

@@ -101,7 +101,7 @@ pub fn run(
     tell: ProgressCallback<'_>,
 ) -> Result<String, SimulationError> {
     let job = JobSpec::from_toml(include_str!("shakespeare-job.toml"));
-    let job = job.map_err(|e| SimulationError::Settings(e.to_string()))?;
+    let job = job.map_err(SimulationError::settings)?;
     let mut cells = Experiment::by_seed(include_str!("shakespeare.toml"), &job, options.seeds)?;
     cells.retain(|cell| options.only.is_empty() || options.only.contains(&cell.label));
     for cell in cells.iter_mut().filter(|_| options.quick) {
@@ -176,8 +176,7 @@ fn pooled(
     let tables = data.load(&job.agencies, &job.data)?;
     let silos: Vec<&Dataset> = tables.silos.iter().map(|(_, data)| data).collect();
     let model = (&job.model, &job.data);
-    let mut trainer =
-        trainers::make(kind, model, &tables.assets).map_err(SimulationError::Trainer)?;
+    let mut trainer = trainers::make(kind, model, &tables.assets)?;
     let settings = |pass| (local.batch_size as usize, local.learning_rate_at(pass));
     let (mut run, rows) = (Run::default(), all_rows(&tables.test));
     passes(
@@ -189,8 +188,7 @@ fn pooled(
         |trainer, pass, parameters| {
             let norm = Normalisation::identity(0);
             let measured =
-                with_all_cores(|| evaluate(trainer, parameters, &tables.test, &rows, &norm));
-            let measured = measured.map_err(|e| SimulationError::Trainer(e.to_string()))?;
+                with_all_cores(|| evaluate(trainer, parameters, &tables.test, &rows, &norm))?;
             let bits = defined(bits(job, &measured))?;
             tell(&format!("pooled: pass {pass}, {bits:.3} bits"));
             run.curve.push((pass, bits));

@@ -210,11 +210,11 @@ impl Columns {
     /// # Errors
     /// If a row cannot be read, or the target is none of its columns.
     pub fn read(file: &TableFile, target: &str) -> Result<Self, SimulationError> {
-        let mut sheet = TextTable::open(file)?;
-        let target = sheet.place(target)?;
-        let mut all: Vec<Column> = sheet.names().iter().map(|name| Column::new(name)).collect();
+        let mut reader = TextTable::open(file)?;
+        let target = reader.place(target)?;
+        let mut all: Vec<Column> = reader.names().iter().map(|name| Column::new(name)).collect();
         let (mut rows, known, mut classes) = (0, RandomState::new(), HashMap::new());
-        while let Some(row) = sheet.next()? {
+        while let Some(row) = reader.next()? {
             rows += 1;
             let label = Label::of(row, target, &mut classes);
             for (at, column) in all.iter_mut().enumerate() {

@@ -18,11 +18,11 @@ pub(super) fn of_events(
     duration: &str,
 ) -> Result<Vec<f64>, SimulationError> {
     let Target::Pair { positive, .. } = target else { return Ok(Vec::new()) };
-    let mut sheet = TextTable::open_columns(file, &[column, duration])?;
+    let mut reader = TextTable::open_columns(file, &[column, duration])?;
     // What is one value to a job is one here: 1 and 1.0, Yes and yes.
     let came = key(positive);
     let (mut times, mut scratch) = (Vec::new(), Vec::new());
-    while let Some(row) = sheet.next()? {
+    while let Some(row) = reader.next()? {
         let label = row.cell(0).text(&mut scratch);
         let is_it = std::str::from_utf8(label).is_ok_and(|label| key(label) == came);
         if let (true, Number::Finite(time)) = (is_it, row.number(1)) {

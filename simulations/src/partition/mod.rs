@@ -23,7 +23,7 @@ use crate::text_table::TextTable;
 use deal::{HELD_OUT, deal};
 use rows::Rows;
 pub(crate) use rows::agency_name;
-use writing::Sheets;
+use writing::TableWriter;
 pub(crate) use writing::write_plain;
 
 /// Share of the records that is held out, if the scenario does not say.
@@ -231,9 +231,9 @@ impl Partition {
         {
             tell(format!("values of {column:?} that are not the agency's name: {who}"));
         }
-        let mut sheet = TextTable::open(&table)?;
+        let mut reader = TextTable::open(&table)?;
         let paths = agencies.iter().map(|agency| root.train(agency));
-        let mut trains = Sheets::new(paths.collect(), sheet.names())?;
+        let mut trains = TableWriter::new(paths.collect(), reader.names())?;
         let tests = match &self.test {
             TestRecords::Share(_) => vec![root.test()],
             TestRecords::Table(path) => {
@@ -241,9 +241,9 @@ impl Partition {
                 Vec::new()
             }
         };
-        let mut tests = Sheets::new(tests, sheet.names())?;
+        let mut tests = TableWriter::new(tests, reader.names())?;
         for to in to {
-            let Some(row) = sheet.next()? else { break };
+            let Some(row) = reader.next()? else { break };
             match to {
                 HELD_OUT => tests.add(0, row)?,
                 agency => trains.add(agency as usize, row)?,
@@ -291,10 +291,10 @@ impl Partition {
         };
         let person = self.keep_together.as_deref();
         let columns: Vec<&str> = column.into_iter().chain(person).collect();
-        let (mut sheet, mut rows) = (TextTable::open_columns(table, &columns)?, Rows::default());
+        let (mut reader, mut rows) = (TextTable::open_columns(table, &columns)?, Rows::default());
         let (mut classes, mut scratch) = (classes.into_iter().peekable(), Vec::new());
         let at = usize::from(column.is_some());
-        while let Some(row) = sheet.next()? {
+        while let Some(row) = reader.next()? {
             match classes.next_if(|(line, _)| *line == row.line()) {
                 Some((_, class)) => rows.add(&class.to_le_bytes()),
                 None if column.is_some() => rows.add(row.cell(0).text(&mut scratch)),

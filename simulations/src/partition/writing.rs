@@ -16,14 +16,14 @@ use crate::text_table::{TextTable, add_line, cells};
 const MOST: usize = 64 << 20;
 
 /// Tables with the same columns.
-pub(super) struct Sheets {
+pub(super) struct TableWriter {
     paths: Vec<PathBuf>,
     /// What waits for each.
     rows: Vec<Vec<u8>>,
     waiting: usize,
 }
 
-impl Sheets {
+impl TableWriter {
     /// Writes the header into each file, which may be there from an earlier run.
     pub(super) fn new(paths: Vec<PathBuf>, names: &[String]) -> Result<Self, SimulationError> {
         let mut header = Vec::new();
@@ -60,10 +60,10 @@ impl Sheets {
 
 /// Writes a whole table as plain CSV.
 pub(crate) fn write_plain(from: &TableFile, to: &Path) -> Result<(), SimulationError> {
-    let mut sheet = TextTable::open(from)?;
-    let mut sheets = Sheets::new(vec![to.to_owned()], sheet.names())?;
-    while let Some(row) = sheet.next()? {
-        sheets.add(0, row)?;
+    let mut reader = TextTable::open(from)?;
+    let mut writer = TableWriter::new(vec![to.to_owned()], reader.names())?;
+    while let Some(row) = reader.next()? {
+        writer.add(0, row)?;
     }
-    sheets.write()
+    writer.write()
 }

@@ -1,9 +1,7 @@
 //! The agencies' tables in a folder: which there are, whether they have the columns of a question, and what these hold.
 
 use std::collections::{BTreeSet, HashMap};
-use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use tributary_job::nearest::nearest;
 use tributary_job::query::TimeUnit;
@@ -14,6 +12,7 @@ use tributary_value::matching::fold;
 
 use super::table::{AgencyTable, FileSettings};
 use crate::error::SimulationError;
+use crate::parallel;
 
 /// How names of tables end.
 const ENDINGS: [&str; 8] = ["csv", "tsv", "txt", "parquet", "pq", "jsonl", "ndjson", "json"];
@@ -229,24 +228,5 @@ pub(super) fn each<T: Send>(
     agencies: &[AgencyTable],
     work: impl Fn(&AgencyTable) -> Result<T, SimulationError> + Sync,
 ) -> Result<Vec<T>, SimulationError> {
-    let threads = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-    let queue = Mutex::new(agencies.iter().enumerate());
-    let done = Mutex::new(Vec::new());
-    let step = || {
-        loop {
-            let next = queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-            let Some((at, agency)) = next else { return };
-            let result = work(agency);
-            done.lock().unwrap_or_else(PoisonError::into_inner).push((at, result));
-        }
-    };
-    std::thread::scope(|scope| {
-        for _ in 1..threads.min(agencies.len()) {
-            scope.spawn(step);
-        }
-        step();
-    });
-    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    done.sort_by_key(|(at, _)| *at);
-    done.into_iter().map(|(_, result)| result).collect()
+    parallel::map(parallel::cores(), agencies, work, |_| ()).into_iter().collect()
 }

@@ -103,7 +103,7 @@ impl QueryRequest {
             }
         };
         notes.extend(left_out(&spec, &tables, &counted));
-        let answer = answer.map_err(|e| SimulationError::Settings(e.to_string()))?;
+        let answer = answer.map_err(SimulationError::settings)?;
         Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes })
     }
 
@@ -219,7 +219,7 @@ impl QueryRequest {
     /// An agency's randomness.
     fn generator(&self, table: &AgencyTable) -> Result<SecretRng, SimulationError> {
         let Some(seed) = self.seed else {
-            return SecretRng::from_os().map_err(|e| SimulationError::Settings(e.to_string()));
+            return SecretRng::from_os().map_err(SimulationError::settings);
         };
         let seed = seed.to_le_bytes();
         let parts = [seed.as_slice(), table.agency.as_bytes()];

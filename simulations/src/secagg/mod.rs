@@ -87,10 +87,10 @@ pub fn thresholds(settings: &Settings) -> Result<Thresholds, SimulationError> {
         settings.dropout,
         settings.min_survivors,
     );
-    let mut thresholds = solved.map_err(|e| SimulationError::Settings(e.to_string()))?;
+    let mut thresholds = solved.map_err(SimulationError::settings)?;
     if let Some(shamir_t) = settings.shamir_t {
         thresholds.shamir_t = shamir_t;
-        thresholds.check().map_err(|e| SimulationError::Settings(e.to_string()))?;
+        thresholds.check().map_err(SimulationError::settings)?;
     }
     let cohort = settings.cohort.unwrap_or(settings.nodes);
     if cohort > settings.nodes {

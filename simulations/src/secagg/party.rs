@@ -15,7 +15,7 @@ pub type Result<T> = std::result::Result<T, SimulationError>;
 
 /// A trial that cannot go on.
 pub fn stopped(why: impl ToString) -> SimulationError {
-    SimulationError::Federation(why.to_string())
+    SimulationError::federation(why)
 }
 
 /// Attempts that a round may have; here it has one.
@@ -130,12 +130,6 @@ impl<V: Vectors> Party<V> {
         };
         self.carry_out(outputs, &mut replies)?;
         Ok(replies)
-    }
-
-    /// Lets a node go on that missed the end of a round: it has the state from elsewhere.
-    pub fn catch_up(&mut self, facts: Facts) {
-        self.facts = facts;
-        self.round = None;
     }
 
     /// The answer to a message of an epoch's set-up, or the message if it is none.

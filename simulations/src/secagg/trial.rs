@@ -1,8 +1,9 @@
 //! One real round in this process: every node and the aggregator with their own keys, every message
 //! as bytes, without a network. The expected share of the nodes vanishes between the grant and its
 //! upload, and the sum is checked against the vectors.
+//!
+//! It goes in steps: all nodes that have mail answer it, on several threads; then the aggregator takes the answers.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -16,8 +17,9 @@ use tributary_secagg::{
 };
 
 use super::page::{bytes, seconds};
-use super::party::{Facts, Party, Reply, Result, Vectors, state_of, stopped};
+use super::party::{Party, Reply, Result, Vectors, state_of, stopped};
 use super::{Settings, thresholds};
+use crate::parallel;
 
 /// What a round came to.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -70,7 +72,6 @@ pub fn run(
     let opened = ServerRound::open(&world.server, &facts, world.view.clone(), cohort);
     let (round, out) = opened.map_err(stopped)?;
     let mut machine = Machine::Round(Box::new(round));
-    world.vanish_at_grant = true;
     world.settle(&mut machine, out)?;
     let round = started.elapsed().as_secs_f64();
     let (sum, survivors) = world.opened.take().ok_or_else(|| stopped("no sum was opened"))?;
@@ -126,6 +127,9 @@ fn expected(nodes: &NodeSet, view: &RoundView) -> Lanes {
     sum.reduced(view.lane_bits)
 }
 
+/// Frames that wait for a node.
+type Mail = Vec<Arc<Vec<u8>>>;
+
 enum Machine {
     Epoch(Box<ServerEpoch>),
     Round(Box<ServerRound>),
@@ -139,8 +143,8 @@ struct World {
     limits: Limits,
     /// Nodes that will vanish, or have.
     gone: NodeSet,
-    vanish_at_grant: bool,
     vanished: bool,
+    threads: NonZeroUsize,
     /// Bytes from and to all nodes.
     traffic: (u64, u64),
     aggregator: f64,
@@ -151,18 +155,12 @@ impl World {
     fn new(settings: &Settings, threads: NonZeroUsize) -> Result<Self> {
         let thresholds = thresholds(settings)?;
         let n = settings.nodes;
-        let identity = |number: u16| Identity::generate().map(|key| (number, Arc::new(key)));
-        let keys = (0..=n).map(identity).collect::<std::result::Result<Vec<_>, _>>();
-        let keys = keys.map_err(stopped)?;
-        let key_of = |number: usize| keys.get(number).map(|(_, key)| key.clone());
-        let aggregator = key_of(usize::from(n)).ok_or_else(|| stopped("no key"))?;
-        let members = keys.iter().take(usize::from(n)).map(|(_, key)| key.verifying_key());
-        let roster = Roster::new(
-            hash("trial", &[]),
-            members.collect(),
-            aggregator.verifying_key(),
-            thresholds,
-        );
+        let identity = || Identity::generate().map(Arc::new).map_err(stopped);
+        let keys = (0..n).map(|_| identity()).collect::<Result<Vec<_>>>()?;
+        let (members, aggregator) =
+            (keys.iter().map(|key| key.verifying_key()).collect(), identity()?);
+        let roster =
+            Roster::new(hash("trial", &[]), members, aggregator.verifying_key(), thresholds);
         let roster = Arc::new(roster.map_err(stopped)?);
         let view = RoundView {
             round: 0,
@@ -174,15 +172,12 @@ impl World {
             params_hash: Digest::ZERO,
             previous: Digest::ZERO,
         };
-        let party = |(number, key): &(u16, Arc<Identity>)| {
-            let node = NodeIndex(*number);
+        let party = |(node, key): (NodeIndex, &Arc<Identity>)| {
             let config = NodeConfig::new(roster.clone(), node, key.clone()).map_err(stopped)?;
             let vectors = TestVector { node, view: view.clone() };
-            let mut party = Party::new(config.with_threads(threads), view.clone(), vectors)?;
-            party.catch_up(Facts::START);
-            Ok(party)
+            Party::new(config, view.clone(), vectors)
         };
-        let parties = keys.iter().take(usize::from(n)).map(party).collect::<Result<Vec<_>>>()?;
+        let parties = (0..n).map(NodeIndex).zip(&keys).map(party).collect::<Result<Vec<_>>>()?;
         let cohort = settings.cohort.unwrap_or(n);
         let most = thresholds.tolerated_dropouts(cohort);
         let count = ((f64::from(cohort) * settings.dropout + 1e-9) as u16).min(most);
@@ -196,8 +191,8 @@ impl World {
             cohort,
             limits: Limits::for_members(n),
             gone: NodeSet::of(n, (0..count).map(place)),
-            vanish_at_grant: false,
             vanished: false,
+            threads,
             traffic: (0, 0),
             aggregator: 0.0,
             opened: None,
@@ -205,72 +200,85 @@ impl World {
     }
 
     /// Carries messages until nobody has any to say.
-    fn settle(&mut self, machine: &mut Machine, out: Vec<ServerOutput>) -> Result<()> {
-        let mut queue: VecDeque<ServerOutput> = out.into();
-        while let Some(output) = queue.pop_front() {
-            match output {
-                ServerOutput::Send(node, message) => {
-                    let to = NodeSet::of(self.server_size(), [node]);
-                    queue.extend(self.deliver(machine, &to, &message)?);
-                }
-                ServerOutput::SendAll(nodes, message) => {
-                    queue.extend(self.deliver(machine, &nodes, &message)?);
-                }
-                ServerOutput::Opened { sum, survivors, sum_root } => {
-                    self.opened = Some((sum.unpack(), survivors));
-                    if let Machine::Round(round) = machine {
-                        queue.extend(round.provide_state(state_of(&sum_root)));
+    fn settle(&mut self, machine: &mut Machine, mut out: Vec<ServerOutput>) -> Result<()> {
+        while !out.is_empty() {
+            let (mut mail, had_vanished) = (vec![Vec::new(); self.parties.len()], self.vanished);
+            for output in std::mem::take(&mut out) {
+                match output {
+                    ServerOutput::Send(node, message) => self.post(&mut mail, [node], &message),
+                    ServerOutput::SendAll(nodes, message) => {
+                        self.post(&mut mail, nodes.iter(), &message)
+                    }
+                    ServerOutput::Opened { sum, survivors, sum_root } => {
+                        self.opened = Some((sum.unpack(), survivors));
+                        if let Machine::Round(round) = machine {
+                            out.extend(round.provide_state(state_of(&sum_root)));
+                        }
+                    }
+                    ServerOutput::Certified(_) => {}
+                    ServerOutput::Aborted(abort) => return Err(stopped(abort)),
+                    ServerOutput::Evicted { node, why, .. } => {
+                        return Err(stopped(format!("node {node}: {why}")));
                     }
                 }
-                ServerOutput::Certified(_) => {}
-                ServerOutput::Aborted(abort) => return Err(stopped(abort)),
-                ServerOutput::Evicted { node, why, .. } => {
-                    return Err(stopped(format!("node {node}: {why}")));
+            }
+            for (node, replies) in self.answers(mail) {
+                for reply in replies? {
+                    match reply {
+                        Reply::Message(message) => {
+                            out.extend(self.hand_in(machine, node, &message)?)
+                        }
+                        Reply::Upload(upload) => {
+                            for message in upload {
+                                out.extend(self.hand_in(machine, node, &message)?);
+                            }
+                        }
+                    }
                 }
+            }
+            if let (Machine::Round(round), true) = (&mut *machine, self.vanished && !had_vanished) {
+                out.extend(self.gone.iter().flat_map(|node| round.drop_node(node)));
             }
         }
         Ok(())
     }
 
-    fn server_size(&self) -> u16 {
-        self.gone.roster_size()
+    /// Puts a message into the mail of nodes. The grant is the last that those get who vanish.
+    fn post(
+        &mut self,
+        mail: &mut [Mail],
+        nodes: impl IntoIterator<Item = NodeIndex>,
+        message: &ServerMessage,
+    ) {
+        let frame = Arc::new(message.encode());
+        for node in nodes {
+            let own = mail.get_mut(usize::from(node.0));
+            if let Some(own) = own.filter(|_| !(self.vanished && self.gone.contains(node))) {
+                self.traffic.1 += frame.len() as u64;
+                own.push(frame.clone());
+            }
+        }
+        self.vanished |= message.kind() == Kind::UploadGrant;
     }
 
-    /// A message to nodes, and what the aggregator makes of their answers.
-    fn deliver(
-        &mut self,
-        machine: &mut Machine,
-        nodes: &NodeSet,
-        message: &ServerMessage,
-    ) -> Result<Vec<ServerOutput>> {
-        let frame = message.encode();
-        let mut out = Vec::new();
-        for node in nodes.iter() {
-            if self.vanished && self.gone.contains(node) {
-                continue;
+    /// What each node that has mail says to it.
+    fn answers(&mut self, mail: Vec<Mail>) -> Vec<(NodeIndex, Result<Vec<Reply>>)> {
+        let limits = &self.limits;
+        let answer = |party: &mut Party<TestVector>, mail: Mail| {
+            let mut replies = Vec::new();
+            for frame in mail {
+                replies
+                    .extend(party.handle(ServerMessage::decode(&frame, limits).map_err(stopped)?)?);
             }
-            self.traffic.1 += frame.len() as u64;
-            let message = ServerMessage::decode(&frame, &self.limits).map_err(stopped)?;
-            let Some(party) = self.parties.get_mut(usize::from(node.0)) else { continue };
-            for reply in party.handle(message)? {
-                match reply {
-                    Reply::Message(message) => out.extend(self.hand_in(machine, node, &message)?),
-                    Reply::Upload(upload) => {
-                        for message in upload {
-                            out.extend(self.hand_in(machine, node, &message)?);
-                        }
-                    }
-                }
-            }
-        }
-        if self.vanish_at_grant && message.kind() == Kind::UploadGrant {
-            self.vanished = true;
-            let Machine::Round(round) = machine else { return Ok(out) };
-            for node in self.gone.iter() {
-                out.extend(round.drop_node(node));
-            }
-        }
-        Ok(out)
+            Ok(replies)
+        };
+        let busy = self.parties.iter_mut().zip(mail).filter(|(_, mail)| !mail.is_empty());
+        parallel::map(
+            self.threads,
+            busy,
+            |(party, mail)| (party.vectors.node, answer(party, mail)),
+            |_| (),
+        )
     }
 
     fn hand_in(

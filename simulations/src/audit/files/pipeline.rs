@@ -48,7 +48,6 @@ fn vector(
     operation: &OperationPlan,
     work: &Work,
 ) -> Result<Vec<i64>, SimulationError> {
-    let unreadable = |e: tributary_training::DataError| SimulationError::Data(e.to_string());
     let mapping = Some(call.mapping).filter(|mapping| !mapping.is_empty());
     let records = Records::new(call.file.to_owned(), Source::default(), mapping);
     let (records, key) = (records.map_err(SimulationError::Data)?, call.seed.key());
@@ -57,12 +56,12 @@ fn vector(
             let grid = call.task.release().grid();
             let grid = grid.ok_or_else(|| SimulationError::Data("no question".to_owned()))?;
             let mut rng = SecretRng::danger_deterministic(key);
-            let counted = records.count(question, &[], grid, &mut rng).map_err(unreadable)?;
+            let counted = records.count(question, &[], grid, &mut rng)?;
             audit::answer(operation, &counted.sums, call.noise, key)
         }
         Work::Round { job, state } => {
             let spec = job.spec();
-            let (data, _) = records.load(&spec.data, &Assets::none()).map_err(unreadable)?;
+            let (data, _) = records.load(&spec.data, &Assets::none())?;
             let mut trainer = ReferenceTrainer::new(&spec.model, spec.data.input_width(), 1);
             let noise = operation.release().map(|_| call.noise);
             audit::vector_of((job, 0), operation, &data, &mut trainer, state, noise, key)
@@ -95,7 +94,7 @@ impl FilePipeline for Broken {
             }
             Mutant::HalfSigma => {
                 let half = DiscreteGaussian::new(call.noise.sigma() / 2.0);
-                let half = half.map_err(|e| SimulationError::Settings(e.to_string()))?;
+                let half = half.map_err(SimulationError::settings)?;
                 vector(&FileCall { noise: &half, ..*call }, operation, work)
             }
             _ => vector(call, operation, work),

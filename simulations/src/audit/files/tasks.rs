@@ -113,8 +113,9 @@ impl Task {
         work: Work,
     ) -> Result<Self, SimulationError> {
         let release = operation.release().cloned();
-        let release = release.ok_or_else(|| settings(&"a release without noise"))?;
-        let noise = release.sampler().map_err(|e| settings(&e))?;
+        let release =
+            release.ok_or_else(|| SimulationError::settings("a release without noise"))?;
+        let noise = release.sampler().map_err(SimulationError::settings)?;
         Ok(Self { name, persons, operation, work, noise, release })
     }
 
@@ -163,12 +164,12 @@ fn question(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationErro
     let person = persons.then(|| Person { column: "who".to_owned(), records: RECORDS });
     let options = Options { noise_multiplier: 4.0, person, ..Options::default() };
     let asked = Question::parse(sql).and_then(|question| question.ask(&schema, &options));
-    let question = asked.map_err(|e| settings(&e))?;
+    let question = asked.map_err(SimulationError::settings)?;
     let agencies = AGENCIES.map(str::to_owned);
     let spec = JobSpec::question(question.clone(), "visits", &agencies, 1e-6);
-    let spec = spec.map_err(|e| settings(&e))?;
-    let plan =
-        Plan::expected(&spec, &[DECLARED; AGENCIES.len()], false).map_err(|e| settings(&e))?;
+    let spec = spec.map_err(SimulationError::settings)?;
+    let plan = Plan::expected(&spec, &[DECLARED; AGENCIES.len()], false)
+        .map_err(SimulationError::settings)?;
     Task::new(name.to_owned(), persons, plan.main().clone(), Work::Question(Box::new(question)))
 }
 
@@ -185,7 +186,7 @@ fn rounds(
             .replace("mode = \"record\"", "mode = \"person\"")
             .replace("[data]\n", "[data]\nperson_column = \"who\"\n"),
     };
-    let spec = JobSpec::from_toml(&text).map_err(|e| settings(&e))?;
+    let spec = JobSpec::from_toml(&text).map_err(SimulationError::settings)?;
     let entry = |(at, agency): (usize, &String)| RosterEntry {
         agency: agency.clone(),
         signing_key: format!("{:064x}", at + 1),
@@ -199,14 +200,12 @@ fn rounds(
         nonce: "00".to_owned(),
         start: None,
     });
-    let job = job.map_err(|e| settings(&e))?;
+    let job = job.map_err(SimulationError::settings)?;
     let spec = job.spec();
     let mapping = Some(mapping).filter(|mapping| !mapping.is_empty());
     let records = Records::new(file.to_owned(), Source::default(), mapping);
     let records = records.map_err(SimulationError::Data)?;
-    let (data, _) = records
-        .load(&spec.data, &Assets::none())
-        .map_err(|e| SimulationError::Data(e.to_string()))?;
+    let (data, _) = records.load(&spec.data, &Assets::none())?;
     let mut trainer = ReferenceTrainer::new(&spec.model, spec.data.input_width(), 1);
     let mut state = job.initial_state();
     while let Some(planned) = job.plan().next(&state) {
@@ -228,11 +227,7 @@ fn rounds(
             let made = exact.from_lanes(&made.map_err(SimulationError::Trainer)?);
             sum.iter_mut().zip(made).for_each(|(sum, value)| *sum += value);
         }
-        state = job.apply(&state, &sum, AGENCIES.len()).map_err(|e| settings(&e))?;
+        state = job.apply(&state, &sum, AGENCIES.len()).map_err(SimulationError::settings)?;
     }
     Ok(())
-}
-
-fn settings(problem: &dyn std::fmt::Display) -> SimulationError {
-    SimulationError::Settings(problem.to_string())
 }

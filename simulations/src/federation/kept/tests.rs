@@ -6,7 +6,7 @@ use tributary_job::spec::{LocalSpec, PrivacyMode};
 
 use super::*;
 use crate::evidence::Evidence;
-use crate::federation::run_kept;
+use crate::federation::run_watched;
 use crate::scenario::{Fault, Scenario};
 use crate::trainers::TrainerKind;
 
@@ -47,7 +47,8 @@ fn run(
     kept.pace = (Duration::ZERO, 0);
     let said = kept.in_words(scenario.job.training.rounds + 1);
     let mut observe = |entry: &tributary_round::RoundEntry| stop(entry.round);
-    let outcome = run_kept(&setup, &mut kept, &mut observe, &mut |_| {}).unwrap();
+    let outcome =
+        run_watched(&setup, &mut kept, &mut observe, &mut |_| {}, &mut |_, _| {}).unwrap();
     assert_eq!(outcome.round_millis.len(), outcome.evidence.sums.len());
     (outcome.evidence, said)
 }

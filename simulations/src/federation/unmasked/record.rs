@@ -59,7 +59,7 @@ impl Record {
     }
 
     fn append(&mut self, kind: &str, body: &impl Serialize) -> Result<(), SimulationError> {
-        let refuse = |e: serde_json::Error| SimulationError::Federation(e.to_string());
+        let refuse = SimulationError::federation::<serde_json::Error>;
         let body: Value = serde_json::to_value(body).map_err(refuse)?;
         let sign = |bytes: &[u8]| self.aggregator.sign(bytes);
         let entry = self.chain.append(&self.clock.node().0, kind, body, sign).map_err(refuse)?;

@@ -1,19 +1,16 @@
 //! Threads that compute one agency's vector after the other and add them up. Integers: no order changes the sum.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
-
 use tributary_dp::SecretRng;
 use tributary_engine::engine::unmasked::{self, Addend, UnmaskedJob};
 use tributary_job::{ModelState, OperationPlan};
 use tributary_secagg::Digest;
 use tributary_training::{Dataset, KeptTokenizers, Trainer};
 
+use super::super::Setup;
 use super::super::node::derive;
-use super::super::{Setup, threads};
 use super::agency::{Agency, Draws};
 use crate::error::SimulationError;
-use crate::trainers;
+use crate::{parallel, trainers};
 
 /// One agency's part in an attempt.
 pub struct Task {
@@ -50,11 +47,9 @@ impl Workers {
         let (spec, assets) = (setup.job, setup.data.assets());
         let model = (&spec.model, &spec.data);
         let count = trainers::at_once(&spec.model).get().min(spec.agencies.len());
-        let worker = |_| {
-            let trainer = trainers::make(setup.trainer, model, &assets);
-            Ok(Worker { trainer: trainer.map_err(SimulationError::Trainer)?, sums: Vec::new() })
-        };
-        (0..count).map(worker).collect::<Result<_, _>>().map(Self)
+        let trainers = (0..count).map(|_| trainers::make(setup.trainer, model, &assets));
+        let worker = |trainer| Worker { trainer, sums: Vec::new() };
+        trainers.map(|made| made.map(worker)).collect::<Result<_, _>>().map(Self)
     }
 
     /// The sums of each group, and what agencies keep for themselves. `done` hears how many are through.
@@ -65,43 +60,26 @@ impl Workers {
         tasks: &[Task],
         done: &mut dyn FnMut(usize),
     ) -> Result<(Vec<Vec<i64>>, Kept), SimulationError> {
-        let length = view.operation.vector_len as usize;
-        let next = AtomicUsize::new(0);
-        let (answers, answered) = mpsc::channel();
-        let (mut kept, mut failed) = (Vec::new(), None::<(usize, String)>);
-        std::thread::scope(|scope| {
-            for worker in self.0.iter_mut().take(tasks.len().max(1)) {
-                let (next, answers) = (&next, answers.clone());
-                scope.spawn(move || {
-                    worker.sums.resize_with(groups, Vec::new);
-                    for sum in &mut worker.sums {
-                        sum.clear();
-                        sum.resize(length, 0);
-                    }
-                    while let Some(task) = tasks.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        let kept = worker.compute(view, task);
-                        // Nobody stops listening before the last one has answered.
-                        let _ = answers.send((task.agency, kept));
-                    }
-                });
+        let busy = self.0.len().min(tasks.len().max(1));
+        let workers = &mut self.0[..busy];
+        for worker in workers.iter_mut() {
+            worker.sums.resize_with(groups, Vec::new);
+            for sum in &mut worker.sums {
+                sum.clear();
+                sum.resize(view.operation.vector_len as usize, 0);
             }
-            drop(answers);
-            for (count, (agency, answer)) in (1..).zip(answered) {
-                match answer {
-                    Ok(value) => kept.extend(value.map(|value| (agency, value))),
-                    Err(text) if failed.as_ref().is_none_or(|(first, _)| agency < *first) => {
-                        failed = Some((agency, text));
-                    }
-                    Err(_) => {}
-                }
-                done(count);
-            }
-        });
-        if let Some((agency, text)) = failed {
-            let name = &view.agencies[agency].name;
-            return Err(SimulationError::Federation(format!("{name}: {text}")));
         }
-        let mut workers = self.0.iter_mut().take(tasks.len().max(1));
+        let compute = |worker: &mut Worker, task: &Task| (task.agency, worker.compute(view, task));
+        let mut answers = parallel::map_with(workers, tasks, compute, done);
+        answers.sort_by_key(|(agency, _)| *agency);
+        let mut kept = Vec::new();
+        for (agency, answer) in answers {
+            let name = &view.agencies[agency].name;
+            let value =
+                answer.map_err(|text| SimulationError::Federation(format!("{name}: {text}")))?;
+            kept.extend(value.map(|value| (agency, value)));
+        }
+        let mut workers = workers.iter();
         let mut total = workers.next().map(|first| first.sums.clone()).unwrap_or_default();
         for worker in workers {
             for (total, sum) in total.iter_mut().zip(&worker.sums) {
@@ -150,34 +128,10 @@ pub fn load(
 ) -> Result<Vec<Dataset>, SimulationError> {
     let (names, assets) = (&setup.job.agencies, setup.data.assets());
     let _tokenizers = KeptTokenizers::begin();
-    let next = AtomicUsize::new(0);
-    let (answers, answered) = mpsc::channel();
-    let mut loaded: Vec<Option<Dataset>> = names.iter().map(|_| None).collect();
-    let mut failed = None;
-    std::thread::scope(|scope| {
-        for _ in 0..threads().get().min(names.len()) {
-            let (next, answers, assets) = (&next, answers.clone(), &assets);
-            scope.spawn(move || {
-                loop {
-                    let i = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(name) = names.get(i) else { return };
-                    let table = setup.data.train(name);
-                    let read = Dataset::load_csv(&table, &setup.job.data, assets);
-                    let _ = answers.send((i, read.map_err(|e| format!("{name}: {e}"))));
-                }
-            });
-        }
-        drop(answers);
-        for (count, (i, answer)) in (1..).zip(answered) {
-            doing(&format!("agencies read their tables: {count} of {}", names.len()));
-            match answer {
-                Ok(data) => loaded[i] = Some(data),
-                Err(text) => failed = failed.take().or(Some(text)),
-            }
-        }
-    });
-    match (failed, loaded.into_iter().collect()) {
-        (None, Some(loaded)) => Ok(loaded),
-        (failed, _) => Err(SimulationError::Data(failed.unwrap_or_default())),
-    }
+    let read = |name: &String| {
+        let read = Dataset::load_csv(&setup.data.train(name), &setup.job.data, &assets);
+        read.map_err(|e| SimulationError::Data(format!("{name}: {e}")))
+    };
+    let done = |count| doing(&format!("agencies read their tables: {count} of {}", names.len()));
+    parallel::map(parallel::cores(), names, read, done).into_iter().collect()
 }

@@ -13,7 +13,7 @@ use tributary_secagg::{
 };
 
 /// The least survivors asked for where the cohort allows it.
-const FLOOR: u16 = 5;
+pub const FLOOR: u16 = 5;
 
 /// How many nodes sum what.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]

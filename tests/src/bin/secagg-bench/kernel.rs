@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 
 use anyhow::Result;
 use clap::Args;
-use serde::Serialize;
+use serde_json::{Value, json};
 use tributary_secagg::hash;
 use tributary_secagg::mask::{Kernel, Lane, MaskKey, Sign, apply_all_with, kernel};
 
@@ -35,19 +35,6 @@ pub struct KernelArgs {
     no_node: bool,
 }
 
-#[derive(Serialize)]
-struct Line {
-    bench: &'static str,
-    kernel: &'static str,
-    in_use: bool,
-    bits: usize,
-    d: usize,
-    masks: u16,
-    ns_per_parameter_and_mask: f64,
-    gb_per_s: f64,
-    repetitions: usize,
-}
-
 /// Runs the sub-command.
 ///
 /// # Errors
@@ -75,7 +62,7 @@ pub fn masks(count: u16) -> Vec<(MaskKey, Sign)> {
     (0..count).map(|number| (key(number), sign(number))).collect()
 }
 
-fn measure<L: Lane>(which: Kernel, args: &KernelArgs) -> Line {
+fn measure<L: Lane>(which: Kernel, args: &KernelArgs) -> Value {
     let masks = masks(args.masks);
     let mut lanes = vec![L::default(); args.dim];
     let mut once = || {
@@ -85,15 +72,15 @@ fn measure<L: Lane>(which: Kernel, args: &KernelArgs) -> Line {
     once();
     let times: Vec<f64> = (0..REPETITIONS).map(|_| once()).collect();
     let per = output::median(&times) / (args.dim.max(1) * masks.len().max(1)) as f64;
-    Line {
-        bench: "mask",
-        kernel: which.name(),
-        in_use: which == kernel(),
-        bits: L::BYTES * 8,
-        d: args.dim,
-        masks: args.masks,
-        ns_per_parameter_and_mask: per * 1e9,
-        gb_per_s: L::BYTES as f64 / per / 1e9,
-        repetitions: REPETITIONS,
-    }
+    json!({
+        "bench": "mask",
+        "kernel": which.name(),
+        "in_use": which == kernel(),
+        "bits": L::BYTES * 8,
+        "d": args.dim,
+        "masks": args.masks,
+        "ns_per_parameter_and_mask": per * 1e9,
+        "gb_per_s": L::BYTES as f64 / per / 1e9,
+        "repetitions": REPETITIONS,
+    })
 }

@@ -6,7 +6,7 @@ use std::num::NonZeroUsize;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use serde::Serialize;
+use serde_json::json;
 use tributary_dp::{SecretRng, quantise, to_lanes, to_narrow_lanes};
 use tributary_secagg::mask::{MaskKey, Sign, apply_all};
 use tributary_secagg::{Digest, LaneBits, Lanes, VectorKind, vector_root};
@@ -29,24 +29,6 @@ pub struct NodeArgs {
     /// Bits of a lane.
     #[arg(long, default_value_t = 26)]
     pub bits: u8,
-}
-
-#[derive(Serialize)]
-struct Line {
-    bench: &'static str,
-    d: u32,
-    masks: u16,
-    self_mask: bool,
-    bits: u8,
-    threads: usize,
-    quantise_s: f64,
-    mask_s: f64,
-    hash_s: f64,
-    hash_is: &'static str,
-    total_s: f64,
-    total_is: &'static str,
-    with_hash_s: f64,
-    repetitions: usize,
 }
 
 /// Seconds of one repetition.
@@ -77,22 +59,22 @@ pub fn run(args: &NodeArgs) -> Result<()> {
     let of = |pick: &dyn Fn(&Times) -> f64| -> f64 {
         output::median(&times.iter().map(pick).collect::<Vec<_>>())
     };
-    output::print(&Line {
-        bench: "node",
-        d: args.dim,
-        masks: args.masks,
-        self_mask: true,
-        bits: args.bits,
-        threads: 1,
-        quantise_s: of(&|t| t.quantise),
-        mask_s: of(&|t| t.mask),
-        hash_s: of(&|t| t.hash),
-        hash_is: "pack+sha256",
-        total_s: of(&|t| t.quantise + t.mask),
-        total_is: "quantise+mask",
-        with_hash_s: of(&|t| t.quantise + t.mask + t.hash),
-        repetitions: REPETITIONS,
-    })
+    output::print(&json!({
+        "bench": "node",
+        "d": args.dim,
+        "masks": args.masks,
+        "self_mask": true,
+        "bits": args.bits,
+        "threads": 1,
+        "quantise_s": of(&|t| t.quantise),
+        "mask_s": of(&|t| t.mask),
+        "hash_s": of(&|t| t.hash),
+        "hash_is": "pack+sha256",
+        "total_s": of(&|t| t.quantise + t.mask),
+        "total_is": "quantise+mask",
+        "with_hash_s": of(&|t| t.quantise + t.mask + t.hash),
+        "repetitions": REPETITIONS,
+    }))
 }
 
 /// The steps of `contribution/mod.rs` for a sum without noise, which other systems do not add, and of an upload.

@@ -1,9 +1,8 @@
-//! What this process and this thread have used: memory at its highest, processor time.
+//! What this process has used: memory at its highest, processor time.
 
 use std::ops::{AddAssign, Sub};
 
 use nix::sys::resource::{UsageWho, getrusage};
-use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
 /// Processor time, seconds.
@@ -46,12 +45,6 @@ impl AddAssign for Cpu {
         self.user += other.user;
         self.system += other.system;
     }
-}
-
-/// Processor time of this thread, seconds; zero where the system does not say.
-pub fn thread_cpu_s() -> f64 {
-    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)
-        .map_or(0.0, |time| time.tv_sec() as f64 + time.tv_nsec() as f64 / 1e9)
 }
 
 /// The most memory this process has had resident, bytes (`VmHWM`); `None` off Linux.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use serde::Serialize;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
@@ -32,45 +32,6 @@ use crate::usage::{Cpu, peak_rss_bytes};
 const WAITING: usize = 16;
 /// Processes that compute on few cores answer late; that is no fault of theirs.
 const PATIENCE: Duration = Duration::from_secs(600);
-
-#[derive(Serialize)]
-struct Line {
-    bench: &'static str,
-    nodes: u16,
-    dim: u32,
-    bits: u8,
-    uploads: usize,
-    threads: usize,
-    quorum: u16,
-    round_s: Spread,
-    rounds_s: Vec<f64>,
-    wall_s_per_round: f64,
-    phases: BTreeMap<&'static str, f64>,
-    /// Time inside the aggregator's machine, of `round_s`.
-    machine_s: f64,
-    setup_s: f64,
-    peak_rss_bytes: Option<u64>,
-    node_peak_rss_bytes: Option<u64>,
-    model_bytes: u64,
-    bytes_up_per_parameter: f64,
-    bytes_down_per_parameter: f64,
-    control_bytes_up_per_node: f64,
-    control_bytes_down_per_node: f64,
-    bytes_are: &'static str,
-    cpu_s_per_round: CpuLine,
-    transport: &'static str,
-    processes: u32,
-    max_abs_error: f64,
-    quantisation_step: f64,
-    within_step: bool,
-    exact: bool,
-}
-
-#[derive(Serialize)]
-struct CpuLine {
-    aggregator: Cpu,
-    all_nodes: Cpu,
-}
 
 /// Runs the aggregator of a run and prints its line.
 ///
@@ -125,7 +86,7 @@ async fn listen(
     Ok(server)
 }
 
-fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Result<Line> {
+fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Result<Value> {
     let size = federation.size.clone();
     let quorum = federation.roster.thresholds.quorum;
     hub.gather(size.nodes)?;
@@ -149,7 +110,7 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
         output::median(&rounds.iter().map(pick).collect::<Vec<_>>())
     };
     let names = warm_up.phases.keys();
-    let phases = names
+    let phases: BTreeMap<_, _> = names
         .map(|name| (*name, median(&|round| round.phases.get(name).copied().unwrap_or(0.0))))
         .collect();
     let node_rounds = f64::from(size.nodes) * counted as f64;
@@ -159,34 +120,35 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
     let (up, down) = (runner.hub.up.since(up), runner.hub.down.since(down));
     let max_abs_error = rounds.iter().map(|round| round.error).fold(0.0, f64::max);
     let quantisation_step = runner.step();
-    Ok(Line {
-        bench: "round",
-        nodes: size.nodes,
-        dim: size.dim,
-        bits: size.bits,
-        uploads: plan.uploads.get(),
-        threads: plan.threads.get(),
-        quorum,
-        round_s: Spread::of(&rounds_s),
-        rounds_s,
-        wall_s_per_round: wall / counted as f64,
-        phases,
-        machine_s: median(&|round| round.machine_s),
-        setup_s,
-        peak_rss_bytes: peak_rss_bytes(),
-        node_peak_rss_bytes: rounds.iter().filter_map(|round| round.node_peak_rss_bytes).max(),
-        model_bytes: 4 * u64::from(size.dim),
-        bytes_up_per_parameter: per_parameter(up),
-        bytes_down_per_parameter: per_parameter(down),
-        control_bytes_up_per_node: control(up),
-        control_bytes_down_per_node: control(down),
-        bytes_are: "frames of the protocol, without envelope, HTTP/2 and TLS",
-        cpu_s_per_round: CpuLine { aggregator, all_nodes: all_nodes.per(counted) },
-        transport: "mtls-loopback",
-        processes: u32::from(size.nodes) + 1,
-        max_abs_error,
-        quantisation_step,
-        within_step: max_abs_error < quantisation_step,
-        exact: rounds.iter().all(|round| round.exact),
-    })
+    Ok(json!({
+        "bench": "round",
+        "nodes": size.nodes,
+        "dim": size.dim,
+        "bits": size.bits,
+        "uploads": plan.uploads.get(),
+        "threads": plan.threads.get(),
+        "quorum": quorum,
+        "round_s": Spread::of(&rounds_s),
+        "rounds_s": rounds_s,
+        "wall_s_per_round": wall / counted as f64,
+        "phases": phases,
+        // Time inside the aggregator's machine, of `round_s`.
+        "machine_s": median(&|round| round.machine_s),
+        "setup_s": setup_s,
+        "peak_rss_bytes": peak_rss_bytes(),
+        "node_peak_rss_bytes": rounds.iter().filter_map(|round| round.node_peak_rss_bytes).max(),
+        "model_bytes": 4 * u64::from(size.dim),
+        "bytes_up_per_parameter": per_parameter(up),
+        "bytes_down_per_parameter": per_parameter(down),
+        "control_bytes_up_per_node": control(up),
+        "control_bytes_down_per_node": control(down),
+        "bytes_are": "frames of the protocol, without envelope, HTTP/2 and TLS",
+        "cpu_s_per_round": {"aggregator": aggregator, "all_nodes": all_nodes.per(counted)},
+        "transport": "mtls-loopback",
+        "processes": u32::from(size.nodes) + 1,
+        "max_abs_error": max_abs_error,
+        "quantisation_step": quantisation_step,
+        "within_step": max_abs_error < quantisation_step,
+        "exact": rounds.iter().all(|round| round.exact),
+    }))
 }

@@ -1,0 +1,56 @@
+//! `virtual`: the round of `simulate secagg`, with many nodes inside this process and without a network.
+
+use std::num::NonZeroUsize;
+
+use anyhow::Result;
+use clap::Args;
+use serde_json::json;
+use tributary_simulations::secagg::{Settings, trial};
+
+use crate::federation::{FLOOR, Size};
+use crate::output;
+use crate::usage::peak_rss_bytes;
+
+/// Options of `virtual`.
+#[derive(Args)]
+pub struct VirtualArgs {
+    #[command(flatten)]
+    size: Size,
+    /// Share of the nodes that vanish after the grant.
+    #[arg(long, default_value_t = 0.05)]
+    dropout: f64,
+    /// Share of the nodes that may be corrupt.
+    #[arg(long, default_value_t = 0.1)]
+    gamma: f64,
+    /// Threads that work on nodes, and those of the aggregator's machine.
+    #[arg(long, default_value = "2")]
+    threads: NonZeroUsize,
+}
+
+/// Runs the sub-command.
+///
+/// # Errors
+/// If there are no thresholds for it, or a machine refuses something.
+pub fn run(args: &VirtualArgs) -> Result<()> {
+    let VirtualArgs { size: Size { nodes, dim, bits }, dropout, gamma, threads } = *args;
+    let settings = Settings {
+        nodes,
+        dim,
+        dropout,
+        corrupt: gamma,
+        min_survivors: FLOOR.min(nodes),
+        bits,
+        max_value: None,
+        shamir_t: None,
+        cohort: None,
+    };
+    let trial = trial::run(&settings, threads, &mut |step| eprintln!("virtual: {step}"))?;
+    output::print(&json!({
+        "bench": "virtual", "nodes": nodes, "dim": dim, "bits": bits,
+        "dropout": dropout, "gamma": gamma, "threads": threads,
+        "vanished": trial.vanished, "exact": trial.exact,
+        "setup_s": trial.key_agreement, "round_s": trial.round, "server_s": trial.aggregator,
+        "bytes_up_per_node": trial.sent, "bytes_down_per_node": trial.received,
+        "peak_rss_bytes": peak_rss_bytes(),
+    }))
+}
