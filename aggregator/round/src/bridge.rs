@@ -102,9 +102,7 @@ impl Bridge {
     /// What a node said when it connected, as the coordinator wants it.
     pub fn resume(&self, hello: &Hello) -> Resume {
         match hello.resume.iter().chain(&hello.other_jobs).find(|r| r.job == self.job) {
-            Some(r) => {
-                Resume { completed: Some(r.next_round), epoch: r.epoch, upload: r.upload }
-            }
+            Some(r) => Resume { completed: Some(r.next_round), epoch: r.epoch, upload: r.upload },
             None => Resume::default(),
         }
     }

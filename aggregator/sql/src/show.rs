@@ -202,8 +202,8 @@ fn decimals(width: f64) -> usize {
     }
 }
 
-/// A figure and its interval.
-fn in_words(figure: &Figure) -> (String, String) {
+/// A figure and its interval, which may be empty.
+pub fn in_words(figure: &Figure) -> (String, String) {
     match *figure {
         Figure { value: None, within: Some((_, high)) } => {
             (format!("fewer than {}", thousands(high)), String::new())
@@ -232,7 +232,8 @@ fn is_text(label: &Label) -> bool {
     matches!(label, Label::Text(_) | Label::Truth(_))
 }
 
-fn label_in_words(label: &Label) -> String {
+/// What people call a group.
+pub fn label_in_words(label: &Label) -> String {
     match label {
         Label::Text(text) => text.clone(),
         Label::Truth(truth) => truth.to_string(),

@@ -5,8 +5,10 @@
 //! know: jobs, stores, connections, and who may see what.
 
 mod boxes;
+pub mod chart;
 mod description;
 pub mod forms;
+mod glance;
 pub mod groups;
 pub mod levels;
 mod page;
@@ -17,6 +19,7 @@ mod text;
 
 pub use boxes::{boxes, one_of};
 pub use description::{Section, Table, in_lines};
+pub use glance::{Step, Tile, Tone, badge, progress, steps, tiles};
 pub use page::{Page, Reload, STYLE_PATH, Visitor};
 pub use table::{Column, facts, scrolling, table, whole};
 pub use text::{Text, literal};

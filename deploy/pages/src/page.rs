@@ -67,7 +67,7 @@ impl Page<'_> {
                 body {
                     a.skip href="#main" { "Skip to the content" }
                     header.site {
-                        p.name { (self.site) }
+                        p.name { a href="/" { (self.site) } }
                         (self.way_around())
                         @if let Some(visitor) = &self.visitor { (visitor.render()) }
                     }

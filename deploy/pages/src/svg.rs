@@ -60,12 +60,30 @@ pub struct Svg {
     body: String,
     width: f64,
     height: f64,
+    /// Around a drawing that is a file of its own.
+    margin: f64,
 }
 
 impl Svg {
     /// An empty drawing of so many units.
     pub fn new(width: f64, height: f64) -> Self {
-        Self { body: String::new(), width, height }
+        Self { body: String::new(), width, height, margin: 0.0 }
+    }
+
+    /// The same, as high as it has turned out to be.
+    #[must_use]
+    pub fn with_height(self, height: f64) -> Self {
+        Self { height, ..self }
+    }
+
+    /// The same on a sheet of the class `paper` with this margin, for a file of its own.
+    #[must_use]
+    pub fn on_paper(self, margin: f64) -> Self {
+        let mut sheet = Self { body: String::new(), margin, ..self };
+        let size = (self.width + 2.0 * margin, self.height + 2.0 * margin);
+        sheet.rect("paper", (-margin, -margin), size, 0.0, "");
+        sheet.body += &self.body;
+        sheet
     }
 
     /// A straight line.
@@ -134,8 +152,13 @@ impl Svg {
     /// The drawing, with a title and a description that are read aloud. `id` must be unique on the
     /// page.
     pub fn finish(self, id: &str, title: &str, description: &str) -> String {
+        self.finish_as("chart", id, title, description)
+    }
+
+    /// The same in an element of another class.
+    pub fn finish_as(self, class: &str, id: &str, title: &str, description: &str) -> String {
         format!(
-            r#"<div class="chart"><svg viewBox="0 0 {} {}" role="img" aria-labelledby="{id}-t {id}-d"><title id="{id}-t">{}</title><desc id="{id}-d">{}</desc>{}</svg></div>"#,
+            r#"<div class="{class}"><svg viewBox="0 0 {} {}" role="img" aria-labelledby="{id}-t {id}-d"><title id="{id}-t">{}</title><desc id="{id}-d">{}</desc>{}</svg></div>"#,
             self.width,
             self.height,
             escape(title),
@@ -148,11 +171,12 @@ impl Svg {
 impl Svg {
     /// The drawing as a file of its own, with its style sheet.
     pub fn standalone(self, title: &str, description: &str, style: &str) -> String {
+        let corner = 0.0 - self.margin;
         format!(
-            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {} {}" role="img"><title>{}</title><desc>{}</desc><style>{style}</style>{}</svg>
+            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="{corner} {corner} {} {}" role="img"><title>{}</title><desc>{}</desc><style>{style}</style>{}</svg>
 "#,
-            self.width,
-            self.height,
+            self.width + 2.0 * self.margin,
+            self.height + 2.0 * self.margin,
             escape(title),
             escape(description),
             self.body.replace("><", ">\n<")

@@ -3,6 +3,7 @@
 //! The same for the command line beside the service and for calls from elsewhere. What a lineage is, and what a model
 //! inherits, is for `tributary-model` to say; nothing here decides who may use what.
 
+mod attendance;
 mod dataset;
 mod rounds;
 pub mod sources;
@@ -21,12 +22,13 @@ use tributary_value::calendar::{utc, utc_day};
 use tributary_wire::control::Traced;
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
 
+use self::attendance::{Attendance, Reading};
 use crate::operations::{self, OperationError};
 
 pub use dataset::{DatasetUses, Use, uses};
 pub use rounds::last_round;
 
-/// Lineages that are put together at a time for people elsewhere. Each reads whole records, and rounds that run
+/// Lineages that are put together at a time for people elsewhere. Each may read whole records, and rounds that run
 /// meanwhile need the machine, too.
 static TRACES: Semaphore = Semaphore::const_new(2);
 
@@ -94,7 +96,7 @@ pub async fn message(store: &Store, traced: &Traced) -> Result<String, Operation
 
 /// Where what a job would release comes from, and to whom it went.
 async fn origin(store: &Store, job: Job) -> Result<Origin, OperationError> {
-    let mut lineage = of(store, &job).await?;
+    let mut lineage = shown(store, &job).await?;
     let earlier = lineage.earlier.iter_mut().flat_map(|job| &mut job.datasets);
     let cards = lineage.datasets.iter_mut().chain(earlier).filter_map(|used| used.card.as_mut());
     cards.for_each(|card| card.columns.clear());
@@ -107,6 +109,19 @@ async fn origin(store: &Store, job: Job) -> Result<Origin, OperationError> {
 /// # Errors
 /// [`OperationError::Refused`] if the job has no certified round, or what is stored does not hold.
 pub async fn of(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
+    read(store, job, Reading::Whole).await
+}
+
+/// The same for whoever looks at it: of records that were read before, only the lines that came since are read. What is
+/// signed comes from [`of`].
+///
+/// # Errors
+/// As [`of`].
+pub async fn shown(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
+    read(store, job, Reading::New).await
+}
+
+async fn read(store: &Store, job: &Job, reading: Reading) -> Result<Lineage, OperationError> {
     let withdrawals = store.withdrawals().await?;
     let mut earlier: Vec<Job> = Vec::new();
     let mut next = job.from_job.clone();
@@ -117,9 +132,9 @@ pub async fn of(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
     }
     let mut from = None;
     for other in earlier.iter().rev() {
-        from = Some(link(store, other, &withdrawals, from).await?);
+        from = Some(link(store, other, &withdrawals, from, reading).await?);
     }
-    link(store, job, &withdrawals, from).await
+    link(store, job, &withdrawals, from, reading).await
 }
 
 /// One job of the line.
@@ -128,10 +143,13 @@ async fn link(
     job: &Job,
     withdrawals: &[StoredWithdrawal],
     from: Option<Lineage>,
+    reading: Reading,
 ) -> Result<Lineage, OperationError> {
     let planned = planned(job)?;
-    let behind = rounds::behind(store, &job.id, &planned).await?;
-    if behind.is_empty() {
+    let attendance = Attendance::of(store, &job.id, reading).await?;
+    let behind = rounds::behind(store, &job.id, &planned, attendance.last()).await?;
+    let (seen, present) = attendance.before(behind);
+    if seen == 0 {
         let problem =
             format!("job {} has no certified round yet, and so no model or answer", job.id);
         return Err(OperationError::Refused(problem));
@@ -140,8 +158,7 @@ async fn link(
     let of_this = withdrawals.iter().filter(|gone| gone.dataset == planned.spec().dataset);
     let withdrawn: BTreeMap<String, String> =
         of_this.map(|gone| (gone.agency.clone(), utc_day(gone.at))).collect();
-    let seen = behind.len() as u32;
-    Lineage::of(&planned, seen, &behind, &sources, &withdrawn, from)
+    Lineage::by_agency(&planned, seen, &present, &sources, &withdrawn, from)
         .map_err(|error| OperationError::Refused(format!("job {}: {error}", job.id)))
 }
 
@@ -153,7 +170,7 @@ pub async fn withdrawn(store: &Store, job: &Job) -> Result<Option<Lineage>, Oper
     if store.withdrawals().await?.is_empty() {
         return Ok(None);
     }
-    let lineage = of(store, job).await?;
+    let lineage = shown(store, job).await?;
     let is_marked = lineage.in_model().any(|(_, used)| used.withdrawn.is_some());
     Ok(is_marked.then_some(lineage))
 }

@@ -12,8 +12,8 @@ use crate::operations::OperationError;
 /// Lines that are read at a time by whoever looks for one.
 const LINES: u64 = 16;
 
-/// Number and survivors of each round that the job's released parameters have seen, or its answer, in order. The state
-/// is not read for it: it may have gigabytes.
+/// How many secure rounds the job's released parameters have seen, or its answer, when this is the last certified one.
+/// The state is not read for it: it may have gigabytes.
 ///
 /// # Errors
 /// From the store.
@@ -21,12 +21,10 @@ pub(super) async fn behind(
     store: &Store,
     id: &str,
     job: &Job,
-) -> Result<Vec<(u32, Vec<String>)>, OperationError> {
-    let mut rounds = certified_rounds(store, id).await?;
-    let completed = rounds.last().map_or(0, |(round, _)| round + 1);
-    let behind = job.plan().rounds_behind(completed, &evaluations(store, id, job).await?);
-    rounds.retain(|(round, _)| *round < behind);
-    Ok(rounds)
+    last: Option<u32>,
+) -> Result<u32, StoreError> {
+    let completed = last.map_or(0, |round| round + 1);
+    Ok(job.plan().rounds_behind(completed, &evaluations(store, id, job).await?))
 }
 
 /// Whether an agency's vectors are in what a job releases. Mostly the first round says so, and the others are not looked
@@ -40,8 +38,7 @@ pub(super) async fn have(
     job: &Job,
     agency: &str,
 ) -> Result<bool, OperationError> {
-    let completed = store.summed_rounds(id).await?.last().map_or(0, |round| round + 1);
-    let behind = job.plan().rounds_behind(completed, &evaluations(store, id, job).await?);
+    let behind = behind(store, id, job, store.summed_rounds(id).await?.last().copied()).await?;
     for first in (0..store.record_length(id).await?).step_by(LINES as usize) {
         for line in store.record_part(id, first..first + LINES).await? {
             match round(&line)? {
@@ -71,17 +68,8 @@ pub async fn last_round(store: &Store, id: &str) -> Result<Option<u32>, StoreErr
     Ok(None)
 }
 
-/// Number and survivors of each certified round of a job, in order.
-async fn certified_rounds(store: &Store, id: &str) -> Result<Vec<(u32, Vec<String>)>, StoreError> {
-    let mut rounds = Vec::new();
-    for line in store.record(id).await? {
-        rounds.extend(round(&line)?);
-    }
-    Ok(rounds)
-}
-
 /// A certified round in a line of the record; `None` in one about something else.
-fn round(line: &str) -> Result<Option<(u32, Vec<String>)>, StoreError> {
+pub(super) fn round(line: &str) -> Result<Option<(u32, Vec<String>)>, StoreError> {
     let corrupt = |_| StoreError::Corrupt("record.line");
     let entry: Entry = serde_json::from_str(line).map_err(corrupt)?;
     if entry.kind != KIND_ROUND {

@@ -10,6 +10,9 @@ use tributary_store::{Job, Store};
 use super::records::{Records, Verified};
 use crate::{export, operations};
 
+/// Rounds by which a job's pace is judged.
+const PACE: usize = 20;
+
 /// Figures of a job.
 #[derive(Debug, Default)]
 pub struct Figures {
@@ -24,6 +27,10 @@ pub struct Figures {
     /// What is to be said of its statistics and evaluations, in sentences: which columns have no spread that shows, and
     /// which counts may have been cut off.
     pub remarks: BTreeSet<String>,
+    /// In how many of the sums so far each agency is.
+    pub took_part: BTreeMap<String, u32>,
+    /// How long each of its last rounds has taken on average, milliseconds.
+    pub pace: Option<u64>,
 }
 
 impl Figures {
@@ -54,16 +61,24 @@ impl Figures {
                     *survivors.get(round)?,
                 ))
             };
-            (sums.iter().filter_map(remarks).flatten().collect(), spent.clone())
+            let rounds = &reader.record().rounds;
+            let mut took_part: BTreeMap<&str, u32> = BTreeMap::new();
+            for agency in rounds.iter().flat_map(|one| &one.entry.survivors) {
+                *took_part.entry(agency).or_default() += 1;
+            }
+            let last = rounds.iter().rev().take(PACE).map(|one| one.entry.millis);
+            Self {
+                spent: spent.clone(),
+                remarks: sums.iter().filter_map(remarks).flatten().collect(),
+                took_part: took_part.into_iter().map(|(name, n)| (name.to_owned(), n)).collect(),
+                pace: last.fold(0, u64::saturating_add).checked_div(rounds.len().min(PACE) as u64),
+                ..Self::default()
+            }
         };
-        let (remarks, spent) = records.with(store, (&job.id, &planned), figures).await?;
+        let by_record = records.with(store, (&job.id, &planned), figures).await?;
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
-        Ok(Self {
-            spent,
-            evaluations: planned.evaluation_points(sums),
-            remarks,
-            ..Self::planned(plan)?
-        })
+        let Self { reserved, rounds, .. } = Self::planned(plan)?;
+        Ok(Self { reserved, rounds, evaluations: planned.evaluation_points(sums), ..by_record })
     }
 
     fn planned(plan: &Plan) -> anyhow::Result<Self> {

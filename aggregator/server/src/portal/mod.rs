@@ -7,10 +7,12 @@
 pub mod access;
 mod answers;
 mod asking;
+mod charts;
 mod draft;
 mod figures;
 mod gate;
 pub mod links;
+mod overview;
 mod page_content;
 mod pages;
 mod records;

@@ -1,6 +1,8 @@
 //! The pages over a connection: who sees what, how people get in and out, and that text stays text.
 
+mod drawings;
 mod groups;
+mod overview;
 mod questions;
 mod releases;
 mod scene;
@@ -27,6 +29,8 @@ struct Site {
     store: Store,
     refused: Revocations,
     actor: Actor,
+    /// The aggregator's own.
+    key: Arc<Identity>,
     /// A question of `researcher/bob` that has its answer.
     asked: String,
     /// A study of `researcher/ada`.
@@ -58,12 +62,12 @@ impl Site {
         let settings = config.portal.as_ref().unwrap();
         let release_key = folder.path().join("release-key.pem");
         let portal =
-            Portal::new(store.clone(), key, refused.list(), &config, settings, release_key);
+            Portal::new(store.clone(), key.clone(), refused.list(), &config, settings, release_key);
         let releases = portal.releases.clone();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(Listening { listener, tls: None }.serve(portal));
-        Self { address, store, refused, actor, asked, study, releases, _folder: folder }
+        Self { address, store, refused, actor, key, asked, study, releases, _folder: folder }
     }
 
     async fn send(&self, method: &str, path: &str, cookie: &str, form: &str) -> String {

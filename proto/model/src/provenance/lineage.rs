@@ -101,6 +101,28 @@ impl Lineage {
         withdrawn: &BTreeMap<String, String>,
         from: Option<Self>,
     ) -> Result<Self, ProvenanceError> {
+        let mut present: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+        for (round, survivors) in rounds.iter().filter(|(round, _)| *round < seen) {
+            for agency in survivors {
+                present.entry(agency.as_str()).or_default().push(*round);
+            }
+        }
+        let present = present.iter().map(|(agency, rounds)| (*agency, &rounds[..])).collect();
+        Self::by_agency(job, seen, &present, sources, withdrawn, from)
+    }
+
+    /// The same where it is known of each agency in which of the rounds that were seen it was, in order.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub fn by_agency(
+        job: &Job,
+        seen: u32,
+        present: &BTreeMap<&str, &[u32]>,
+        sources: &[SignedSource],
+        withdrawn: &BTreeMap<String, String>,
+        from: Option<Self>,
+    ) -> Result<Self, ProvenanceError> {
         let (spec, manifest) = (job.spec(), job.manifest());
         let start = manifest.start.as_ref().map(|start| start.job.clone());
         if start != from.as_ref().map(|from| from.job_hash.clone()) {
@@ -111,14 +133,8 @@ impl Lineage {
             let one = Said::of(source, job)?;
             said.entry(one.statement.agency.clone()).or_default().push(one);
         }
-        let mut present: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
-        for (round, survivors) in rounds.iter().filter(|(round, _)| *round < seen) {
-            for agency in survivors {
-                present.entry(agency.as_str()).or_default().push(*round);
-            }
-        }
         let dataset = |member: &RosterEntry| {
-            let rounds = present.get(member.agency.as_str()).map(Vec::as_slice);
+            let rounds = present.get(member.agency.as_str()).copied();
             let said = said.get(&member.agency).map(Vec::as_slice);
             let (rounds, said) = (rounds.unwrap_or_default(), said.unwrap_or_default());
             let withdrawn = withdrawn.get(&member.agency).cloned();

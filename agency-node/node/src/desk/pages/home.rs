@@ -1,17 +1,24 @@
 //! `/`: how the node stands, as `agency-node status` says it: what needs attention, waits and runs, and what is spent.
 
+use std::time::{Duration, SystemTime};
+
 use axum::Extension;
-use maud::html;
-use tributary_pages::Section;
+use maud::{Markup, html};
+use tributary_pages::{Tile, Tone, badge, tiles};
+use tributary_transport::certificate;
 
 use super::{Answer, Here, at_once, in_a_page};
 use crate::commands::daemon::Daemon;
-use crate::commands::status::{Overview, this_node};
+use crate::commands::status::{DatasetState, Overview, this_node};
+use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::desk::PageContent;
 use crate::desk::gate::refused;
 use crate::disk;
 use crate::status_file::NOTHING_TO_DO;
+
+/// How long the daemon may take to renew a certificate.
+const PATIENCE: Duration = Duration::from_secs(3600);
 
 /// The page.
 pub async fn page(Extension(here): Here) -> Answer {
@@ -21,7 +28,8 @@ pub async fn page(Extension(here): Here) -> Answer {
         let config = dir.config().map_err(refused)?;
         let overview = look(dir).await;
         let main = html! {
-            (attention(&daemon, &overview))
+            @if let Ok(overview) = &overview { (numbers(overview)) }
+            (attention(&daemon, &overview, overdue(dir, &config)))
             @for section in overview.iter().flat_map(Overview::sections) { (section) }
             (this_node(dir, &config, &daemon))
         };
@@ -38,15 +46,93 @@ async fn look(dir: &DataDir) -> anyhow::Result<Overview> {
     Ok(overview)
 }
 
-/// With what the command says as a warning or an error.
-fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>) -> Section {
-    let mut all: Vec<String> = daemon.verdict().err().iter().map(|e| format!("{e:#}")).collect();
+/// Everything that waits for somebody here or keeps the node from its work, decisions first.
+fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<String>) -> Markup {
+    let requests = || overview.iter().flat_map(|found| &found.requests);
+    let mut broken: Vec<String> = daemon.verdict().err().iter().map(|e| format!("{e:#}")).collect();
+    let mut waits: Vec<String> = Vec::new();
     if let Daemon::Runs(status) = daemon {
-        all.extend(status.waits.clone().filter(|waits| waits != NOTHING_TO_DO));
+        let said = status.waits.iter().filter(|waits| *waits != NOTHING_TO_DO);
+        // The daemon names one request, which may be listed already.
+        let is_new = |said: &String| !requests().any(|request| said.ends_with(&request.why));
+        waits.extend(said.map(|said| in_a_page(said)).filter(is_new));
     }
     match overview {
-        Ok(found) => all.extend(found.clock_problem.iter().cloned().chain(found.problems())),
-        Err(problem) => all.push(format!("{problem:#}")),
+        Ok(found) => {
+            broken.extend(found.clock_problem.iter().cloned().chain(found.problems()));
+            broken.extend(found.datasets.iter().filter_map(used_up));
+            let none = "no dataset is registered: `agency-node dataset add` does it";
+            waits.extend(found.datasets.is_empty().then(|| none.to_owned()));
+        }
+        Err(problem) => broken.push(format!("{problem:#}")),
     }
-    Section::new("What needs attention").say_all(all.is_empty().then_some("Nothing.")).list(all)
+    broken.extend(more);
+    let request = |for_steward: bool, word: &'static str| {
+        requests().filter(move |request| request.for_steward == for_steward).map(move |request| {
+            html! {
+                (badge(if for_steward { Tone::Waits } else { Tone::Plain }, word))
+                a href={ "/requests/" (request.job) } { (request) }
+                p.note { (request.why) }
+            }
+        })
+    };
+    let line = |tone, word, text: &String| html! { (badge(tone, word)) span.text { (text) } };
+    let all: Vec<Markup> = request(true, "to decide")
+        .chain(broken.iter().map(|text| line(Tone::Bad, "problem", text)))
+        .chain(request(false, "waits"))
+        .chain(waits.iter().map(|text| line(Tone::Plain, "waits", text)))
+        .collect();
+    html! {
+        section.attention[!all.is_empty()] {
+            h2 { "What needs attention" }
+            @if all.is_empty() { p { "Nothing." } } @else { ul.items { @for one in &all { li { (one) } } } }
+        }
+    }
+}
+
+/// That a dataset on offer has no budget for anything more.
+fn used_up(dataset: &DatasetState) -> Option<String> {
+    let is_offered = dataset.retired.is_none() && dataset.withdrawn.is_none();
+    let budget = dataset.budget.as_ref().filter(|budget| is_offered && !budget.unprotected)?;
+    (budget.left <= 0.0).then(|| {
+        format!(
+            "dataset {}: its budget is used up or reserved, and new jobs are refused",
+            dataset.row.name
+        )
+    })
+}
+
+/// That the node's certificate should have been renewed by now.
+fn overdue(dir: &DataDir, config: &Config) -> Option<String> {
+    let credentials = dir.credentials(config).ok()?;
+    let late = SystemTime::now().duration_since(credentials.renewal_due().ok()?).ok()?;
+    let end = certificate::utc(credentials.not_after().ok()?);
+    let cure = match config.tls {
+        Some(_) => "the agency's own authority has to renew it",
+        None => "its renewal is overdue, and the daemon's log says why",
+    };
+    (late > PATIENCE).then(|| format!("the node's certificate holds until {end}; {cure}"))
+}
+
+fn numbers(overview: &Overview) -> Markup {
+    let tile = |number: String, words: &str, address: &str| Tile {
+        number,
+        words: words.to_owned(),
+        address: address.to_owned(),
+    };
+    let to_decide = overview.requests.iter().filter(|request| request.for_steward).count();
+    let running = overview.jobs.len() + overview.questions.len();
+    let mut all = vec![
+        tile(to_decide.to_string(), "to decide", "/requests"),
+        tile(running.to_string(), "running here", "/requests"),
+    ];
+    let budgets = overview.datasets.iter().filter_map(|dataset| {
+        let budget = dataset.budget.as_ref().filter(|budget| !budget.unprotected)?;
+        Some((budget.share, &dataset.row.name))
+    });
+    all.extend(budgets.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(share, name)| {
+        let words = format!("of the budget of {name} is spent or reserved");
+        tile(format!("{:.0} %", (share * 100.0).ceil()), &words, "/budget")
+    }));
+    tiles(&all)
 }

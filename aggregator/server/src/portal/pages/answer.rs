@@ -7,13 +7,10 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use maud::{Markup, html};
-use tributary_job::query::Answer;
-use tributary_sql::show;
 use tributary_store::{Job, JobState};
 
-use super::Here;
 use super::job::Choice;
-use super::question::cells;
+use super::{Here, drawn, offer};
 use crate::portal::Portal;
 use crate::portal::answers::{Given, give, question};
 use crate::portal::gate::Visitor;
@@ -24,10 +21,6 @@ use crate::{arrange, operations, unix_now};
 
 /// What the button says that leads to asking once more.
 pub const AGAIN: &str = "Ask again, at the full cost";
-
-/// The answer as files: the last part of the address.
-const CSV: &str = "answer.csv";
-const JSON: &str = "answer.json";
 
 /// The page; it is read again by itself until there is an answer, or nobody will give one.
 ///
@@ -47,7 +40,10 @@ pub async fn page(
     let (main, button) = match &ended {
         Ok(Some(Ended::Done)) => (shown(&portal, &visitor, job).await?, Some(AGAIN)),
         Ok(Some(ended)) => (without(ended), Some("Ask the others")),
-        Ok(None) => (waiting(&status, since), None),
+        Ok(None) => {
+            let offer = offer::while_waiting(&portal, &visitor, &spec, &status).await?;
+            (html! { (waiting(&status, since)) (offer) }, None)
+        }
         Err(error) => (html! { p.problem { (error.to_string()) "." } }, Some("Ask again")),
     };
     let main = html! {
@@ -64,7 +60,7 @@ pub async fn page(
     Ok(PageContent { reload, ..PageContent::new("Question and answer", main) })
 }
 
-/// The answer for programs.
+/// The answer for programs, or a figure of it as a picture.
 ///
 /// # Errors
 /// As [`page`], and where there is no answer yet.
@@ -77,15 +73,10 @@ pub async fn file(
         || Problem::unknown("The question's page has links to its answer once that is there.");
     let job = operations::job(&portal.store, &id).await?;
     question(&job)?;
-    let (kind, write): (_, fn(&Answer, &[String]) -> String) = match name.as_str() {
-        _ if job.state != JobState::Done => return Err(none()),
-        CSV => ("text/csv; charset=utf-8", |answer, _| show::csv(answer)),
-        JSON => ("application/json", show::json),
-        _ => return Err(none()),
-    };
+    let wanted = drawn::File::named(&name).filter(|_| job.state == JobState::Done);
+    let wanted = wanted.ok_or_else(none)?;
     let (member, _) = visitor.person()?;
-    let Given { answered, warnings, .. } = give(&portal, member, job).await?;
-    let text = write(&answered.answer, &warnings);
+    let (kind, text) = wanted.of(&give(&portal, member, job).await?).ok_or_else(none)?;
     Ok(page_content::download(kind, &format!("{id}-{name}"), Body::from(text)))
 }
 
@@ -96,24 +87,17 @@ pub async fn file(
 pub async fn shown(portal: &Portal, visitor: &Visitor, job: Job) -> Result<Markup, Problem> {
     let (member, _) = visitor.person()?;
     let Given { answered, cost, warnings } = give(portal, member, job).await?;
+    let (figures, files) = drawn::answer(&answered);
     let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
     let (agencies, attempts) = (answered.agencies(None), answered.failed_attempts() + 1);
     Ok(html! {
         section {
             h2 { "The answer" }
-            @if answered.answer.rows.is_empty() {
-                p { "No group fits the question, or none is large enough to be shown." }
-            } @else {
-                (cells("The answer", &show::cells(&answered.answer)))
-            }
             @for warning in &warnings { p.problem { (warning) "." } }
+            (figures)
             p { (agencies) ", on " (answered.day()) "." (answered.rows_of_persons()) (cost) }
             @if attempts > 1 { p.note { "It took " (attempts) " attempts, each at this cost at most." } }
-            p {
-                "For programs: "
-                a href={ "/answers/" (answered.job) "/" (CSV) } { "CSV" } ", "
-                a href={ "/answers/" (answered.job) "/" (JSON) } { "JSON" }
-            }
+            (files)
         }
     })
 }

@@ -13,7 +13,7 @@ use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 
 use super::fields::{checked, hint, marked};
-use super::{Here, answer, question};
+use super::{Here, answer, offer, question};
 use crate::portal::Portal;
 use crate::portal::asking::{self, ANY, New, Prepared, Typed};
 use crate::portal::gate::Visitor;
@@ -63,7 +63,10 @@ pub async fn page(
         Ok(Prepared::Known { job, .. }) => html! {
             p { "This question is on its way already: " a href={ "/answers/" (job) } { "wait for its answer" } "." }
         },
-        Ok(Prepared::New(new)) => costs(&new, &typed, token),
+        Ok(Prepared::New(new)) => {
+            let offer = offer::before_asking(&portal, &visitor, &new.spec, &typed).await?;
+            html! { (offer) (costs(&new, &typed, token)) }
+        }
         Err(Trouble::Wrong(wrong)) => {
             return sheet(&portal, &visitor, &typed, Some(&wrong), &Markup::default()).await;
         }

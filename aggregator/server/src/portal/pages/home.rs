@@ -1,24 +1,156 @@
-//! `/`: what can be done here, by role.
+//! `/`: what needs its reader, what runs and waits, and what is new; for strangers the way in.
+
+use std::collections::BTreeSet;
 
 use axum::Extension;
 use axum::extract::State;
-use maud::html;
+use maud::{Markup, html};
+use tributary_pages::{Tile, tiles};
+use tributary_store::JobState;
+use tributary_value::number::thousands;
 
-use super::Here;
+use super::news::{self, DAYS, Item};
+use super::{Here, progress};
+use crate::job_list::Found;
+use crate::portal::Portal;
 use crate::portal::access::PAGES;
 use crate::portal::gate::{Visitor, how_to_sign_in};
-use crate::portal::page_content::PageContent;
+use crate::portal::overview::Overview;
+use crate::portal::page_content::{PageContent, Problem};
+use crate::portal::turns::in_turn;
+use crate::unix_now;
+
+/// Most entries of one list.
+const SHOWN: usize = 8;
 
 /// The page.
-pub async fn page(State(portal): Here, Extension(visitor): Extension<Visitor>) -> PageContent {
-    let caller = visitor.caller();
-    let own = PAGES.iter().filter(|rule| rule.admits(caller, portal.public_catalogue));
-    let parts = own.filter_map(|rule| Some((rule.path, rule.section?)));
+///
+/// # Errors
+/// From the store.
+pub async fn page(
+    State(portal): Here,
+    Extension(visitor): Extension<Visitor>,
+) -> Result<PageContent, Problem> {
+    if visitor.member().is_none() {
+        let main = html! { (parts(&portal, &visitor)) (how_to_sign_in()) };
+        return Ok(PageContent::new("What you can do here", main));
+    }
+    let (store, who) = (portal.store.clone(), visitor.clone());
+    let overview = in_turn(async move { Overview::of(&store, &who).await }).await??;
+    let now = unix_now();
+    let attention = news::attention(&overview, now, |submitter| visitor.owns(submitter));
+    let (undecided, new) = (news::undecided(&overview), news::new(&overview, now));
+    let Overview { running, waiting, over, others, .. } = &overview;
+    let over: Vec<Item> = over.iter().map(|(job, asks)| Item::job(job, *asks)).collect();
+    let whose = if overview.of.is_some() { " of yours" } else { "" };
     let main = html! {
-        @for (path, part) in parts {
-            section { h2 { a href=(path) { (part.title) } } p { (part.about) } }
+        (numbers(&overview, undecided.len()))
+        @if !attention.is_empty() {
+            section.attention { h2 { "What needs attention" } (list(&attention, attention.len(), "")) }
         }
-        @if visitor.member().is_none() { (how_to_sign_in()) }
+        section {
+            h2 { "What runs and waits" }
+            @if running.fit + waiting.fit + undecided.len() == 0 { p { "No job and no study" (whose) "." } }
+            @for (found, state) in [(running, "running"), (waiting, "waiting")] {
+                (jobs(found, &address(&overview, state)))
+            }
+            (list(&undecided, SHOWN, "/studies"))
+            @if *others > 0 { p.note { a href="/jobs?state=open" { "Jobs of others that run or wait: " (others) } } }
+        }
+        @if !over.is_empty() { section { h2 { "Latest results" (whose) } (list(&over, SHOWN, "")) } }
+        @if !new.is_empty() { section { h2 { "New in the last " (DAYS) " days" } (list(&new, SHOWN, "")) } }
+        (parts(&portal, &visitor))
     };
-    PageContent::new("What you can do here", main)
+    Ok(PageContent::new("Overview", main))
+}
+
+/// Where all jobs of a state are of which the page has some.
+fn address(overview: &Overview, state: &str) -> String {
+    let by = overview.of.as_ref().map(|member| format!("&by={member}"));
+    format!("/jobs?state={state}{}", by.unwrap_or_default())
+}
+
+fn numbers(overview: &Overview, undecided: usize) -> Markup {
+    let whose = if overview.of.is_some() { " of yours" } else { "" };
+    let tile = |count: usize, thing: &str, words: &str, address: String| {
+        let thing = match (count, thing.strip_suffix('y')) {
+            (1, _) => thing.to_owned(),
+            (_, Some(stem)) => format!("{stem}ies"),
+            (_, None) => format!("{thing}s"),
+        };
+        Tile { number: thousands(count), words: format!("{thing}{words}"), address }
+    };
+    let datasets: BTreeSet<&str> =
+        overview.datasets.iter().map(|entry| entry.report.dataset.as_str()).collect();
+    let mut all = vec![
+        tile(
+            overview.running.fit,
+            "job",
+            &format!("{whose} running"),
+            address(overview, "running"),
+        ),
+        tile(
+            overview.waiting.fit,
+            "job",
+            &format!("{whose} waiting"),
+            address(overview, "waiting"),
+        ),
+        tile(undecided, "study", &format!("{whose} waiting"), "/studies".to_owned()),
+        tile(datasets.len(), "dataset", " on offer", "/catalogue".to_owned()),
+    ];
+    all.extend(overview.agencies.as_ref().map(|agencies| {
+        let connected = agencies.iter().filter(|(_, is_connected)| *is_connected).count();
+        let number = format!("{connected} of {}", agencies.len());
+        Tile { number, ..tile(agencies.len(), "agency", " connected", String::new()) }
+    }));
+    tiles(&all)
+}
+
+fn jobs(found: &Found, all: &str) -> Markup {
+    html! {
+        @if !found.jobs.is_empty() {
+            ul.items {
+                @for job in &found.jobs {
+                    li {
+                        (Item::job(job, false))
+                        @if job.state == JobState::Training && job.rounds > 1 { (progress::in_short(job)) }
+                    }
+                }
+                (more(found.fit.saturating_sub(found.jobs.len()), all))
+            }
+        }
+    }
+}
+
+/// The first so many entries; `all` is where the others are, and may be empty.
+fn list(items: &[Item], most: usize, all: &str) -> Markup {
+    html! {
+        @if !items.is_empty() {
+            ul.items {
+                @for item in items.iter().take(most) { li { (item) } }
+                (more(items.len().saturating_sub(most), all))
+            }
+        }
+    }
+}
+
+fn more(count: usize, address: &str) -> Markup {
+    let words = format!("and {} more", thousands(count));
+    html! {
+        @if count > 0 { li { @if address.is_empty() { (words) } @else { a href=(address) { (words) } } } }
+    }
+}
+
+/// The parts of the site that are for this visitor.
+fn parts(portal: &Portal, visitor: &Visitor) -> Markup {
+    let own = PAGES.iter().filter(|rule| portal.admits(visitor, rule.path));
+    let parts: Vec<_> = own.filter_map(|rule| Some((rule.path, rule.section?))).collect();
+    html! {
+        @if !parts.is_empty() {
+            section {
+                h2 { @if visitor.member().is_some() { "What you can do here" } @else { "Open to everybody" } }
+                dl { @for (path, part) in parts { dt { a href=(path) { (part.title) } } dd { (part.about) } } }
+            }
+        }
+    }
 }

@@ -12,8 +12,8 @@ use tributary_pages::rounds::{self, Reading};
 use tributary_pages::{Section, Table, scrolling};
 use tributary_store::JobState;
 
-use super::Here;
 use super::cancel::may_cancel;
+use super::{Here, progress};
 use crate::operations::OperationError;
 use crate::portal::figures::Figures;
 use crate::portal::gate::Visitor;
@@ -62,11 +62,12 @@ pub async fn page(
     let spec = JobSpec::from_toml(&job.specification).ok();
     let is_question = spec.as_ref().is_some_and(|spec| spec.query.is_some());
     let main = html! {
+        (progress::section(&status, figures.as_ref().ok(), is_question))
         // The page has its name already.
         (status.section().about(&status.stands()))
         @if let Some(spec) = &spec {
             @if let Some(question) = &spec.query { (Section::new("What it asks").say_all(question.in_words())) }
-            (Section::new("Agencies").say(spec.agencies.join(", ")))
+            (progress::agencies(&spec.agencies, &status, figures.as_ref().ok()))
             (costs(spec, &figures))
         }
         @if let Ok(figures) = &figures { (quality(figures)) }

@@ -11,7 +11,7 @@ use tributary_pages::{Column, table, whole};
 use tributary_store::JobState;
 use tributary_value::number::thousands;
 
-use super::Here;
+use super::{Here, progress};
 use crate::job_list::{self, Found, JobFilter};
 use crate::operations::OperationError;
 use crate::portal::gate::Visitor;
@@ -96,7 +96,7 @@ fn row(job: &JobStatus) -> Vec<Markup> {
     vec![
         html! { div { a href={ "/jobs/" (job.id) } { (name) } div.note { (whole(&job.id)) } } },
         whole(&job.dataset),
-        html! { (job.stands()) @if !why.is_empty() { ": " (why) } },
+        html! { div { (progress::in_short(job)) @if !why.is_empty() { div.note { (why) } } } },
         whole(&job.submitter),
         whole(&minute),
     ]

@@ -39,7 +39,7 @@ pub async fn page(
         let job = operations::job(&store, &of).await?;
         studies::check_results(&store, &job, &who).await?;
         let card = export::card(&store, &job).await;
-        let origin = match crate::lineage::of(&store, &job).await {
+        let origin = match crate::lineage::shown(&store, &job).await {
             Ok(lineage) => Some(lineage),
             Err(OperationError::Store(error)) => return Err(error.into()),
             // There is nothing yet that could come from anywhere.

@@ -63,7 +63,12 @@ pub(super) async fn join(store: &Store) {
 
 /// Adds a question that is answered, with evidence that holds; returns its job.
 pub(super) async fn answered(store: &Store, aggregator: &Identity) -> String {
-    let question = Question::parse(SQL).unwrap();
+    answered_to(store, aggregator, SQL).await
+}
+
+/// The same for this question.
+pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str) -> String {
+    let question = Question::parse(sql).unwrap();
     let entries = crate::catalogue::find(store, &Wanted::Words(Text::default())).await.unwrap();
     let inquiry = Inquiry::new(&question, &entries, None, Noise::Multiplier(20.0)).unwrap();
     let spec = inquiry.job(&inquiry.there()).unwrap();

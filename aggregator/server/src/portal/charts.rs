@@ -1,0 +1,158 @@
+//! How an answer is drawn: a chart for each of its figures. Groups that lie along an axis (days, bands, hours) make lines,
+//! others bars. Knows no page.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_job::query::{Answer, AnswerValue, Figure, Formula, Key, Label, QuerySpec};
+use tributary_pages::chart::{Chart, Mark, Place};
+use tributary_sql::show;
+use tributary_value::calendar::Moment;
+
+/// Fewest groups along an axis that make a line.
+const FEWEST: usize = 4;
+
+/// Fewest listed values that count as an axis for being whole numbers at even steps: a few are mostly codes.
+const FEWEST_LISTED: usize = 7;
+
+/// A column of the answer that says what its groups are called.
+struct Grouping<'a> {
+    /// Its number among the columns.
+    at: usize,
+    name: &'a str,
+    key: &'a Key,
+}
+
+/// A chart for each column with figures, with the column's number.
+pub fn of(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
+    let groupings = groupings(query);
+    let axis = axis(query, answer, &groupings);
+    let groups = groups(answer, &groupings, axis.as_ref());
+    let names: Vec<&str> = groupings.iter().map(|grouping| grouping.name).collect();
+    let by = if names.is_empty() { String::new() } else { format!(" by {}", names.join(" and ")) };
+    let figures = |at: usize| answer.rows.iter().filter_map(move |row| figure(row, at));
+    // What has no interval beside figures that have some follows from the names of groups.
+    let has_interval = |at: usize| figures(at).any(|figure| figure.within.is_some());
+    let is_noisy = (0..answer.columns.len()).any(has_interval);
+    let chart = |(at, name): (usize, &String)| {
+        let marks = groups.iter().zip(figures(at)).map(|(group, figure)| mark(group, figure));
+        let axis = axis.as_ref().map(|(grouping, _)| grouping.name.to_owned()).unwrap_or_default();
+        (at, Chart { title: format!("{name}{by}"), axis, marks: marks.collect() })
+    };
+    let columns = answer.columns.iter().enumerate();
+    let charts = columns.filter(|(at, _)| !is_noisy || has_interval(*at)).map(chart);
+    charts.filter(|(_, chart)| !chart.is_empty()).collect()
+}
+
+fn mark(group: &Mark, figure: Figure) -> Mark {
+    let (shown, interval) = match figure {
+        Figure { value: None, within: None } => ("no figure".to_owned(), String::new()),
+        _ => show::in_words(&figure),
+    };
+    let interval = if interval.is_empty() { interval } else { format!("95 % interval {interval}") };
+    Mark { value: figure.value, within: figure.within, shown, interval, ..group.clone() }
+}
+
+fn figure(row: &[AnswerValue], at: usize) -> Option<Figure> {
+    match row.get(at)? {
+        AnswerValue::Figure(figure) => Some(*figure),
+        AnswerValue::Group(_) => None,
+    }
+}
+
+fn words(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
+    match row.get(grouping.at) {
+        Some(AnswerValue::Group(label)) => show::label_in_words(label),
+        _ => String::new(),
+    }
+}
+
+/// Each key that the answer shows, once.
+fn groupings(query: &QuerySpec) -> Vec<Grouping<'_>> {
+    let mut seen = BTreeSet::new();
+    let grouping = query.answer.columns.iter().enumerate().filter_map(|(at, output)| {
+        let Formula::Group(number) = output.formula else { return None };
+        let key = query.groups.get(number as usize).filter(|_| seen.insert(number))?;
+        Some(Grouping { at, name: &output.name, key })
+    });
+    grouping.collect()
+}
+
+/// A grouping along an axis, with the place of each of its groups by name.
+type Axis<'a> = (&'a Grouping<'a>, BTreeMap<String, Place>);
+
+/// Of the groupings that lie along an axis the one with most groups in the answer.
+fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -> Option<Axis<'a>> {
+    let first = query.answer.order.first();
+    // Whoever sorts by a figure wants a ranking. Without all keys one place would have several figures.
+    let is_ranking = first.is_some_and(|order| !matches!(order.formula, Formula::Group(_)));
+    if is_ranking || groupings.len() < query.groups.len() {
+        return None;
+    }
+    let along = groupings.iter().filter_map(|grouping| {
+        let places = places(query, grouping.key)?;
+        let shown = answer.rows.iter().map(|row| words(row, grouping));
+        let shown: BTreeSet<String> = shown.filter(|name| places.contains_key(name)).collect();
+        (shown.len() >= FEWEST).then_some((shown.len(), (grouping, places)))
+    });
+    along.max_by_key(|(shown, _)| *shown).map(|(_, axis)| axis)
+}
+
+/// Where each group of a key lies; `None` if they have no order.
+fn places(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, Place>> {
+    let labels = (0..key.cells(&query.columns)).map(|cell| (cell, key.label(cell, &query.columns)));
+    let labels = labels.filter(|(_, label)| !matches!(label, Label::Missing | Label::Others));
+    let mut is_code = false;
+    let place = |(cell, label): (usize, Label)| {
+        let at = match (key, &label) {
+            (_, Label::Number(number)) => *number,
+            // A day, or another unit of time.
+            (Key::Numbers { values, .. }, _) => *values.get(cell)?,
+            (_, Label::Text(text)) => match text.parse::<i32>() {
+                Ok(number) => {
+                    is_code = true;
+                    f64::from(number)
+                }
+                Err(_) => Moment::parse(text).filter(|day| day.seconds.is_none())?.days as f64,
+            },
+            _ => return None,
+        };
+        Some((at, show::label_in_words(&label)))
+    };
+    let mut all: Vec<(f64, String)> = labels.map(place).collect::<Option<_>>()?;
+    all.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let steps = all.iter().zip(all.iter().skip(1)).map(|(a, b)| (b.0 - a.0) as i64);
+    if is_code && (all.len() < FEWEST_LISTED || steps.collect::<BTreeSet<_>>().len() > 1) {
+        return None;
+    }
+    Some(all.into_iter().enumerate().map(|(rank, (at, name))| (name, Place { rank, at })).collect())
+}
+
+/// For each row a mark without a figure.
+fn groups(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) -> Vec<Mark> {
+    let Some(first) = axis.map(|(grouping, _)| *grouping).or(groupings.first()) else {
+        let name = |row| if answer.rows.len() == 1 { "all".into() } else { format!("row {row}") };
+        let mark = |row: usize| Mark { group: name(row), ..Mark::default() };
+        return (1..=answer.rows.len()).map(mark).collect();
+    };
+    let mark = |row: &Vec<AnswerValue>| {
+        let group = words(row, first);
+        let is_others = row.get(first.at) == Some(&AnswerValue::Group(Label::Others));
+        let rest = groupings.iter().filter(|grouping| grouping.at != first.at && !is_others);
+        let series = rest.map(|grouping| words(row, grouping)).collect::<Vec<_>>().join(", ");
+        let place = axis.and_then(|(_, places)| places.get(&group).copied());
+        Mark { group, series, place, ..Mark::default() }
+    };
+    let mut marks: Vec<Mark> = answer.rows.iter().map(mark).collect();
+    // Bars stand below a heading only where its rows follow each other, and are several.
+    let headings = marks.chunk_by(|a, b| a.group == b.group).count();
+    let different = marks.iter().map(|mark| &mark.group).collect::<BTreeSet<_>>().len();
+    if axis.is_none() && (headings > different || headings == marks.len()) {
+        for mark in marks.iter_mut().filter(|mark| !mark.series.is_empty()) {
+            mark.group = format!("{}, {}", mark.group, std::mem::take(&mut mark.series));
+        }
+    }
+    marks
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,112 @@
+//! Which questions make lines and which bars.
+
+use tributary_job::query::{Column, Order, Output, Selection, TimePart, TimeUnit};
+
+use super::*;
+
+fn listed(column: &str) -> Key {
+    Key::Values { column: column.to_owned() }
+}
+
+/// A count by these keys, and an answer with every group that they list, in their order.
+fn asked(groups: Vec<Key>) -> (QuerySpec, Answer) {
+    let text = |values: &str| Column::Text { values: values.split(' ').map(Into::into).collect() };
+    let part = TimePart::Unit(TimeUnit::Month);
+    let columns = BTreeMap::from([
+        ("port".to_owned(), text("EWR JFK LGA SWF")),
+        ("hour".to_owned(), text("10 11 12 6 7 8 9")),
+        ("ward".to_owned(), text("1 2 3 4")),
+        ("zip".to_owned(), text("10001 10002 10007 10010 10011 10012 10013")),
+        ("delay".to_owned(), Column::Number { min: -30.0, max: 44.0 }),
+        ("month".to_owned(), Column::Time { column: "day".into(), part, min: 0.0, max: 4.0 }),
+    ]);
+    let output = |(number, key): (u32, &Key)| Output {
+        name: key.column().to_owned(),
+        formula: Formula::Group(number),
+    };
+    let mut outputs: Vec<Output> = (0..).zip(&groups).map(output).collect();
+    outputs.push(Output { name: "n".into(), formula: Formula::Rows { table: 0 } });
+    let mut rows = vec![Vec::new()];
+    for key in &groups {
+        let labels = (0..key.cells(&columns)).map(|cell| key.label(cell, &columns));
+        let labels: Vec<Label> =
+            labels.filter(|label| !matches!(label, Label::Others | Label::Missing)).collect();
+        let longer = |row: &Vec<AnswerValue>| {
+            let with = |label: &Label| [&row[..], &[AnswerValue::Group(label.clone())]].concat();
+            labels.iter().map(with).collect::<Vec<_>>()
+        };
+        rows = rows.iter().flat_map(longer).collect();
+    }
+    let count = AnswerValue::Figure(Figure { value: Some(500.0), within: Some((430.0, 570.0)) });
+    rows.iter_mut().for_each(|row| row.push(count.clone()));
+    let answer = Answer { columns: outputs.iter().map(|one| one.name.clone()).collect(), rows };
+    let selection =
+        Selection { columns: outputs, having: None, order: Vec::new(), limit: None, offset: 0 };
+    let query = QuerySpec {
+        columns,
+        filter: None,
+        groups,
+        tables: Vec::new(),
+        answer: selection,
+        person: None,
+        noise_multiplier: 1.0,
+    };
+    (query, answer)
+}
+
+fn drawn((query, answer): &(QuerySpec, Answer)) -> Chart {
+    let mut charts = of(query, answer);
+    assert_eq!(charts.len(), 1, "{charts:?}");
+    charts.remove(0).1
+}
+
+#[test]
+fn days_bands_and_hours_lie_along_an_axis_and_names_and_codes_do_not() {
+    let bands =
+        Key::Bands { column: "delay".into(), width: 15.0, first: -2, count: 5, times: 15.0 };
+    let months = Key::Numbers { column: "month".into(), values: vec![0.0, 1.0, 2.0, 4.0] };
+    let at = |rank, at| Some(Place { rank, at });
+    for (key, group, place) in [
+        (bands, "-15", at(1, -15.0)),
+        (months, "1970-05-01", at(3, 4.0)),
+        (listed("hour"), "10", at(4, 10.0)),
+        (listed("port"), "JFK", None),
+        (listed("ward"), "2", None),
+        (listed("zip"), "10007", None),
+    ] {
+        let chart = drawn(&asked(vec![key]));
+        let mark = chart.marks.iter().find(|mark| mark.group == group).unwrap();
+        assert_eq!((mark.place, &*mark.interval), (place, "95 % interval 430 - 570"), "{group}");
+    }
+}
+
+#[test]
+fn a_second_grouping_makes_series_and_a_ranking_stays_one() {
+    let names = |chart: &Chart| (chart.marks[1].group.clone(), chart.marks[1].series.clone());
+    let mut both = asked(vec![listed("port"), listed("hour")]);
+    let lines = drawn(&both);
+    assert_eq!((&*lines.title, &*lines.axis), ("n by port and hour", "hour"));
+    assert_eq!(names(&lines), ("11".into(), "EWR".into()));
+    let bars = drawn(&asked(vec![listed("port"), listed("ward")]));
+    assert_eq!(names(&bars), ("EWR".into(), "2".into()));
+
+    let formula = Formula::Rows { table: 0 };
+    both.0.answer.order = vec![Order { formula, descending: true, missing_first: false }];
+    both.1.rows.swap(0, 20);
+    let ranking = drawn(&both);
+    assert!(ranking.marks.iter().all(|mark| mark.place.is_none()));
+    assert_eq!(names(&ranking), ("EWR, 11".into(), String::new()));
+}
+
+#[test]
+fn what_is_too_small_to_be_shown_is_never_drawn_as_a_number() {
+    let mut question = asked(vec![listed("port"), listed("hour")]);
+    let others = AnswerValue::Group(Label::Others);
+    for (within, shown) in [(Some((0.0, 116.0)), "fewer than 116"), (None, "no figure")] {
+        let hidden = AnswerValue::Figure(Figure { value: None, within });
+        question.1.rows.push(vec![others.clone(), others.clone(), hidden]);
+        let last = drawn(&question).marks.pop().unwrap();
+        assert_eq!((&*last.group, &*last.series, &*last.shown), ("(other)", "", shown));
+        assert_eq!((last.value, last.place), (None, None));
+    }
+}

@@ -1,0 +1,94 @@
+//! What the first page has for one person: what runs and waits, what came out, and the studies and datasets about which there
+//! may be news. Researchers get their own jobs and studies, operators and auditors all that they may list.
+//!
+//! Reads what the other pages read, and says nothing in words.
+
+use tributary_job::JobSpec;
+use tributary_store::{Store, StoredWithdrawal};
+use tributary_transport::{Member, Role};
+use tributary_wire::Text;
+use tributary_wire::control::{AgencyReport, Wanted};
+
+use super::gate::Visitor;
+use crate::catalogue::{self, Entry};
+use crate::job_list::{self, Found, JobFilter};
+use crate::operations::{self, OperationError};
+use crate::status::JobStatus;
+use crate::studies::{self, StudyStatus};
+
+/// Most jobs of one state.
+const SHOWN: usize = 6;
+
+/// How everything stands for somebody.
+#[derive(Debug)]
+pub struct Overview {
+    /// Whose jobs and studies these are, if not everybody's.
+    pub of: Option<String>,
+    /// Jobs that run.
+    pub running: Found,
+    /// Jobs that wait.
+    pub waiting: Found,
+    /// Jobs of others that run or wait, where they are not among those.
+    pub others: usize,
+    /// The newest jobs that are over, and whether each has asked a question.
+    pub over: Vec<(JobStatus, bool)>,
+    /// Studies, the newest first.
+    pub studies: Vec<StudyStatus>,
+    /// Datasets on offer.
+    pub datasets: Vec<Entry>,
+    /// For operators: agencies that are not revoked, and whether each is connected.
+    pub agencies: Option<Vec<(AgencyReport, bool)>>,
+    /// For operators: datasets that were withdrawn.
+    pub withdrawals: Vec<StoredWithdrawal>,
+}
+
+impl Overview {
+    /// As it is now.
+    ///
+    /// # Errors
+    /// From the store.
+    pub async fn of(store: &Store, visitor: &Visitor) -> Result<Self, OperationError> {
+        let has = |role| matches!(visitor.member(), Some(Member::Person(own, _)) if *own == role);
+        let of = visitor.member().filter(|_| has(Role::Researcher)).map(Member::to_string);
+        let is_meant = |submitter: &str| of.is_none() || visitor.owns(submitter);
+        let by = of.clone().unwrap_or_default();
+        let filter = |state: &str, by: &str| JobFilter {
+            state: state.to_owned(),
+            by: by.to_owned(),
+            ..JobFilter::default()
+        };
+        let running = job_list::find(store, &filter("running", &by), 0, SHOWN).await?;
+        let waiting = job_list::find(store, &filter("waiting", &by), 0, SHOWN).await?;
+        let open = job_list::find(store, &filter("open", ""), 0, 0).await?.fit;
+        let mut ended = job_list::find(store, &filter("done", &by), 0, SHOWN).await?.jobs;
+        ended.extend(job_list::find(store, &filter("failed", &by), 0, SHOWN).await?.jobs);
+        // Not those of somebody who had this name before.
+        ended.retain(|job| is_meant(&job.submitter));
+        ended.sort_by(|a, b| b.submitted_at.cmp(&a.submitted_at));
+        let mut over = Vec::new();
+        for status in ended.into_iter().take(SHOWN) {
+            let job = operations::job(store, &status.id).await?;
+            let spec = JobSpec::from_toml(&job.specification);
+            over.push((status, spec.is_ok_and(|spec| spec.query.is_some())));
+        }
+        let mut studies = studies::all(store).await?;
+        studies.retain(|study| is_meant(&study.submitter));
+        let datasets = catalogue::find(store, &Wanted::Words(Text::default())).await?;
+        let (agencies, withdrawals) = match has(Role::Operator) {
+            true => (Some(agencies(store).await?), store.withdrawals().await?),
+            false => (None, Vec::new()),
+        };
+        let others = open.saturating_sub(running.fit + waiting.fit);
+        Ok(Self { of, running, waiting, others, over, studies, datasets, agencies, withdrawals })
+    }
+}
+
+async fn agencies(store: &Store) -> Result<Vec<(AgencyReport, bool)>, OperationError> {
+    let connected = store.connected().await?;
+    let all = operations::agencies(store).await?.into_iter().filter(|report| !report.revoked);
+    let with_session = |report: AgencyReport| {
+        let is_there = connected.iter().any(|one| one.agency == report.agency.as_str());
+        (report, is_there)
+    };
+    Ok(all.map(with_session).collect())
+}

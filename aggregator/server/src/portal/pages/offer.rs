@@ -1,0 +1,114 @@
+//! The study that somebody could ask a question under, and has not named: without it they may wait for data stewards who
+//! have decided already.
+
+use maud::{Markup, html};
+use tributary_job::JobSpec;
+use tributary_wire::Text;
+use tributary_wire::control::Wanted;
+
+use crate::catalogue::{self, text};
+use crate::portal::Portal;
+use crate::portal::asking::{self, Typed};
+use crate::portal::gate::Visitor;
+use crate::portal::page_content::Problem;
+use crate::status::JobStatus;
+use crate::studies::{self, Standing, StudyStatus};
+
+/// Above the cost of a question without a study: the visitor's study that covers it, or why none does.
+///
+/// # Errors
+/// From the store.
+pub async fn before_asking(
+    portal: &Portal,
+    visitor: &Visitor,
+    spec: &JobSpec,
+    typed: &Typed,
+) -> Result<Markup, Problem> {
+    if spec.study.is_some() {
+        return Ok(Markup::default());
+    }
+    let (approved, open) = own(portal, visitor, spec).await?;
+    let entries = catalogue::find(&portal.store, &Wanted::Words(Text::default())).await?;
+    let asked = entries.iter().filter(|entry| entry.report.dataset.as_str() == spec.dataset);
+    let strict = asked.filter(|entry| text::needs_study(entry));
+    let strict = strict.map(|entry| entry.report.agency.to_string());
+    let strict: Vec<String> = strict.filter(|agency| spec.agencies.contains(agency)).collect();
+    let Typed { sql, within, noise, person, .. } = typed;
+    let said = if let Some(study) = asking::covering(&approved, typed, &entries) {
+        html! {
+            p { "Your study " (link(study)) " covers this question (" (study.in_short()) "). Under it no data steward is asked again." }
+            form action="/ask#costs" {
+                @for (name, value) in [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("study", &study.hash)] {
+                    input type="hidden" name=(name) value=(value);
+                }
+                button type="submit" { "Use this study" }
+            }
+        }
+    } else if let Some(study) = approved.first() {
+        html! { p { "Your study " (link(study)) " does not cover this question: it allows none, or names other columns." } }
+    } else if let Some(study) = open.first() {
+        html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to decide about this question by itself." } }
+    } else if !strict.is_empty() && portal.admits(visitor, "/studies/new") {
+        html! {
+            p { "The terms of " (strict.join(", ")) " ask for a study, and you have none about this dataset." }
+            form action="/studies/new" {
+                input type="hidden" name="dataset" value=(spec.dataset);
+                button type="submit" { "Ask for access" }
+            }
+        }
+    } else {
+        return Ok(Markup::default());
+    };
+    Ok(html! { section.attention { h2 { "This question names no study" } (said) } })
+}
+
+/// Below the visitor's own question that waits for a data steward: that they have a study which is approved.
+///
+/// # Errors
+/// From the store.
+pub async fn while_waiting(
+    portal: &Portal,
+    visitor: &Visitor,
+    spec: &JobSpec,
+    job: &JobStatus,
+) -> Result<Markup, Problem> {
+    if spec.study.is_some() || !visitor.owns(&job.submitter) || !job.step.contains("not-approved") {
+        return Ok(Markup::default());
+    }
+    let (approved, _) = own(portal, visitor, spec).await?;
+    let answers = |status: &&StudyStatus| status.study.operations.iter().any(|kind| kind.answers());
+    Ok(html! {
+        @if let Some(study) = approved.iter().find(answers) {
+            section.attention {
+                h2 { "This question names no study" }
+                p {
+                    "Your study " (link(study)) " is about this dataset (" (study.in_short()) "). What it covers needs no further decision: "
+                    a href={ "/jobs/" (job.id) "/cancel" } { "cancel this question" } " and "
+                    a href={ "/ask?study=" (study.hash) } { "ask under the study" } "."
+                }
+            }
+        }
+    })
+}
+
+/// The visitor's studies about a job's dataset: those that some agency has approved, and others that one may yet approve.
+async fn own(
+    portal: &Portal,
+    visitor: &Visitor,
+    spec: &JobSpec,
+) -> Result<(Vec<StudyStatus>, Vec<StudyStatus>), Problem> {
+    let mut own = studies::all(&portal.store).await?;
+    own.retain(|status| {
+        let is_open = status.agencies.iter().any(|one| {
+            use Standing::{Approved, Away, Unanswered, Waits};
+            matches!(one.standing, Approved | Away | Unanswered | Waits)
+        });
+        let is_meant = status.study.dataset == spec.dataset && visitor.owns(&status.submitter);
+        is_meant && is_open && !status.is_over
+    });
+    Ok(own.into_iter().partition(|status| !status.approved().is_empty()))
+}
+
+fn link(status: &StudyStatus) -> Markup {
+    html! { a href={ "/studies/" (status.hash) } { (status.study.title) } }
+}

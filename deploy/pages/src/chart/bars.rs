@@ -1,0 +1,100 @@
+//! Bars below each other, each from zero, with a whisker for its interval and its figure at the right edge.
+
+use super::words::{fitted, ticks, width};
+use super::{COLOURS, Canvas, LINE, Mark, WIDE, numbered, range};
+use crate::svg::{Scale, Svg};
+
+/// Most bars: whoever wants more reads the table.
+pub(super) const MOST: usize = 40;
+
+/// Height of a bar, and of the space that it has.
+const BAR: f64 = 16.0;
+const ROW: f64 = 28.0;
+
+/// Most room for names, where they stand beside their bars, and for figures.
+const NAMES: f64 = 250.0;
+const FIGURES: f64 = 170.0;
+
+/// Between a text and what it stands beside.
+const GAP: f64 = 12.0;
+
+pub(super) fn draw(canvas: &mut Canvas, all: &[Mark]) {
+    let marks = all.get(..MOST).unwrap_or(all);
+    let series = numbered(marks.iter());
+    let widest = |text: fn(&Mark) -> &str, most: f64| {
+        marks.iter().map(|mark| width(text(mark))).fold(0.0, f64::max).min(most)
+    };
+    let (names, figures) = (widest(name, NAMES), widest(|mark| &mark.shown, FIGURES));
+    // In a narrow drawing name and figure stand above their bar.
+    let is_beside = canvas.width >= WIDE;
+    let (left, right) = match is_beside {
+        true => (names + GAP, canvas.width - figures - GAP),
+        false => (1.0, canvas.width - 1.0),
+    };
+    let (low, high) = range(marks.iter()).unwrap_or_default();
+    let x = Scale::new((low.min(0.0), high.max(0.0)), (left, right));
+    let ticks = ticks(&x, if is_beside { 6 } else { 3 });
+
+    let mut heading = None;
+    for mark in marks {
+        let group = Some(&mark.group).filter(|_| !mark.series.is_empty());
+        if let Some(group) = group.filter(|_| group != heading) {
+            canvas.top += LINE + 6.0;
+            let at = (0.0, canvas.top - 5.0);
+            canvas.svg.text("strong", at, "start", &fitted(group, canvas.width));
+        }
+        heading = group;
+        let (class, shown) =
+            (if group.is_some() { "" } else { "strong" }, fitted(&mark.shown, FIGURES));
+        let baseline = if is_beside {
+            let baseline = canvas.top + ROW / 2.0 + 4.5;
+            canvas.svg.text(class, (names, baseline), "end", &fitted(name(mark), NAMES));
+            baseline
+        } else {
+            canvas.top += LINE;
+            let room = canvas.width - width(&shown) - GAP;
+            canvas.svg.text(class, (0.0, canvas.top), "start", &fitted(name(mark), room));
+            canvas.top
+        };
+        let class = if mark.number().is_some() { "strong" } else { "" };
+        canvas.svg.text(class, (canvas.width, baseline), "end", &shown);
+        let (top, bottom) = (canvas.top, canvas.top + ROW);
+        for (tick, _) in &ticks {
+            canvas.svg.line("grid", (x.at(*tick), top + 2.0), (x.at(*tick), bottom - 2.0));
+        }
+        canvas.svg.line("zero", (x.at(0.0), top + 2.0), (x.at(0.0), bottom - 2.0));
+        // More series than colours would give one colour two meanings.
+        let colour = series.get(mark.series.as_str()).filter(|_| series.len() <= COLOURS);
+        bar(&mut canvas.svg, &x, top + ROW / 2.0, mark, colour.copied().unwrap_or(0));
+        canvas.top = bottom;
+    }
+    canvas.axis(ticks.iter().map(|(tick, text)| (x.at(*tick), text.as_str())));
+    if all.len() > marks.len() {
+        canvas.say("", &format!("The first {MOST} of {} groups are drawn.", all.len()));
+    }
+}
+
+/// What stands beside a bar: its group stands above where there are series.
+fn name(mark: &Mark) -> &str {
+    if mark.series.is_empty() { &mark.group } else { &mark.series }
+}
+
+fn bar(svg: &mut Svg, x: &Scale, middle: f64, mark: &Mark, colour: usize) {
+    let mut between = |class: &str, (low, high): (f64, f64)| {
+        let size = ((x.at(high) - x.at(low)).max(1.5), BAR);
+        svg.rect(class, (x.at(low), middle - BAR / 2.0), size, 3.0, &mark.in_words());
+    };
+    match (mark.number(), mark.ends()) {
+        (Some(value), ends) => {
+            between(&format!("bar c{colour}"), (value.min(0.0), value.max(0.0)));
+            let Some((low, high)) = ends else { return };
+            svg.line("reach", (x.at(low), middle), (x.at(high), middle));
+            for end in [low, high] {
+                svg.line("reach", (x.at(end), middle - 5.0), (x.at(end), middle + 5.0));
+            }
+        }
+        // An outline: somewhere in here.
+        (None, Some(ends)) => between("bound", ends),
+        (None, None) => {}
+    }
+}

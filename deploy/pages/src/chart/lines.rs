@@ -1,0 +1,150 @@
+//! Lines along an axis of groups, each in a band for its intervals. Where a group is missing the line breaks: nothing is
+//! drawn that nobody has said.
+
+use std::collections::BTreeMap;
+
+use super::words::{fitted, ticks, width};
+use super::{COLOURS, Canvas, LINE, Mark, Place, WIDE, numbered, range};
+use crate::svg::{Scale, Svg};
+
+/// Most panels below each other, each with as many series as there are colours.
+const PANELS: usize = 4;
+
+/// Least distance between points at which each gets a dot.
+const DOTS: f64 = 9.0;
+
+/// Most marks beside the axis that are named.
+const BESIDE: usize = 3;
+
+/// Length of a line's sample in the legend.
+const SAMPLE: f64 = 26.0;
+
+/// A mark on a line.
+struct Point<'a> {
+    place: Place,
+    value: f64,
+    mark: &'a Mark,
+}
+
+pub(super) fn draw(canvas: &mut Canvas, marks: &[Mark], axis: &str) {
+    let (on, beside): (Vec<&Mark>, Vec<&Mark>) = marks.iter().partition(|m| m.point().is_some());
+    let numbers = numbered(on.iter().copied());
+    let mut series: Vec<Vec<Point<'_>>> = numbers.iter().map(|_| Vec::new()).collect();
+    for mark in on {
+        let own = numbers.get(mark.series.as_str()).and_then(|number| series.get_mut(*number));
+        if let (Some(own), Some((place, value))) = (own, mark.point()) {
+            own.push(Point { place, value, mark });
+        }
+    }
+    series.truncate(PANELS * COLOURS);
+    series.iter_mut().for_each(|own| own.sort_by_key(|point| point.place.rank));
+    let points = || series.iter().flatten();
+    let places: BTreeMap<usize, (f64, &str)> =
+        points().map(|point| (point.place.rank, (point.place.at, &*point.mark.group))).collect();
+    let places: Vec<(f64, &str)> = places.into_values().collect();
+    // All panels have one scale.
+    let values = padded(range(points().map(|point| point.mark)).unwrap_or_default());
+    let panels = series.len().div_ceil(COLOURS).max(1);
+    for panel in series.chunks(series.len().div_ceil(panels).max(1)) {
+        legend(canvas, panel);
+        plot(canvas, panel, &places, values);
+        canvas.top += LINE;
+        let at = (canvas.width / 2.0, canvas.top - 6.0);
+        canvas.svg.text("", at, "middle", &fitted(axis, canvas.width));
+        canvas.top += 6.0;
+    }
+    if numbers.len() > series.len() {
+        let (drawn, all) = (series.len(), numbers.len());
+        canvas.say("", &format!("The first {drawn} of {all} lines are drawn."));
+    }
+    if !beside.is_empty() {
+        let mut named: Vec<String> = beside.iter().take(BESIDE).map(|m| m.in_words()).collect();
+        named.extend((beside.len() > BESIDE).then(|| format!("{} more", beside.len() - BESIDE)));
+        canvas.say("", &format!("Not drawn: {}.", named.join("; ")));
+    }
+}
+
+/// With some room above and below, and from zero where that is near.
+fn padded((low, high): (f64, f64)) -> (f64, f64) {
+    let pad = if high > low { (high - low) * 0.06 } else { high.abs().max(1.0) * 0.06 };
+    let is_near = low >= 0.0 && low <= high / 2.0;
+    (if is_near { 0.0 } else { low - pad }, high + pad)
+}
+
+/// The names of these series, each after a sample of its line.
+fn legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
+    let mut left = canvas.width;
+    for (colour, own) in panel.iter().enumerate() {
+        let name = own.first().map_or("", |point| &point.mark.series);
+        if name.is_empty() {
+            continue;
+        }
+        let name = fitted(name, canvas.width.min(WIDE / 3.0) - SAMPLE - 6.0);
+        let length = SAMPLE + 6.0 + width(&name);
+        if left + length > canvas.width {
+            (left, canvas.top) = (0.0, canvas.top + LINE + 2.0);
+        }
+        let middle = canvas.top - 9.0;
+        canvas.svg.curve(&format!("line c{colour}"), &[(left, middle), (left + SAMPLE, middle)]);
+        canvas.svg.text("strong", (left + SAMPLE + 6.0, middle + 4.5), "start", &name);
+        left += length + 14.0;
+    }
+}
+
+/// One panel with its axes. `places` are those of all panels, in order, each with its name.
+fn plot(canvas: &mut Canvas, panel: &[Vec<Point<'_>>], places: &[(f64, &str)], values: (f64, f64)) {
+    let top = canvas.top + 10.0;
+    let bottom = top + if canvas.width >= WIDE { 250.0 } else { 190.0 };
+    let y = Scale::new(values, (bottom, top));
+    let ticks = ticks(&y, 5);
+    let left = ticks.iter().map(|(_, text)| width(text)).fold(0.0, f64::max) + 8.0;
+    for (tick, text) in &ticks {
+        let (class, at) = (if *tick == 0.0 { "zero" } else { "grid" }, y.at(*tick));
+        canvas.svg.line(class, (left, at), (canvas.width, at));
+        canvas.svg.text("", (left - 8.0, at + 4.5), "end", text);
+    }
+    let ends = places.iter().map(|(at, _)| (*at, *at)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+    let x = Scale::new(ends.unwrap_or_default(), (left + 12.0, canvas.width - 12.0));
+    let apart = (canvas.width - left - 24.0) / places.len().saturating_sub(1).max(1) as f64;
+    let runs = panel.iter().enumerate().flat_map(|(colour, own)| {
+        own.chunk_by(|a, b| a.place.rank + 1 == b.place.rank).map(move |run| (colour, run))
+    });
+    let runs: Vec<(usize, &[Point<'_>])> = runs.collect();
+    // No band lies over a line.
+    runs.iter().for_each(|(colour, run)| band(&mut canvas.svg, (&x, &y), *colour, run));
+    for (colour, run) in runs {
+        let at = |point: &Point<'_>| (x.at(point.place.at), y.at(point.value));
+        canvas.svg.curve(&format!("line c{colour}"), &run.iter().map(at).collect::<Vec<_>>());
+        for point in run.iter().filter(|_| apart >= DOTS || run.len() == 1) {
+            canvas.svg.dot(&format!("dot c{colour}"), at(point), 3.0, &point.mark.in_words());
+        }
+    }
+    canvas.top = bottom;
+    let widest = places.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
+    // Names at the edges move inwards, by up to half their width.
+    let every = ((1.5 * widest + 6.0) / apart).ceil().max(1.0) as usize;
+    for (at, _) in places.iter().step_by(every) {
+        canvas.svg.line("zero", (x.at(*at), bottom), (x.at(*at), bottom + 4.0));
+    }
+    canvas.svg.line("axis", (left, bottom), (canvas.width, bottom));
+    canvas.axis(places.iter().step_by(every).map(|(at, name)| (x.at(*at), *name)));
+}
+
+/// The intervals of neighbours as a band, that of a point alone as a whisker.
+fn band(svg: &mut Svg, (x, y): (&Scale, &Scale), colour: usize, run: &[Point<'_>]) {
+    if run.iter().all(|point| point.mark.ends().is_none()) {
+        return;
+    }
+    let ends = |point: &Point<'_>| {
+        let (low, high) = point.mark.ends().unwrap_or((point.value, point.value));
+        ((x.at(point.place.at), y.at(low)), (x.at(point.place.at), y.at(high)))
+    };
+    let (lower, upper): (Vec<_>, Vec<_>) = run.iter().map(ends).unzip();
+    match (&lower[..], &upper[..]) {
+        ([low], [high]) => svg.line(&format!("whisker c{colour}"), *low, *high),
+        _ => {
+            let around: Vec<_> = upper.iter().chain(lower.iter().rev()).copied().collect();
+            svg.curve(&format!("band c{colour}"), &around);
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! What is drawn where, read back from the drawing.
+
+use super::*;
+
+fn mark(group: &str, value: f64) -> Mark {
+    Mark {
+        group: group.to_owned(),
+        value: Some(value),
+        within: Some((value - 1.0, value + 1.0)),
+        shown: value.to_string(),
+        interval: "give or take 1".to_owned(),
+        ..Mark::default()
+    }
+}
+
+fn on(rank: usize, series: &str, value: f64) -> Mark {
+    let place = Some(Place { rank, at: rank as f64 });
+    Mark { place, series: series.to_owned(), ..mark(&format!("day {rank}"), value) }
+}
+
+fn chart(marks: impl IntoIterator<Item = Mark>) -> Chart {
+    Chart { title: "n by day".into(), axis: "day".into(), marks: marks.into_iter().collect() }
+}
+
+/// An attribute of every element that begins so.
+fn numbers(svg: &str, element: &str, attribute: &str) -> Vec<f64> {
+    let value = |rest: &str| {
+        let after = rest.split(&format!(" {attribute}=\"")).nth(1).unwrap();
+        after.split('"').next().unwrap().parse().unwrap()
+    };
+    svg.split(element).skip(1).map(value).collect()
+}
+
+#[test]
+fn bars_are_as_long_as_their_figures_on_either_side_of_zero() {
+    let svg = chart([mark("up", 20.0), mark("down", -10.0)]).picture(&[]);
+    let [x, long] = ["x", "width"].map(|name| numbers(&svg, "<rect class=\"bar", name));
+    let zero = numbers(&svg, "<line class=\"zero", "x1")[0];
+    assert!((x[0] - zero).abs() < 0.1 && (x[1] + long[1] - zero).abs() < 0.1, "{svg}");
+    assert!((long[0] / long[1] - 2.0).abs() < 0.01, "{long:?}");
+    let [from, to] = ["x1", "x2"].map(|name| numbers(&svg, "<line class=\"reach", name)[0]);
+    let unit = long[0] / 20.0;
+    assert!((from - zero - 19.0 * unit).abs() < 0.2 && (to - zero - 21.0 * unit).abs() < 0.2);
+    assert!(svg.contains("<desc>up: 20, give or take 1; down: -10, give or take 1.</desc>"));
+}
+
+#[test]
+fn a_figure_that_is_not_given_has_no_bar() {
+    let none = |within, shown: &str| Mark {
+        group: "rare".into(),
+        within,
+        shown: shown.into(),
+        ..Mark::default()
+    };
+    let marks = [mark("a", 500.0), none(Some((0.0, 116.0)), "fewer than 116"), none(None, "none")];
+    let svg = chart(marks).picture(&[]);
+    assert_eq!((svg.matches("class=\"bar").count(), svg.matches("class=\"bound").count()), (1, 1));
+    assert!(svg.contains(">fewer than 116</text>") && svg.contains(">none</text>"), "{svg}");
+    assert_eq!(chart([none(None, "none")]).html("a") + &chart([]).html("a"), "");
+}
+
+#[test]
+fn of_many_groups_it_is_said_how_many_are_drawn() {
+    let svg = chart((0..500).map(|i| mark(&format!("g{i}"), f64::from(i)))).picture(&[]);
+    assert_eq!(svg.matches("class=\"bar").count(), bars::MOST);
+    for part in ["The first 40 of 500 groups", "500 groups. Lowest is g0: 0", "Highest is g499"] {
+        assert!(svg.contains(part), "{part}: {svg}");
+    }
+    let lines = (0..30).flat_map(|series| (0..5).map(move |i| on(i, &format!("s{series}"), 1.0)));
+    let svg = chart(lines).picture(&[]);
+    assert!(svg.contains("The first 24 of 30 lines") && !svg.contains("c6\""), "{svg}");
+    assert_eq!(svg.matches("class=\"band").count(), 24);
+}
+
+#[test]
+fn series_stand_under_their_group_each_in_its_colour() {
+    let of = |group, series: &str| Mark { series: series.into(), ..mark(group, 3.0) };
+    let svg = chart([of("JFK", "late"), of("JFK", "early"), of("LGA", "early")]).picture(&[]);
+    let count = |part: &str| svg.matches(part).count();
+    assert_eq!([">JFK</text>", ">early</text>", "bar c0", "bar c1"].map(count), [1, 2, 1, 2]);
+}
+
+#[test]
+fn a_line_breaks_where_a_group_is_missing() {
+    let points = [(2, 30.0), (0, 10.0), (1, 20.0), (4, -5.0), (6, 1.0), (7, 2.0)];
+    let marks = points.map(|(rank, value)| on(rank, "", value));
+    let svg = chart(marks.into_iter().chain([mark("(other)", 9.0)])).picture(&[]);
+    let count = |class: &str| svg.matches(&format!("class=\"{class} c0")).count();
+    assert_eq!(["line", "band", "whisker", "dot"].map(count), [3, 2, 1, 6], "{svg}");
+    let [x, y] = ["cx", "cy"].map(|name| numbers(&svg, "<circle", name));
+    assert!(x.is_sorted() && ((x[3] - x[2]) / (x[1] - x[0]) - 2.0).abs() < 0.01, "{x:?}");
+    let zero = numbers(&svg, "<line class=\"zero", "y1")[0];
+    assert!(y[2] < y[1] && y[0] < zero && zero < y[3], "{y:?}, {zero}");
+    assert!(svg.contains("Not drawn: (other): 9, give or take 1."), "{svg}");
+}
+
+#[test]
+fn years_of_days_have_a_few_names_and_no_dots() {
+    let page = chart((0..3650).map(|day| on(day, "", day as f64))).html("a");
+    assert!(!page.contains("<circle") && page.matches(">day ").count() < 16, "{page}");
+}
+
+#[test]
+fn any_words_and_numbers_stay_inside_the_drawing() {
+    let evil = format!("</text><script>\u{0}\u{ffff}\u{202e}&{}end", "W\u{4e16}".repeat(200));
+    for value in [0.0, -1e-9, 1e17, f64::NAN, f64::INFINITY, f64::MAX] {
+        for place in [None, Some(Place { rank: 0, at: 0.0 })] {
+            let (series, shown) = (evil.clone(), evil.clone());
+            let odd = Mark { series, shown, place, within: None, ..mark(&evil, value) };
+            let marks = vec![odd, Mark { place, ..mark("plain", 0.0) }];
+            let chart = Chart { title: evil.clone(), axis: evil.clone(), marks };
+            let page = chart.html("a");
+            let (wide, narrow) = page.split_once("fit narrow").unwrap();
+            let file = chart.picture(std::slice::from_ref(&evil));
+            for (svg, room) in [(wide, WIDE), (narrow, NARROW), (&file, WIDE)] {
+                for never in ["<script", "\u{0}", "\u{ffff}", "\u{202e}", "NaN", "\"inf"] {
+                    assert!(!svg.contains(never), "{never:?}: {svg}");
+                }
+                assert!(svg.contains("\u{4e16}end</text>"), "the end of a name stays: {svg}");
+                assert!(numbers(svg, "<text", "x").iter().all(|x| (0.0..=room).contains(x)));
+            }
+        }
+    }
+    assert!(width(&fitted(&evil, 100.0)) <= 100.0);
+    assert!(wrapped(&"a word ".repeat(999), 200.0).iter().all(|line| width(line) <= 200.0));
+}
+
+#[test]
+fn pages_and_files_have_a_style_for_every_class() {
+    for class in ["bar", "bound", "reach", "zero", "grid", "line", "band", "whisker", "c0", "c5"] {
+        let rule = format!(".{class} {{");
+        assert!(PICTURE_STYLE.contains(&rule) && crate::STYLE.contains(&rule), "{class}");
+    }
+    assert!(!PICTURE_STYLE.contains(['<', '&']) && !PICTURE_STYLE.contains("var("));
+}

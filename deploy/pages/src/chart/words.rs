@@ -1,0 +1,77 @@
+//! Words in drawings, which break no line and end nowhere by themselves: how wide they are, and how they are made to fit.
+
+use tributary_value::number::thousands;
+use tributary_value::terminal::printable;
+
+use crate::svg::Scale;
+
+/// Most lines of a paragraph.
+const LINES: usize = 8;
+
+/// A text on one line, without what XML does not allow.
+pub fn clean(text: &str) -> String {
+    printable(text).replace(['\u{fffe}', '\u{ffff}'], " ")
+}
+
+/// Rather more than a text takes at 13 units, whichever font a reader has.
+pub fn width(text: &str) -> f64 {
+    text.chars().map(advance).sum()
+}
+
+fn advance(letter: char) -> f64 {
+    match letter {
+        ' ' | '.' | ',' | ':' | ';' | '\'' | 'i' | 'l' | 'j' | 'I' => 4.8,
+        'f' | 't' | 'r' | '-' | '(' | ')' | '/' => 6.2,
+        'm' | 'w' | 'M' | 'W' | '@' | '%' => 14.0,
+        'a'..='z' | '0'..='9' => 9.0,
+        '\0'..='\u{24f}' => 11.0,
+        _ => 16.0,
+    }
+}
+
+/// A text within so many units. What is left out is its middle: long names often differ at their end alone.
+pub fn fitted(text: &str, room: f64) -> String {
+    let text = clean(text);
+    if width(&text) <= room {
+        return text;
+    }
+    let room = room - advance('\u{2026}');
+    let head: String = within(text.chars(), room * 0.6).collect();
+    let tail: Vec<char> = within(text.chars().rev(), room - width(&head)).collect();
+    head.chars().chain(['\u{2026}']).chain(tail.into_iter().rev()).collect()
+}
+
+fn within(letters: impl Iterator<Item = char>, mut room: f64) -> impl Iterator<Item = char> {
+    letters.take_while(move |letter| {
+        room -= advance(*letter);
+        room >= 0.0
+    })
+}
+
+/// A paragraph in lines of so many units; the last one takes all that is left.
+pub fn wrapped(text: &str, room: f64) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in clean(text).split_whitespace() {
+        let is_full = lines.len() == LINES;
+        match lines.last_mut() {
+            Some(line) if is_full || width(line) + advance(' ') + width(word) <= room => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines.iter().map(|line| fitted(line, room)).collect()
+}
+
+/// About so many round values of a scale, each as it is written.
+pub fn ticks(scale: &Scale, count: usize) -> Vec<(f64, String)> {
+    let (values, places) = (scale.ticks(count), scale.decimals(count));
+    let largest = values.iter().fold(0.0, |largest: f64, value| largest.max(value.abs()));
+    let written = |value: f64| match largest {
+        _ if value == 0.0 => "0".to_owned(),
+        1e-4..1e12 => thousands(format!("{value:.places$}")),
+        _ => format!("{value:.2e}"),
+    };
+    values.into_iter().map(|value| (value, written(value))).collect()
+}
