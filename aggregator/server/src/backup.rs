@@ -69,7 +69,7 @@ mod tests {
         for part in parts(&dir).iter().filter(|part| part.name != "aggregator.db") {
             tributary_files::save(&part.path, part.name.as_bytes(), part.secret).unwrap();
         }
-        let store = dir.new_store().await.unwrap();
+        let store = dir.new_store(&Default::default()).await.unwrap();
         store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
         store.close().await;
         dir

@@ -1,6 +1,7 @@
 //! `aggregator.toml`. Unknown fields are refused.
 
 mod portal;
+mod store;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,6 +17,7 @@ use tributary_transport::{AgencyName, ForeignName};
 use crate::lifetime::Lifetime;
 
 pub use portal::PortalConfig;
+pub use store::StoreConfig;
 
 /// File name inside the data directory.
 pub const FILE: &str = "aggregator.toml";
@@ -38,6 +40,9 @@ pub struct Config {
     /// this service.
     #[serde(default = "default_lifetime")]
     pub certificate_lifetime: Lifetime,
+    /// Where the state is kept; in `aggregator.db` if it is left out.
+    #[serde(default, skip_serializing_if = "StoreConfig::is_default")]
+    pub store: StoreConfig,
     /// How much of the machine jobs may use.
     #[serde(default)]
     pub capacity: CapacityConfig,
@@ -151,6 +156,7 @@ impl Config {
         if config.hosts.is_empty() {
             return Err("hosts: at least one name or address under which nodes connect".into());
         }
+        config.store.check()?;
         let mut agencies = BTreeSet::new();
         for pki in &config.pki {
             pki.agency.parse::<AgencyName>().map_err(|e| format!("[[pki]] agency: {e}"))?;

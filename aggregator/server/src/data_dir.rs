@@ -8,7 +8,7 @@ use tributary_daemon::signing_key;
 use tributary_secagg::Identity;
 use tributary_store::Store;
 
-use crate::config::Config;
+use crate::config::{Config, StoreConfig};
 
 /// Where everything lies.
 #[derive(Debug, Clone)]
@@ -106,11 +106,29 @@ impl DataDir {
         signing_key::save(&self.signing_key(), identity)
     }
 
-    /// The state database.
+    /// Where the state is kept. A mistake in settings that say nothing about it keeps nobody from the state.
     ///
     /// # Errors
-    /// If it is missing, and as [`Store::open`].
+    /// As [`Config::load`].
+    pub fn store_settings(&self) -> anyhow::Result<StoreConfig> {
+        let names_none = match std::fs::read_to_string(self.config_file()) {
+            Ok(text) => !text
+                .lines()
+                .any(|line| line.split('#').next().is_some_and(|set| set.contains("store"))),
+            Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+        };
+        Ok(if names_none { StoreConfig::default() } else { self.config()?.store })
+    }
+
+    /// The state, where the settings say it is.
+    ///
+    /// # Errors
+    /// If it is missing, and as [`Store::open`] or [`Store::connect`].
     pub async fn store(&self) -> anyhow::Result<Store> {
+        if let Some(server) = self.store_settings()?.server(self.path())? {
+            let key = self.identity()?.verifying_key().0;
+            return Ok(Store::connect(&server, self.path(), &key).await?);
+        }
         let path = self.database();
         // An empty one in its place would know no agency, and would end the jobs that they are in.
         ensure!(
@@ -119,14 +137,20 @@ impl DataDir {
              backup restore`",
             path.display()
         );
-        self.new_store().await
+        self.open_file().await
     }
 
-    /// The state database, which is made if it is not there.
+    /// The state where these settings say it is; an empty one is made if there is none.
     ///
     /// # Errors
-    /// As [`Store::open`].
-    pub async fn new_store(&self) -> anyhow::Result<Store> {
+    /// As [`Store::open`] or [`Store::create`].
+    pub async fn new_store(&self, settings: &StoreConfig) -> anyhow::Result<Store> {
+        let Some(server) = settings.server(self.path())? else { return self.open_file().await };
+        let key = self.identity()?.verifying_key().0;
+        Ok(Store::create(&server, self.path(), &key).await?)
+    }
+
+    async fn open_file(&self) -> anyhow::Result<Store> {
         let path = self.database();
         let opened = Store::open(&path).await;
         opened.with_context(|| match unwritable(self.path()) {

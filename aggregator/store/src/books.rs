@@ -4,11 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use sqlx::Row;
-use sqlx::sqlite::SqliteRow;
-
 use crate::Store;
 use crate::model::StoreError;
+use crate::sql::{Row, query, query_as};
 
 /// Where an agency's budget book stood.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,26 +22,28 @@ pub struct StoredBook {
 impl Store {
     /// Keeps these in the place of what is known of their agencies.
     pub async fn put_books(&self, books: &[StoredBook]) -> Result<(), StoreError> {
-        let mut tx = self.pool.begin_with("BEGIN IMMEDIATE").await?;
+        let mut tx = self.pool.begin().await?;
         for StoredBook { agency, entries, mark } in books {
             // No book has more entries than that: it is an agency's own matter what it says.
             let entries = i64::try_from(*entries).unwrap_or(i64::MAX);
-            sqlx::query("INSERT OR REPLACE INTO book (agency, entries, mark) VALUES (?, ?, ?)")
+            query("INSERT INTO book (agency, entries, mark) VALUES ($1, $2, $3)
+                 ON CONFLICT (agency) DO UPDATE SET entries = excluded.entries, mark = excluded.mark,
+                     away_since = NULL")
                 .bind(agency)
                 .bind(entries)
                 .bind(mark.as_slice())
-                .execute(&mut *tx)
+                .execute(&mut tx)
                 .await?;
         }
-        Ok(tx.commit().await?)
+        tx.commit().await
     }
 
     /// All of them, by agency.
     pub async fn books(&self) -> Result<Vec<StoredBook>, StoreError> {
         let select = "SELECT agency, entries, mark FROM book ORDER BY agency";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
+        let rows = query(select).fetch_all(&self.pool).await?;
         let corrupt = || StoreError::Corrupt("where a budget book stood");
-        let book = |row: &SqliteRow| {
+        let book = |row: &Row| {
             Ok(StoredBook {
                 agency: row.try_get(0)?,
                 entries: u64::try_from(row.try_get::<i64, _>(1)?).map_err(|_| corrupt())?,
@@ -56,7 +56,7 @@ impl Store {
     /// Notes since when, in Unix seconds, an agency's node stays away because its own book falls short of the one that is
     /// known; `None`: it does not. Its next word about its book ends that, too.
     pub async fn put_away(&self, agency: &str, since: Option<i64>) -> Result<(), StoreError> {
-        let update = sqlx::query("UPDATE book SET away_since = ? WHERE agency = ?");
+        let update = query("UPDATE book SET away_since = $1 WHERE agency = $2");
         update.bind(since).bind(agency).execute(&self.pool).await?;
         Ok(())
     }
@@ -64,7 +64,7 @@ impl Store {
     /// Agencies whose nodes stay away, and since when.
     pub async fn away(&self) -> Result<BTreeMap<String, i64>, StoreError> {
         let select = "SELECT agency, away_since FROM book WHERE away_since IS NOT NULL";
-        let rows: Vec<(String, i64)> = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        let rows: Vec<(String, i64)> = query_as(select).fetch_all(&self.pool).await?;
         Ok(rows.into_iter().collect())
     }
 }
@@ -75,23 +75,24 @@ mod tests {
 
     #[tokio::test]
     async fn the_newest_word_of_an_agency_counts_and_others_stay() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        let book = |agency: &str, entries| StoredBook {
-            agency: agency.to_owned(),
-            entries,
-            mark: [entries as u8; 32],
-        };
-        store.put_books(&[book("nasa", 5), book("nih", 9)]).await.unwrap();
-        // Also a shorter one: its agency has decided so.
-        store.put_books(&[book("nih", 7)]).await.unwrap();
-        assert_eq!(store.books().await.unwrap(), [book("nasa", 5), book("nih", 7)]);
-        for agency in ["nasa", "nih"] {
-            store.put_away(agency, Some(9)).await.unwrap();
-        }
-        store.put_books(&[book("nih", 8)]).await.unwrap();
-        assert_eq!(store.away().await.unwrap(), [("nasa".to_owned(), 9)].into());
-        store.put_away("nasa", None).await.unwrap();
-        assert!(store.away().await.unwrap().is_empty());
+        crate::testing::on_both(async |store| {
+            let book = |agency: &str, entries| StoredBook {
+                agency: agency.to_owned(),
+                entries,
+                mark: [entries as u8; 32],
+            };
+            store.put_books(&[book("nasa", 5), book("nih", 9)]).await.unwrap();
+            // Also a shorter one: its agency has decided so.
+            store.put_books(&[book("nih", 7)]).await.unwrap();
+            assert_eq!(store.books().await.unwrap(), [book("nasa", 5), book("nih", 7)]);
+            for agency in ["nasa", "nih"] {
+                store.put_away(agency, Some(9)).await.unwrap();
+            }
+            store.put_books(&[book("nih", 8)]).await.unwrap();
+            assert_eq!(store.away().await.unwrap(), [("nasa".to_owned(), 9)].into());
+            store.put_away("nasa", None).await.unwrap();
+            assert!(store.away().await.unwrap().is_empty());
+        })
+        .await;
     }
 }

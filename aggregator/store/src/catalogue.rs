@@ -2,11 +2,9 @@
 //!
 //! Must not know: what a card says, and whether its signature holds.
 
-use sqlx::Row;
-
 use crate::Store;
 use crate::model::StoreError;
-use crate::rows::{array, each};
+use crate::sql::{array, each, query};
 
 /// A dataset as its agency's node names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,38 +49,38 @@ impl Store {
         agency: &str,
         offers: &[Offer],
     ) -> Result<Vec<String>, StoreError> {
-        let mut tx = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-        let select = "SELECT dataset FROM offer WHERE agency = ?";
-        let rows = sqlx::query(select).bind(agency).fetch_all(&mut *tx).await?;
+        let mut tx = self.pool.begin().await?;
+        let select = "SELECT dataset FROM offer WHERE agency = $1";
+        let rows = query(select).bind(agency).fetch_all(&mut tx).await?;
         for row in &rows {
             let dataset: String = row.try_get(0)?;
             if offers.iter().all(|offer| offer.dataset != dataset) {
-                sqlx::query("DELETE FROM offer WHERE agency = ? AND dataset = ?")
+                query("DELETE FROM offer WHERE agency = $1 AND dataset = $2")
                     .bind(agency)
                     .bind(dataset)
-                    .execute(&mut *tx)
+                    .execute(&mut tx)
                     .await?;
             }
         }
         for Offer { dataset, records, card } in offers {
             // Of an UPDATE the right-hand sides see the row as it was.
-            sqlx::query(
-                "INSERT INTO offer (agency, dataset, records, hash) VALUES (?, ?, ?, ?)
+            query(
+                "INSERT INTO offer (agency, dataset, records, hash) VALUES ($1, $2, $3, $4)
                  ON CONFLICT (agency, dataset) DO UPDATE SET records = excluded.records,
                      hash = excluded.hash,
-                     card = CASE WHEN hash = excluded.hash THEN card END,
-                     signature = CASE WHEN hash = excluded.hash THEN signature END",
+                     card = CASE WHEN offer.hash = excluded.hash THEN offer.card END,
+                     signature = CASE WHEN offer.hash = excluded.hash THEN offer.signature END",
             )
             .bind(agency)
             .bind(dataset)
             .bind(i64::try_from(*records).unwrap_or(i64::MAX))
             .bind(card.as_ref().map(|hash| hash.as_slice()))
-            .execute(&mut *tx)
+            .execute(&mut tx)
             .await?;
         }
-        let select = "SELECT dataset FROM offer WHERE agency = ? AND hash IS NOT NULL AND card IS NULL \
+        let select = "SELECT dataset FROM offer WHERE agency = $1 AND hash IS NOT NULL AND card IS NULL \
                       ORDER BY dataset";
-        let rows = sqlx::query(select).bind(agency).fetch_all(&mut *tx).await?;
+        let rows = query(select).bind(agency).fetch_all(&mut tx).await?;
         let missing: Vec<String> =
             rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
         tx.commit().await?;
@@ -97,9 +95,9 @@ impl Store {
         hash: &[u8; 32],
         card: &SignedCard,
     ) -> Result<bool, StoreError> {
-        let update = "UPDATE offer SET card = ?, signature = ? \
-                      WHERE agency = ? AND dataset = ? AND hash = ? AND card IS NULL";
-        let done = sqlx::query(update)
+        let update = "UPDATE offer SET card = $1, signature = $2 \
+                      WHERE agency = $3 AND dataset = $4 AND hash = $5 AND card IS NULL";
+        let done = query(update)
             .bind(&card.text)
             .bind(card.signature.as_slice())
             .bind(agency)
@@ -116,14 +114,14 @@ impl Store {
         agency: &str,
         dataset: &str,
     ) -> Result<Option<SignedCard>, StoreError> {
-        let select = "SELECT card, signature FROM offer WHERE agency = ? AND dataset = ?";
-        let row = sqlx::query(select).bind(agency).bind(dataset).fetch_optional(&self.pool).await?;
+        let select = "SELECT card, signature FROM offer WHERE agency = $1 AND dataset = $2";
+        let row = query(select).bind(agency).bind(dataset).fetch_optional(&self.pool).await?;
         row.map_or(Ok(None), |row| signed(row.try_get(0)?, row.try_get(1)?))
     }
 
     /// What agencies have on offer that are not revoked, by dataset and agency.
     pub async fn offered(&self) -> Result<Vec<Offered>, StoreError> {
-        let rows = sqlx::query(
+        let rows = query(
             "SELECT agency.name, agency.signing_key, offer.dataset, offer.records, offer.card,
                  offer.signature
              FROM offer JOIN agency ON agency.name = offer.agency AND agency.revoked_at IS NULL

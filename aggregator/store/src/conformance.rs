@@ -1,4 +1,4 @@
-//! What every store must do: run by each implementation's tests.
+//! What the store must do on either database.
 
 mod former;
 
@@ -8,16 +8,24 @@ use crate::model::{
     TokenRefusal, TrustedAuthorities,
 };
 use crate::origins::StoredWaiver;
+use crate::testing::on_both;
 use crate::{
     LargeValue, Released, Store, StoredAnswer, StoredSource, StoredStudy, StoredWithdrawal,
 };
 
+#[tokio::test]
+async fn both_databases_pass_the_conformance_suite() {
+    on_both(async |store| suite(&store).await).await;
+}
+
+/// The same with every value above one byte in pieces.
+#[tokio::test]
+async fn values_in_pieces_pass_the_conformance_suite() {
+    on_both(async |store| suite(&Store { piece: 1, ..store }).await).await;
+}
+
 /// Runs the whole suite against an empty store.
-///
-/// # Panics
-/// When the store does not conform; meant for tests.
-#[allow(clippy::unwrap_used)]
-pub async fn suite(store: &Store) {
+pub(crate) async fn suite(store: &Store) {
     tokens_enrol_once(store).await;
     certificates_are_renewed_and_revoked_with_what_came_of_them(store).await;
     people_have_roles_and_members_say_what_they_trust(store).await;

@@ -5,14 +5,15 @@
 use std::ops::Range;
 
 use crate::Store;
+use crate::jobs::job_of_row;
 use crate::model::{Job, StoreError};
-use crate::sqlite::job_of_row;
+use crate::sql::{query, query_scalar};
 
 impl Store {
     /// Lines of a job's record so far.
     pub async fn record_length(&self, job: &str) -> Result<u64, StoreError> {
-        let select = "SELECT max(sequence) FROM record WHERE job = ?";
-        let last: Option<i64> = sqlx::query_scalar(select).bind(job).fetch_one(&self.pool).await?;
+        let select = "SELECT max(sequence) FROM record WHERE job = $1";
+        let last: Option<i64> = query_scalar(select).bind(job).fetch_one(&self.pool).await?;
         Ok(last.map_or(0, |last| last.unsigned_abs() + 1))
     }
 
@@ -22,53 +23,53 @@ impl Store {
         job: &str,
         numbers: Range<u64>,
     ) -> Result<Vec<String>, StoreError> {
-        let select = "SELECT line FROM record WHERE job = ? AND sequence >= ? AND sequence < ? ORDER BY sequence";
+        let select = "SELECT line FROM record WHERE job = $1 AND sequence >= $2 AND sequence < $3 ORDER BY sequence";
         let [first, end] =
             [numbers.start, numbers.end].map(|n| i64::try_from(n).unwrap_or(i64::MAX));
-        Ok(sqlx::query_scalar(select).bind(job).bind(first).bind(end).fetch_all(&self.pool).await?)
+        query_scalar(select).bind(job).bind(first).bind(end).fetch_all(&self.pool).await
     }
 
     /// The lines of the aggregator's own record in which a text stands, in order.
     pub async fn own_record_with(&self, text: &str) -> Result<Vec<String>, StoreError> {
-        let select = "SELECT line FROM own_record WHERE instr(line, ?) > 0 ORDER BY sequence";
-        Ok(sqlx::query_scalar(select).bind(text).fetch_all(&self.pool).await?)
+        let select = "SELECT line FROM own_record WHERE instr(line, $1) > 0 ORDER BY sequence";
+        query_scalar(select).bind(text).fetch_all(&self.pool).await
     }
 
     /// The jobs in whose specification a text stands, oldest first.
     pub async fn jobs_with(&self, text: &str) -> Result<Vec<Job>, StoreError> {
         let select =
-            "SELECT * FROM job WHERE instr(specification, ?) > 0 ORDER BY submitted_at, id";
-        let rows = sqlx::query(select).bind(text).fetch_all(&self.pool).await?;
+            "SELECT * FROM job WHERE instr(specification, $1) > 0 ORDER BY submitted_at, id";
+        let rows = query(select).bind(text).fetch_all(&self.pool).await?;
         rows.iter().map(job_of_row).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::Commit;
 
     #[tokio::test]
     async fn only_what_is_asked_for_comes_back() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        for (id, text, at) in [("a", "study = 7%", 3), ("b", "study = 78", 2), ("c", "7%", 1)] {
-            store.submit(id, "toy", text, "researcher/ada", at, None).await.unwrap();
-        }
-        let found = store.jobs_with("7%").await.unwrap();
-        assert_eq!(found.iter().map(|job| &job.id).collect::<Vec<_>>(), ["c", "a"]);
+        crate::testing::on_both(async |store| {
+            for (id, text, at) in [("a", "study = 7%", 3), ("b", "study = 78", 2), ("c", "7%", 1)] {
+                store.submit(id, "toy", text, "researcher/ada", at, None).await.unwrap();
+            }
+            let found = store.jobs_with("7%").await.unwrap();
+            assert_eq!(found.iter().map(|job| &job.id).collect::<Vec<_>>(), ["c", "a"]);
 
-        let record = (0..5).map(|number| (number, format!("line {number}"))).collect();
-        store.commit("a", &Commit { record, ..Commit::default() }).await.unwrap();
-        assert_eq!(store.record_length("a").await.unwrap(), 5);
-        assert_eq!(store.record_length("b").await.unwrap(), 0);
-        assert_eq!(store.record_part("a", 1..3).await.unwrap(), ["line 1", "line 2"]);
-        assert_eq!(store.record_part("a", 4..u64::MAX).await.unwrap(), ["line 4"]);
-        assert!(store.record_part("b", 0..9).await.unwrap().is_empty());
+            let record = (0..5).map(|number| (number, format!("line {number}"))).collect();
+            store.commit("a", &Commit { record, ..Commit::default() }).await.unwrap();
+            assert_eq!(store.record_length("a").await.unwrap(), 5);
+            assert_eq!(store.record_length("b").await.unwrap(), 0);
+            assert_eq!(store.record_part("a", 1..3).await.unwrap(), ["line 1", "line 2"]);
+            assert_eq!(store.record_part("a", 4..u64::MAX).await.unwrap(), ["line 4"]);
+            assert!(store.record_part("b", 0..9).await.unwrap().is_empty());
 
-        for (number, line) in [(0, "of a"), (1, "of b"), (2, "of a again")] {
-            store.append_own(|_| Ok((number, line.to_owned()))).await.unwrap();
-        }
-        assert_eq!(store.own_record_with("of a").await.unwrap(), ["of a", "of a again"]);
+            for (number, line) in [(0, "of a"), (1, "of b"), (2, "of a again")] {
+                store.append_own(|_| Ok((number, line.to_owned()))).await.unwrap();
+            }
+            assert_eq!(store.own_record_with("of a").await.unwrap(), ["of a", "of a again"]);
+        })
+        .await;
     }
 }

@@ -11,6 +11,10 @@ pub enum FailureCause {
     Failing,
     /// Another program has held the file for too long.
     Busy,
+    /// The server does not answer, or has ended the connection.
+    Away,
+    /// The server does not take this user, or its certificate is not trusted.
+    Refused,
     /// The file is damaged, or none of this software.
     Damaged,
     /// The operation itself: the disk works, and other operations go on.
@@ -18,7 +22,7 @@ pub enum FailureCause {
 }
 
 impl FailureCause {
-    /// From an error of the database.
+    /// From an error of SQLite.
     pub(crate) fn of(error: &sqlx::Error) -> Self {
         let error = match error {
             sqlx::Error::Database(error) => error,
@@ -41,7 +45,7 @@ impl FailureCause {
     /// Whether the same operation can succeed later, without anything being restored.
     #[must_use]
     pub fn is_temporary(self) -> bool {
-        matches!(self, Self::Full | Self::ReadOnly | Self::Failing | Self::Busy)
+        !matches!(self, Self::Damaged | Self::Operation)
     }
 
     /// What to do about it.
@@ -58,6 +62,24 @@ impl FailureCause {
             Self::Damaged => {
                 "Keep the file and restore a backup in its place (`aggregator backup restore`), then start \
                  the service again"
+            }
+            Self::Away | Self::Refused | Self::Operation => "Nothing was changed",
+        }
+    }
+
+    /// The same, where the database is a server's.
+    pub(crate) fn advice_for_server(self) -> &'static str {
+        match self {
+            Self::Full => "Free disk space on its server",
+            Self::ReadOnly => "Name the primary server under [store], or promote this one",
+            Self::Failing => "Check the disks of its server, whose log says more",
+            Self::Busy => "Look in pg_stat_activity for what holds its locks or connections",
+            Self::Away => "Start its server, or check the way to it and `database` under [store]",
+            Self::Refused => {
+                "Check `database`, `password_file` and `ca` under [store], and that the user owns the database"
+            }
+            Self::Damaged => {
+                "Keep it, and restore a backup into a new one (`aggregator backup restore`)"
             }
             Self::Operation => "Nothing was changed",
         }

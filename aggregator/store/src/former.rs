@@ -3,10 +3,10 @@
 //!
 //! Must not know: what a job or a study is about.
 
-use sqlx::{Sqlite, Transaction};
+use time::OffsetDateTime;
 
 use crate::model::{JobState, StoreError};
-use crate::rows::{array, each};
+use crate::sql::{Transaction, array, each, query};
 
 /// What somebody has left behind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,35 +19,42 @@ pub struct Left {
 
 /// Takes everything from a member's name, and ends studies. Jobs that are not over end, too, if `end_jobs` says why.
 pub(crate) async fn leave(
-    tx: &mut Transaction<'static, Sqlite>,
+    tx: &mut Transaction,
     member: &str,
     end_jobs: Option<&str>,
     now: i64,
 ) -> Result<Left, StoreError> {
-    let open = "SELECT id, state FROM job WHERE submitter = ? AND state IN ('waiting', 'training')
+    // Steps of these jobs wait from here on: on a server they take no other lock than that of their row.
+    let lock =
+        "UPDATE job SET state = state WHERE submitter = $1 AND state IN ('waiting', 'training')";
+    query(lock).bind(member).execute(&mut *tx).await?;
+    let open = "SELECT id, state FROM job WHERE submitter = $1 AND state IN ('waiting', 'training')
          ORDER BY submitted_at, id";
-    let open = sqlx::query(open).bind(member).fetch_all(&mut **tx).await?;
+    let open = query(open).bind(member).fetch_all(&mut *tx).await?;
     let jobs = each(&open, |(id, state): (_, String)| Ok((id, state.parse()?)))?;
     if let Some(reason) = end_jobs {
-        sqlx::query(
-            "UPDATE job SET state = 'failed', reason = ?
-             WHERE submitter = ? AND state IN ('waiting', 'training')",
+        query(
+            "UPDATE job SET state = 'failed', reason = $1
+             WHERE submitter = $2 AND state IN ('waiting', 'training')",
         )
         .bind(reason)
         .bind(member)
-        .execute(&mut **tx)
+        .execute(&mut *tx)
         .await?;
     }
     let studies =
-        "SELECT hash FROM study WHERE submitter = ? AND ended_at IS NULL ORDER BY at, hash";
-    let studies = sqlx::query(studies).bind(member).fetch_all(&mut **tx).await?;
+        "SELECT hash FROM study WHERE submitter = $1 AND ended_at IS NULL ORDER BY at, hash";
+    let studies = query(studies).bind(member).fetch_all(&mut *tx).await?;
     let studies = each(&studies, |(hash,)| array(hash, "study.hash"))?;
-    for statement in [
-        "UPDATE study SET ended_at = ?1 WHERE submitter = ?2 AND ended_at IS NULL",
-        "UPDATE study SET submitter = submitter || ' (revoked ' || date(?1, 'unixepoch') || ')' WHERE submitter = ?2",
-        "UPDATE job SET submitter = submitter || ' (revoked ' || date(?1, 'unixepoch') || ')' WHERE submitter = ?2",
+    let end = "UPDATE study SET ended_at = $1 WHERE submitter = $2 AND ended_at IS NULL";
+    query(end).bind(now).bind(member).execute(&mut *tx).await?;
+    let day = OffsetDateTime::from_unix_timestamp(now).unwrap_or(OffsetDateTime::UNIX_EPOCH).date();
+    let former = format!("{member} (revoked {day})");
+    for rename in [
+        "UPDATE study SET submitter = $1 WHERE submitter = $2",
+        "UPDATE job SET submitter = $1 WHERE submitter = $2",
     ] {
-        sqlx::query(statement).bind(now).bind(member).execute(&mut **tx).await?;
+        query(rename).bind(&former).bind(member).execute(&mut *tx).await?;
     }
     Ok(Left { jobs, studies })
 }

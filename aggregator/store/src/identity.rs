@@ -1,9 +1,6 @@
-//! The rows about who may connect: members, tokens, certificates. Used by [`crate::sqlite`] alone.
+//! The rows about who may connect: members, tokens, certificates. Used by [`crate::members`] alone.
 //!
 //! A certificate is known by its key: one key, one certificate, so that revoking either is the same.
-
-use sqlx::sqlite::SqliteRow;
-use sqlx::{Row, Sqlite, Transaction};
 
 use crate::Store;
 use crate::former::{self, Left};
@@ -11,12 +8,10 @@ use crate::model::{
     Certificate, CertificateRefusal, MAX_VALID, NewCertificate, Person, RevokedIdentities,
     StoreError, TokenRefusal, TrustedAuthorities,
 };
-use crate::rows::{array, each};
-
-type Tx = Transaction<'static, Sqlite>;
+use crate::sql::{Query, Row, Transaction, array, each, query};
 
 const INSERT: &str = "INSERT INTO certificate
-     (key, serial, member, issuer, renewed_from, issued_at, ends_at) VALUES (?, ?, ?, ?, ?, ?, ?)
+     (key, serial, member, issuer, renewed_from, issued_at, ends_at) VALUES ($1, $2, $3, $4, $5, $6, $7)
      ON CONFLICT (key) DO NOTHING";
 
 impl Store {
@@ -28,7 +23,7 @@ impl Store {
 
     /// The certificate with a key.
     pub async fn certificate(&self, key: &[u8; 32]) -> Result<Option<Certificate>, StoreError> {
-        let row = sqlx::query("SELECT * FROM certificate WHERE key = ?")
+        let row = query("SELECT * FROM certificate WHERE key = $1")
             .bind(key.as_slice())
             .fetch_optional(&self.pool)
             .await?;
@@ -37,10 +32,9 @@ impl Store {
 
     /// All certificates, newest first.
     pub async fn certificates(&self) -> Result<Vec<Certificate>, StoreError> {
-        let rows =
-            sqlx::query("SELECT * FROM certificate ORDER BY issued_at DESC, ends_at DESC, serial")
-                .fetch_all(&self.pool)
-                .await?;
+        let rows = query("SELECT * FROM certificate ORDER BY issued_at DESC, ends_at DESC, serial")
+            .fetch_all(&self.pool)
+            .await?;
         rows.iter().map(certificate_of_row).collect()
     }
 
@@ -51,8 +45,8 @@ impl Store {
         authorities: &str,
         now: i64,
     ) -> Result<(), StoreError> {
-        sqlx::query(
-            "INSERT INTO trusting (member, authorities, said_at) VALUES (?, ?, ?)
+        query(
+            "INSERT INTO trusting (member, authorities, said_at) VALUES ($1, $2, $3)
              ON CONFLICT (member) DO UPDATE SET authorities = excluded.authorities,
                  said_at = excluded.said_at",
         )
@@ -66,7 +60,7 @@ impl Store {
 
     /// What each member said last that it trusts.
     pub async fn trusting(&self) -> Result<Vec<TrustedAuthorities>, StoreError> {
-        let rows = sqlx::query("SELECT member, authorities, said_at FROM trusting ORDER BY member")
+        let rows = query("SELECT member, authorities, said_at FROM trusting ORDER BY member")
             .fetch_all(&self.pool)
             .await?;
         each(&rows, |(member, authorities, said_at)| {
@@ -76,10 +70,9 @@ impl Store {
 
     /// All people with a role, by name.
     pub async fn persons(&self) -> Result<Vec<Person>, StoreError> {
-        let rows =
-            sqlx::query("SELECT member, enrolled_at, revoked_at FROM person ORDER BY member")
-                .fetch_all(&self.pool)
-                .await?;
+        let rows = query("SELECT member, enrolled_at, revoked_at FROM person ORDER BY member")
+            .fetch_all(&self.pool)
+            .await?;
         each(&rows, |(member, enrolled_at, revoked_at)| {
             Ok(Person { member, enrolled_at, revoked_at })
         })
@@ -87,12 +80,13 @@ impl Store {
 
     /// What is refused at `now`.
     pub async fn refused(&self, now: i64) -> Result<RevokedIdentities, StoreError> {
+        let mut tx = self.pool.begin_reading().await?;
         let mut refused = RevokedIdentities::default();
-        let members = sqlx::query(
+        let members = query(
             "SELECT name, enrolled_at, revoked_at FROM agency
              UNION ALL SELECT member, enrolled_at, revoked_at FROM person",
         )
-        .fetch_all(&self.pool)
+        .fetch_all(&mut tx)
         .await?;
         for row in &members {
             let member: String = row.try_get(0)?;
@@ -101,20 +95,19 @@ impl Store {
             }
             refused.enrolled.push((member, row.try_get(1)?));
         }
-        let keys = sqlx::query(
-            "SELECT key FROM certificate WHERE revoked_at IS NOT NULL AND ends_at >= ?",
-        )
-        .bind(now)
-        .fetch_all(&self.pool)
-        .await?;
+        let keys =
+            query("SELECT key FROM certificate WHERE revoked_at IS NOT NULL AND ends_at >= $1")
+                .bind(now)
+                .fetch_all(&mut tx)
+                .await?;
         refused.keys = each(&keys, |(key,)| array(key, "certificate.key"))?;
-        let people = sqlx::query(
+        let people = query(
             "SELECT person.member, max(certificate.revoked_at) FROM person
                  JOIN certificate ON certificate.member = person.member
                      AND certificate.revoked_at > person.enrolled_at
              GROUP BY person.member",
         )
-        .fetch_all(&self.pool)
+        .fetch_all(&mut tx)
         .await?;
         refused.signed_out = each(&people, Ok)?;
         Ok(refused)
@@ -122,15 +115,15 @@ impl Store {
 }
 
 pub(crate) async fn enrol(
-    tx: &mut Tx,
+    tx: &mut Transaction,
     secret_hash: &[u8; 32],
     signing_key: Option<&[u8; 32]>,
     certificate: &NewCertificate,
     now: i64,
 ) -> Result<Result<String, TokenRefusal>, StoreError> {
-    let row = sqlx::query("SELECT agency, expires_at, used_at FROM token WHERE secret_hash = ?")
+    let row = query("SELECT agency, expires_at, used_at FROM token WHERE secret_hash = $1")
         .bind(secret_hash.as_slice())
-        .fetch_optional(&mut **tx)
+        .fetch_optional(&mut *tx)
         .await?;
     let Some(row) = row else { return Ok(Err(TokenRefusal::Unknown)) };
     let member: String = row.try_get(0)?;
@@ -141,57 +134,54 @@ pub(crate) async fn enrol(
         return Ok(Err(TokenRefusal::Expired));
     }
     if let Some(key) = signing_key {
-        let taken = sqlx::query("SELECT 1 FROM agency WHERE signing_key = ? AND name <> ?")
+        let taken = query("SELECT 1 FROM agency WHERE signing_key = $1 AND name <> $2")
             .bind(key.as_slice())
             .bind(&member)
-            .fetch_optional(&mut **tx)
+            .fetch_optional(&mut *tx)
             .await?;
         if taken.is_some() {
             return Ok(Err(TokenRefusal::KeyTaken));
         }
     }
     // Whoever has one of them may have been somebody else.
-    sqlx::query("UPDATE certificate SET revoked_at = ? WHERE member = ? AND revoked_at IS NULL")
+    query("UPDATE certificate SET revoked_at = $1 WHERE member = $2 AND revoked_at IS NULL")
         .bind(now)
         .bind(&member)
-        .execute(&mut **tx)
+        .execute(&mut *tx)
         .await?;
     forget_links(tx, &member).await?;
-    if bound(certificate, now).execute(&mut **tx).await?.rows_affected() == 0 {
+    if bound(certificate, now).execute(&mut *tx).await?.rows_affected() == 0 {
         return Ok(Err(TokenRefusal::KeyUsed));
     }
-    sqlx::query("UPDATE token SET used_at = ? WHERE secret_hash = ?")
+    query("UPDATE token SET used_at = $1 WHERE secret_hash = $2")
         .bind(now)
         .bind(secret_hash.as_slice())
-        .execute(&mut **tx)
+        .execute(&mut *tx)
         .await?;
     match signing_key {
         Some(key) => {
-            sqlx::query(
-                "INSERT INTO agency (name, signing_key, enrolled_at) VALUES (?, ?, ?)
+            query(
+                "INSERT INTO agency (name, signing_key, enrolled_at) VALUES ($1, $2, $3)
                  ON CONFLICT (name) DO UPDATE SET signing_key = excluded.signing_key,
                      enrolled_at = excluded.enrolled_at, revoked_at = NULL",
             )
             .bind(&member)
             .bind(key.as_slice())
             .bind(now)
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
             // Cards are signed with the key of before; the node says at once what it has on offer.
-            sqlx::query("DELETE FROM offer WHERE agency = ?")
-                .bind(&member)
-                .execute(&mut **tx)
-                .await?;
+            query("DELETE FROM offer WHERE agency = $1").bind(&member).execute(&mut *tx).await?;
         }
         None => {
-            sqlx::query(
-                "INSERT INTO person (member, enrolled_at) VALUES (?, ?)
+            query(
+                "INSERT INTO person (member, enrolled_at) VALUES ($1, $2)
                  ON CONFLICT (member) DO UPDATE SET enrolled_at = excluded.enrolled_at,
                      revoked_at = NULL",
             )
             .bind(&member)
             .bind(now)
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
         }
     }
@@ -199,72 +189,72 @@ pub(crate) async fn enrol(
 }
 
 pub(crate) async fn renew(
-    tx: &mut Tx,
+    tx: &mut Transaction,
     certificate: &NewCertificate,
     now: i64,
 ) -> Result<Result<(), CertificateRefusal>, StoreError> {
-    let enrolled = sqlx::query(
-        "SELECT 1 FROM agency WHERE name = ?1 AND revoked_at IS NULL
-         UNION ALL SELECT 1 FROM person WHERE member = ?1 AND revoked_at IS NULL",
+    let enrolled = query(
+        "SELECT 1 FROM agency WHERE name = $1 AND revoked_at IS NULL
+         UNION ALL SELECT 1 FROM person WHERE member = $1 AND revoked_at IS NULL",
     )
     .bind(&certificate.member)
-    .fetch_optional(&mut **tx)
+    .fetch_optional(&mut *tx)
     .await?;
     if enrolled.is_none() {
         return Ok(Err(CertificateRefusal::NotEnrolled));
     }
-    let parent = sqlx::query(
-        "SELECT 1 FROM certificate WHERE serial = ? AND member = ? AND revoked_at IS NOT NULL",
+    let parent = query(
+        "SELECT 1 FROM certificate WHERE serial = $1 AND member = $2 AND revoked_at IS NOT NULL",
     )
     .bind(&certificate.renewed_from)
     .bind(&certificate.member)
-    .fetch_optional(&mut **tx)
+    .fetch_optional(&mut *tx)
     .await?;
     if parent.is_some() {
         return Ok(Err(CertificateRefusal::Revoked));
     }
-    let valid: i64 = sqlx::query(
+    let valid: i64 = query(
         "SELECT count(*) FROM certificate
-         WHERE member = ? AND revoked_at IS NULL AND ends_at > ?",
+         WHERE member = $1 AND revoked_at IS NULL AND ends_at > $2",
     )
     .bind(&certificate.member)
     .bind(now)
-    .fetch_one(&mut **tx)
+    .fetch_one(&mut *tx)
     .await?
     .try_get(0)?;
     if valid >= MAX_VALID {
         return Ok(Err(CertificateRefusal::TooMany));
     }
-    if bound(certificate, now).execute(&mut **tx).await?.rows_affected() == 0 {
+    if bound(certificate, now).execute(&mut *tx).await?.rows_affected() == 0 {
         return Ok(Err(CertificateRefusal::KeyUsed));
     }
     Ok(Ok(()))
 }
 
 pub(crate) async fn revoke(
-    tx: &mut Tx,
+    tx: &mut Transaction,
     member: &str,
     end_jobs: Option<&str>,
     now: i64,
 ) -> Result<Option<Left>, StoreError> {
     let mut found = 0;
     for statement in [
-        "UPDATE agency SET revoked_at = ? WHERE name = ?",
-        "UPDATE person SET revoked_at = ? WHERE member = ?",
+        "UPDATE agency SET revoked_at = $1 WHERE name = $2",
+        "UPDATE person SET revoked_at = $1 WHERE member = $2",
     ] {
-        let done = sqlx::query(statement).bind(now).bind(member).execute(&mut **tx).await?;
+        let done = query(statement).bind(now).bind(member).execute(&mut *tx).await?;
         found += done.rows_affected();
     }
-    sqlx::query("UPDATE certificate SET revoked_at = ? WHERE member = ? AND revoked_at IS NULL")
+    query("UPDATE certificate SET revoked_at = $1 WHERE member = $2 AND revoked_at IS NULL")
         .bind(now)
         .bind(member)
-        .execute(&mut **tx)
+        .execute(&mut *tx)
         .await?;
     forget_links(tx, member).await?;
     // A token from before would let the member, or whoever has found it, back in.
-    let void = sqlx::query("DELETE FROM token WHERE agency = ? AND used_at IS NULL")
+    let void = query("DELETE FROM token WHERE agency = $1 AND used_at IS NULL")
         .bind(member)
-        .execute(&mut **tx)
+        .execute(&mut *tx)
         .await?;
     found += void.rows_affected();
     let left = former::leave(tx, member, end_jobs, now).await?;
@@ -272,48 +262,45 @@ pub(crate) async fn revoke(
 }
 
 /// Links that were made for a member before sign nobody in any more, also when the member is let in again.
-async fn forget_links(tx: &mut Tx, member: &str) -> Result<(), StoreError> {
-    let delete = "DELETE FROM portal_link WHERE member = ?";
-    sqlx::query(delete).bind(member).execute(&mut **tx).await?;
+async fn forget_links(tx: &mut Transaction, member: &str) -> Result<(), StoreError> {
+    let delete = "DELETE FROM portal_link WHERE member = $1";
+    query(delete).bind(member).execute(&mut *tx).await?;
     Ok(())
 }
 
 pub(crate) async fn revoke_certificate(
-    tx: &mut Tx,
+    tx: &mut Transaction,
     serial: &str,
     now: i64,
 ) -> Result<u64, StoreError> {
     // Whoever has the certificate may have made links with it.
-    sqlx::query(
+    query(
         "DELETE FROM portal_link
-         WHERE member IN (SELECT member FROM certificate WHERE serial = ?)",
+         WHERE member IN (SELECT member FROM certificate WHERE serial = $1)",
     )
     .bind(serial)
-    .execute(&mut **tx)
+    .execute(&mut *tx)
     .await?;
     // A thief may have renewed: what came of a certificate goes with it.
-    let done = sqlx::query(
+    let done = query(
         "WITH RECURSIVE line (serial, member) AS (
-             SELECT serial, member FROM certificate WHERE serial = ?1
+             SELECT serial, member FROM certificate WHERE serial = $1
              UNION
              SELECT c.serial, c.member FROM certificate c
                  JOIN line ON c.renewed_from = line.serial AND c.member = line.member)
-         UPDATE certificate SET revoked_at = coalesce(revoked_at, ?2)
+         UPDATE certificate SET revoked_at = coalesce(revoked_at, $2)
          WHERE (serial, member) IN (SELECT serial, member FROM line)",
     )
     .bind(serial)
     .bind(now)
-    .execute(&mut **tx)
+    .execute(&mut *tx)
     .await?;
     Ok(done.rows_affected())
 }
 
 /// The statement that inserts a certificate, unless its key is known.
-fn bound(
-    certificate: &NewCertificate,
-    now: i64,
-) -> sqlx::query::Query<'_, Sqlite, sqlx::sqlite::SqliteArguments> {
-    sqlx::query(INSERT)
+fn bound(certificate: &NewCertificate, now: i64) -> Query {
+    query(INSERT)
         .bind(certificate.key.as_slice())
         .bind(&certificate.serial)
         .bind(&certificate.member)
@@ -323,7 +310,7 @@ fn bound(
         .bind(certificate.ends_at)
 }
 
-fn certificate_of_row(row: &SqliteRow) -> Result<Certificate, StoreError> {
+fn certificate_of_row(row: &Row) -> Result<Certificate, StoreError> {
     Ok(Certificate {
         certificate: NewCertificate {
             member: row.try_get("member")?,

@@ -1,24 +1,28 @@
-//! Durable state of the aggregator, in one SQLite file.
+//! Durable state of the aggregator, in one SQLite file or in a PostgreSQL database.
 //!
 //! Each call of [`Store`] is one transaction: durable when it returns `Ok`, without effect when it returns `Err`. The store
 //! keeps opaque bytes and text: it never sees what a round, a manifest or a record means. Nobody else knows where state lies.
 
 pub mod books;
 pub mod catalogue;
+mod commit;
 mod excerpts;
 mod failure_cause;
 pub mod former;
 mod identity;
+mod jobs;
 pub mod links;
+mod members;
 pub mod model;
 pub mod origins;
 pub mod parts;
 mod piecewise;
 pub mod presence;
 pub mod queue;
-mod rows;
+mod records;
 mod schema;
-pub mod sqlite;
+mod sql;
+mod store;
 pub mod studies;
 pub mod topics;
 
@@ -36,9 +40,12 @@ pub use parts::LargeValue;
 pub use piecewise::PiecewiseValue;
 pub use presence::Connected;
 pub use queue::Queued;
-pub use sqlite::Store;
+pub use sql::postgres::Server;
+pub use store::Store;
 pub use studies::{StoredAnswer, StoredStudy};
 pub use topics::{ListedJob, Topic};
 
 #[cfg(test)]
 mod conformance;
+#[cfg(test)]
+mod testing;

@@ -2,19 +2,18 @@
 //!
 //! Must not know: the secrets.
 
-use sqlx::Row;
-
 use crate::Store;
 use crate::model::StoreError;
+use crate::sql::query;
 
 impl Store {
     /// Knows a person who has no certificate, so that they can be revoked; lets one in again who was. Others stay as they
     /// are.
     pub async fn let_in(&self, member: &str, now: i64) -> Result<(), StoreError> {
-        let insert = "INSERT INTO person (member, enrolled_at) VALUES (?, ?)
+        let insert = "INSERT INTO person (member, enrolled_at) VALUES ($1, $2)
              ON CONFLICT (member) DO UPDATE SET enrolled_at = excluded.enrolled_at, revoked_at = NULL
                  WHERE person.revoked_at IS NOT NULL";
-        sqlx::query(insert).bind(member).bind(now).execute(&self.pool).await?;
+        query(insert).bind(member).bind(now).execute(&self.pool).await?;
         Ok(())
     }
 
@@ -26,16 +25,16 @@ impl Store {
         expires_at: i64,
         now: i64,
     ) -> Result<(), StoreError> {
-        let mut tx = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-        let delete = "DELETE FROM portal_link WHERE expires_at <= ?";
-        sqlx::query(delete).bind(now).execute(&mut *tx).await?;
-        sqlx::query("INSERT INTO portal_link (secret, member, expires_at) VALUES (?, ?, ?)")
+        let mut tx = self.pool.begin().await?;
+        let delete = "DELETE FROM portal_link WHERE expires_at <= $1";
+        query(delete).bind(now).execute(&mut tx).await?;
+        query("INSERT INTO portal_link (secret, member, expires_at) VALUES ($1, $2, $3)")
             .bind(secret_hash.as_slice())
             .bind(member)
             .bind(expires_at)
-            .execute(&mut *tx)
+            .execute(&mut tx)
             .await?;
-        Ok(tx.commit().await?)
+        tx.commit().await
     }
 
     /// Uses a link up: whose it is, if there is one and it is not over at `now`. Exactly one caller wins.
@@ -44,8 +43,8 @@ impl Store {
         secret_hash: &[u8; 32],
         now: i64,
     ) -> Result<Option<String>, StoreError> {
-        let delete = "DELETE FROM portal_link WHERE secret = ? RETURNING member, expires_at";
-        let row = sqlx::query(delete);
+        let delete = "DELETE FROM portal_link WHERE secret = $1 RETURNING member, expires_at";
+        let row = query(delete);
         let row = row.bind(secret_hash.as_slice()).fetch_optional(&self.pool).await?;
         let Some(row) = row else { return Ok(None) };
         let (member, expires_at): (String, i64) = (row.try_get(0)?, row.try_get(1)?);

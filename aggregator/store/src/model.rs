@@ -252,6 +252,49 @@ pub enum StoreError {
         /// What SQLite says.
         error: sqlx::Error,
     },
+    /// A server, or the way to it.
+    #[error("{database}: {error}. {advice}", advice = cause.advice_for_server())]
+    Server {
+        /// Which one.
+        database: String,
+        /// What it is about.
+        cause: FailureCause,
+        /// What the server or the system says.
+        error: String,
+    },
+    /// The connection ended while a transaction was being committed.
+    #[error(
+        "{database}: {error}, and no answer has come whether the change was stored. Look at that when the server is back"
+    )]
+    AnswerLost {
+        /// Which one.
+        database: String,
+        /// What the server or the system says.
+        error: String,
+    },
+    /// A row with that key is there already.
+    #[error("state database: {0}. Nothing was changed")]
+    Duplicate(String),
+    /// A server's database to which nothing was written, or no whole copy.
+    #[error(
+        "{0} holds no state: check `database` under [store]. `aggregator store copy` moves a state there, `aggregator \
+         backup restore` brings one back"
+    )]
+    NoState(String),
+    /// A server's database that knows another signing key.
+    #[error(
+        "{0} holds the state of another federation: its signing key is not the one in this data directory. Give each \
+         federation a database of its own, and every process of one the same keys"
+    )]
+    OtherFederation(String),
+    /// A database that cannot be used for what is asked.
+    #[error("{database}: {problem}")]
+    Unfit {
+        /// Which one.
+        database: String,
+        /// Why not, and what to do.
+        problem: String,
+    },
     /// The schema is from a newer version or was tampered with.
     #[error("state database: {0}; was it written by a newer version?")]
     Migration(sqlx::migrate::MigrateError),
@@ -269,7 +312,10 @@ pub enum StoreError {
 // Said in full by the message: a source beside it would be said a second time.
 impl From<sqlx::Error> for StoreError {
     fn from(error: sqlx::Error) -> Self {
-        Self::Database(error)
+        match error.as_database_error() {
+            Some(said) if said.is_unique_violation() => Self::Duplicate(error.to_string()),
+            _ => Self::Database(error),
+        }
     }
 }
 
@@ -285,8 +331,15 @@ impl StoreError {
     pub fn failure_cause(&self) -> FailureCause {
         match self {
             Self::Database(error) | Self::Folder { error, .. } => FailureCause::of(error),
+            Self::Server { cause, .. } => *cause,
+            Self::AnswerLost { .. } => FailureCause::Away,
             Self::Migration(_) | Self::Unreadable(_) => FailureCause::Damaged,
-            Self::UnknownJob(_) | Self::Gone(_) | Self::Corrupt(_) => FailureCause::Operation,
+            Self::NoState(_) | Self::OtherFederation(_) | Self::Unfit { .. } => {
+                FailureCause::Damaged
+            }
+            Self::UnknownJob(_) | Self::Duplicate(_) | Self::Gone(_) | Self::Corrupt(_) => {
+                FailureCause::Operation
+            }
         }
     }
 

@@ -3,12 +3,9 @@
 //!
 //! Must not know: what a source says, whether a signature holds, and who may decide what.
 
-use sqlx::Sqlite;
-use sqlx::sqlite::SqliteArguments;
-
 use crate::Store;
 use crate::model::{StoreError, StoredSource};
-use crate::rows::{array, each};
+use crate::sql::{Query, array, each, query, query_as};
 
 /// A dataset that its agency has withdrawn.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,16 +50,17 @@ impl Store {
     /// What agencies said in a job, in order; what one said twice in a row, once. It comes with
     /// [`Commit::sources`](crate::Commit::sources).
     pub async fn sources(&self, job: &str) -> Result<Vec<StoredSource>, StoreError> {
-        let select = "SELECT agency, text FROM source WHERE job = ? ORDER BY sequence";
-        let rows = sqlx::query(select).bind(job).fetch_all(&self.pool).await?;
+        let select = "SELECT agency, text FROM source WHERE job = $1 ORDER BY sequence";
+        let rows = query(select).bind(job).fetch_all(&self.pool).await?;
         each(&rows, |(agency, text)| Ok(StoredSource { agency, text }))
     }
 
     /// Keeps a withdrawal; the first of a dataset counts. Says whether it is new.
     pub async fn put_withdrawal(&self, withdrawal: &StoredWithdrawal) -> Result<bool, StoreError> {
         let insert =
-            "INSERT OR IGNORE INTO withdrawal (agency, dataset, at, signature) VALUES (?, ?, ?, ?)";
-        let done = sqlx::query(insert)
+            "INSERT INTO withdrawal (agency, dataset, at, signature) VALUES ($1, $2, $3, $4)
+             ON CONFLICT DO NOTHING";
+        let done = query(insert)
             .bind(&withdrawal.agency)
             .bind(&withdrawal.dataset)
             .bind(withdrawal.at)
@@ -76,7 +74,7 @@ impl Store {
     pub async fn withdrawals(&self) -> Result<Vec<StoredWithdrawal>, StoreError> {
         let select =
             "SELECT agency, dataset, at, signature FROM withdrawal ORDER BY agency, dataset";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
+        let rows = query(select).fetch_all(&self.pool).await?;
         each(&rows, |(agency, dataset, at, signature)| {
             let signature = array(signature, "withdrawal.signature")?;
             Ok(StoredWithdrawal { agency, dataset, at, signature })
@@ -85,9 +83,9 @@ impl Store {
 
     /// Keeps a waiver; the first of a job counts. Says whether it is new.
     pub async fn put_waiver(&self, waiver: &StoredWaiver) -> Result<bool, StoreError> {
-        let insert = "INSERT INTO waiver (job, member, reason, at) VALUES (?, ?, ?, ?)
+        let insert = "INSERT INTO waiver (job, member, reason, at) VALUES ($1, $2, $3, $4)
              ON CONFLICT (job) DO NOTHING";
-        let done = sqlx::query(insert)
+        let done = query(insert)
             .bind(&waiver.job)
             .bind(&waiver.member)
             .bind(&waiver.reason)
@@ -99,15 +97,15 @@ impl Store {
 
     /// The waiver of a job.
     pub async fn waiver(&self, job: &str) -> Result<Option<StoredWaiver>, StoreError> {
-        let select = "SELECT job, member, reason, at FROM waiver WHERE job = ?";
-        let row = sqlx::query_as(select).bind(job).fetch_optional(&self.pool).await?;
+        let select = "SELECT job, member, reason, at FROM waiver WHERE job = $1";
+        let row = query_as(select).bind(job).fetch_optional(&self.pool).await?;
         Ok(row.map(|(job, member, reason, at)| StoredWaiver { job, member, reason, at }))
     }
 
     /// Notes that a model file was given out.
     pub async fn put_released(&self, released: &Released) -> Result<(), StoreError> {
-        let insert = "INSERT INTO released (job, sha256, member, at) VALUES (?, ?, ?, ?)";
-        sqlx::query(insert)
+        let insert = "INSERT INTO released (job, sha256, member, at) VALUES ($1, $2, $3, $4)";
+        query(insert)
             .bind(&released.job)
             .bind(released.sha256.as_slice())
             .bind(&released.member)
@@ -119,8 +117,8 @@ impl Store {
 
     /// Model files that were given out, the oldest first: of one job, or of all.
     pub async fn released(&self, job: Option<&str>) -> Result<Vec<Released>, StoreError> {
-        let select = "SELECT job, sha256, member, at FROM released WHERE ?1 IS NULL OR job = ?1 ORDER BY sequence";
-        let rows = sqlx::query(select).bind(job).fetch_all(&self.pool).await?;
+        let select = "SELECT job, sha256, member, at FROM released WHERE $1 IS NULL OR job = $1 ORDER BY sequence";
+        let rows = query(select).bind(job).fetch_all(&self.pool).await?;
         each(&rows, |(job, hash, member, at)| {
             Ok(Released { job, sha256: array(hash, "released.sha256")?, member, at })
         })
@@ -128,12 +126,9 @@ impl Store {
 }
 
 /// The statement that adds a source, unless the agency said the same last.
-pub(crate) fn insert<'q>(
-    job: &'q str,
-    source: &'q StoredSource,
-) -> sqlx::query::Query<'q, Sqlite, SqliteArguments> {
-    let insert = "INSERT INTO source (job, agency, text) SELECT ?1, ?2, ?3
-         WHERE ?3 IS NOT (SELECT text FROM source WHERE job = ?1 AND agency = ?2
+pub(crate) fn insert(job: &str, source: &StoredSource) -> Query {
+    let insert = "INSERT INTO source (job, agency, text) SELECT $1, $2, $3
+         WHERE $3 IS DISTINCT FROM (SELECT text FROM source WHERE job = $1 AND agency = $2
                           ORDER BY sequence DESC LIMIT 1)";
-    sqlx::query(insert).bind(job).bind(&source.agency).bind(&source.text)
+    query(insert).bind(job).bind(&source.agency).bind(&source.text)
 }

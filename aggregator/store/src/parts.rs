@@ -1,12 +1,8 @@
-//! Large values part by part, for whoever hands them on and need not hold them whole.
-
-use sqlx::Row;
-
-use tributary_daemon::database::pieces;
+//! Reading large values: whole, or part by part for whoever hands them on.
 
 use crate::Store;
-use crate::model::StoreError;
-use crate::sqlite::{STATE, sum_of};
+use crate::model::{CertifiedState, StoreError};
+use crate::sql::{FromValue, Query, Transaction, query_as, query_scalar};
 
 /// A value that is as large as a job's model, or larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,37 +15,41 @@ pub enum LargeValue {
 
 impl LargeValue {
     /// Its name among the values in pieces.
-    fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         match self {
-            Self::Sum(round) => sum_of(round),
-            Self::State => STATE.to_owned(),
+            Self::Sum(round) => format!("sum {round}"),
+            Self::State => "state".to_owned(),
         }
+    }
+
+    /// Asks for its first piece, or a `function` of it.
+    fn first<T: FromValue>(self, job: &str, function: &'static str) -> Query<T> {
+        match self {
+            Self::Sum(round) => {
+                let from = "FROM published_sum WHERE job = $1 AND round = $2";
+                query_scalar(format!("SELECT {function}(lanes) {from}")).bind(job).bind(round)
+            }
+            Self::State => {
+                query_scalar(format!("SELECT {function}(bytes) FROM state WHERE job = $1"))
+                    .bind(job)
+            }
+        }
+    }
+
+    /// Asks for a piece, counted from 0.
+    fn piece(self, job: &str, number: u32) -> Query<Vec<u8>> {
+        if number == 0 {
+            return self.first(job, "");
+        }
+        let select = "SELECT bytes FROM piece WHERE job = $1 AND what = $2 AND number = $3";
+        query_scalar(select).bind(job).bind(self.name()).bind(number)
     }
 }
 
 impl Store {
     /// Bytes of a value; `None` if there is none.
     pub async fn size(&self, job: &str, value: LargeValue) -> Result<Option<u64>, StoreError> {
-        let mut tx = self.pool.begin().await?;
-        let first = match value {
-            LargeValue::Sum(round) => {
-                sqlx::query("SELECT length(lanes) FROM published_sum WHERE job = ? AND round = ?")
-                    .bind(job)
-                    .bind(round)
-                    .fetch_optional(&mut *tx)
-                    .await?
-            }
-            LargeValue::State => {
-                sqlx::query("SELECT length(bytes) FROM state WHERE job = ?")
-                    .bind(job)
-                    .fetch_optional(&mut *tx)
-                    .await?
-            }
-        };
-        let Some(first) = first else { return Ok(None) };
-        let first: i64 = first.try_get(0)?;
-        let bytes = first.saturating_add(pieces::rest(&mut tx, (job, &value.name())).await?);
-        Ok(Some(u64::try_from(bytes).unwrap_or_default()))
+        size(&mut self.pool.begin_reading().await?, job, value).await
     }
 
     /// A part of it, counted from 0: some megabytes, or all of what an early version wrote in one piece (1 GB at
@@ -60,37 +60,76 @@ impl Store {
         value: LargeValue,
         number: u32,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        let row = match (number, value) {
-            (0, LargeValue::Sum(round)) => {
-                sqlx::query("SELECT lanes FROM published_sum WHERE job = ? AND round = ?")
-                    .bind(job)
-                    .bind(round)
-                    .fetch_optional(&self.pool)
-                    .await?
-            }
-            (0, LargeValue::State) => {
-                sqlx::query("SELECT bytes FROM state WHERE job = ?")
-                    .bind(job)
-                    .fetch_optional(&self.pool)
-                    .await?
-            }
-            _ => {
-                sqlx::query("SELECT bytes FROM piece WHERE job = ? AND what = ? AND number = ?")
-                    .bind(job)
-                    .bind(value.name())
-                    .bind(number)
-                    .fetch_optional(&self.pool)
-                    .await?
-            }
-        };
-        Ok(row.map(|row| row.try_get(0)).transpose()?)
+        value.piece(job, number).fetch_optional(&self.pool).await
     }
 
     /// The certificate of a job's newest certified state, without the state.
     pub async fn state_certificate(&self, job: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(sqlx::query_scalar("SELECT certificate FROM state WHERE job = ?")
-            .bind(job)
-            .fetch_optional(&self.pool)
-            .await?)
+        let select = "SELECT certificate FROM state WHERE job = $1";
+        query_scalar(select).bind(job).fetch_optional(&self.pool).await
     }
+
+    /// The rounds that have a published sum, in order.
+    pub async fn summed_rounds(&self, job: &str) -> Result<Vec<u32>, StoreError> {
+        let select = "SELECT round FROM published_sum WHERE job = $1 ORDER BY round";
+        query_scalar(select).bind(job).fetch_all(&self.pool).await
+    }
+
+    /// The published sum of a round; `None` if there is none.
+    pub async fn sum(&self, job: &str, round: u32) -> Result<Option<Vec<u8>>, StoreError> {
+        whole(&mut self.pool.begin_reading().await?, job, LargeValue::Sum(round)).await
+    }
+
+    /// The published sums by round, all of them in memory: for large models take one [`Store::sum`] at a time, or
+    /// [`Store::part`].
+    pub async fn sums(&self, job: &str) -> Result<Vec<(u32, Vec<u8>)>, StoreError> {
+        let mut sums = Vec::new();
+        for round in self.summed_rounds(job).await? {
+            sums.extend(self.sum(job, round).await?.map(|sum| (round, sum)));
+        }
+        Ok(sums)
+    }
+
+    /// The newest certified state.
+    pub async fn state(&self, job: &str) -> Result<Option<CertifiedState>, StoreError> {
+        // One moment: the next step takes the place of column and pieces.
+        let mut tx = self.pool.begin_reading().await?;
+        let select =
+            query_as::<(u32, Vec<u8>)>("SELECT round, certificate FROM state WHERE job = $1");
+        let Some((round, certificate)) = select.bind(job).fetch_optional(&mut tx).await? else {
+            return Ok(None);
+        };
+        let bytes = whole(&mut tx, job, LargeValue::State).await?;
+        Ok(bytes.map(|bytes| CertifiedState { round, bytes, certificate }))
+    }
+}
+
+async fn size(
+    tx: &mut Transaction,
+    job: &str,
+    value: LargeValue,
+) -> Result<Option<u64>, StoreError> {
+    let Some(first) = value.first::<u64>(job, "length").fetch_optional(&mut *tx).await? else {
+        return Ok(None);
+    };
+    let rest = "SELECT coalesce(sum(length(bytes)), 0) FROM piece WHERE job = $1 AND what = $2";
+    let rest: u64 = query_scalar(rest).bind(job).bind(value.name()).fetch_one(tx).await?;
+    Ok(Some(first.saturating_add(rest)))
+}
+
+/// One further piece at a time is in memory beside it.
+async fn whole(
+    tx: &mut Transaction,
+    job: &str,
+    value: LargeValue,
+) -> Result<Option<Vec<u8>>, StoreError> {
+    let Some(size) = size(tx, job, value).await? else { return Ok(None) };
+    let size = usize::try_from(size).unwrap_or_default();
+    let mut bytes = value.piece(job, 0).fetch_one(&mut *tx).await?;
+    bytes.reserve_exact(size.saturating_sub(bytes.len()));
+    for number in 1.. {
+        let Some(piece) = value.piece(job, number).fetch_optional(&mut *tx).await? else { break };
+        bytes.extend(piece);
+    }
+    Ok(Some(bytes))
 }

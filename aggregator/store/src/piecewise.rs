@@ -1,11 +1,12 @@
 //! Writing a large value that is not in memory as a whole.
+//!
+//! Neither database takes a value above 1 GB. The first piece lies in the value's own column and the rest in the table
+//! `piece`, so a small value, and one that an early version wrote whole, has no rest.
 
 use std::io;
 
-use sqlx::sqlite::SqliteConnection;
-use tributary_daemon::database::pieces;
-
 use crate::model::StoreError;
+use crate::sql::{Transaction, query};
 
 /// Longest piece, bytes. On its way into the file it is in memory three times.
 pub(crate) const PIECE: usize = 512 << 10;
@@ -32,10 +33,11 @@ impl PiecewiseValue for Vec<u8> {
     }
 }
 
-/// As [`pieces::write`].
+/// Puts the rest of a value in the place of what was there under `what`, and returns the first piece, which is for the
+/// column. Pieces have `piece` bytes.
 pub(crate) async fn write(
-    to: &mut SqliteConnection,
-    name: (&str, &str),
+    to: &mut Transaction,
+    (job, what): (&str, &str),
     value: &impl PiecewiseValue,
     piece: usize,
 ) -> Result<Vec<u8>, StoreError> {
@@ -44,9 +46,11 @@ pub(crate) async fn write(
         let mut bytes = vec![0; piece.min(size - first)];
         value.read(first, &mut bytes).map(|()| bytes).map_err(StoreError::Unreadable)
     };
-    pieces::forget(to, name).await?;
+    let delete = query("DELETE FROM piece WHERE job = $1 AND what = $2");
+    delete.bind(job).bind(what).execute(&mut *to).await?;
     for (number, first) in (1_i64..).zip((piece..size).step_by(piece)) {
-        pieces::insert(to, name, number, read(first)?).await?;
+        let insert = query("INSERT INTO piece (job, what, number, bytes) VALUES ($1, $2, $3, $4)");
+        insert.bind(job).bind(what).bind(number).bind(read(first)?).execute(&mut *to).await?;
     }
     read(0)
 }
@@ -54,7 +58,7 @@ pub(crate) async fn write(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CertifiedState, Commit, FailureCause, Store};
+    use crate::{CertifiedState, Commit, FailureCause};
 
     /// Its third piece is lost.
     struct Damaged;
@@ -71,17 +75,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_value_that_cannot_be_read_replaces_nothing_and_is_not_waited_for() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
-        let before = CertifiedState { round: 0, bytes: vec![7; PIECE + 1], certificate: vec![1] };
-        let certified = Some(before.clone());
-        store.commit("j", &Commit { certified, ..Commit::default() }).await.unwrap();
-        let certified = Some(CertifiedState { round: 1, bytes: Damaged, certificate: vec![2] });
-        let step = Commit { certified, ..Commit::default() };
-        let error = store.commit_piecewise("j", &step).await.unwrap_err();
-        assert_eq!(error.failure_cause(), FailureCause::Damaged);
-        assert!(error.to_string().contains("a bad sector"), "{error}");
-        assert!(store.state("j").await.unwrap() == Some(before));
+        crate::testing::on_both(async |store| {
+            store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
+            let before =
+                CertifiedState { round: 0, bytes: vec![7; PIECE + 1], certificate: vec![1] };
+            let certified = Some(before.clone());
+            store.commit("j", &Commit { certified, ..Commit::default() }).await.unwrap();
+            let certified = Some(CertifiedState { round: 1, bytes: Damaged, certificate: vec![2] });
+            let step = Commit { certified, ..Commit::default() };
+            let error = store.commit_piecewise("j", &step).await.unwrap_err();
+            assert_eq!(error.failure_cause(), FailureCause::Damaged);
+            assert!(error.to_string().contains("a bad sector"), "{error}");
+            assert!(store.state("j").await.unwrap() == Some(before));
+        })
+        .await;
     }
 }

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::rows::each;
+use crate::sql::{each, query};
 
 /// An agency with an open session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,22 +20,22 @@ pub struct Connected {
 impl Store {
     /// Replaces all of it.
     pub async fn put_connected(&self, all: &[Connected]) -> Result<(), StoreError> {
-        let mut tx = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-        sqlx::query("DELETE FROM session").execute(&mut *tx).await?;
+        let mut tx = self.pool.begin().await?;
+        query("DELETE FROM session").execute(&mut tx).await?;
         for Connected { agency, since, software } in all {
-            sqlx::query("INSERT INTO session (agency, since, software) VALUES (?, ?, ?)")
+            query("INSERT INTO session (agency, since, software) VALUES ($1, $2, $3)")
                 .bind(agency)
                 .bind(since)
                 .bind(software)
-                .execute(&mut *tx)
+                .execute(&mut tx)
                 .await?;
         }
-        Ok(tx.commit().await?)
+        tx.commit().await
     }
 
     /// Who is connected, by name.
     pub async fn connected(&self) -> Result<Vec<Connected>, StoreError> {
-        let rows = sqlx::query("SELECT agency, since, software FROM session ORDER BY agency")
+        let rows = query("SELECT agency, since, software FROM session ORDER BY agency")
             .fetch_all(&self.pool)
             .await?;
         each(&rows, |(agency, since, software)| Ok(Connected { agency, since, software }))

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::{JobState, StoreError};
-use crate::rows::each;
+use crate::sql::{each, query, query_scalar};
 
 /// Jobs that are not over, in their places. The words about `state` are those of an index: without it each look would
 /// read every job.
@@ -33,7 +33,7 @@ pub struct Queued {
 impl Store {
     /// Jobs that wait or train, the next one first: cheap enough to ask all the time.
     pub async fn queue(&self) -> Result<Vec<Queued>, StoreError> {
-        let rows = sqlx::query(QUEUE).fetch_all(&self.pool).await?;
+        let rows = query(QUEUE).fetch_all(&self.pool).await?;
         each(&rows, |(id, state, held, place, submitter): (_, String, i64, i64, _)| {
             Ok(Queued { id, state: state.parse()?, held: held != 0, first: place < 0, submitter })
         })
@@ -41,9 +41,9 @@ impl Store {
 
     /// Holds a waiting job back, or lets it go on; false if no such job waits.
     pub async fn hold(&self, job: &str, held: bool) -> Result<bool, StoreError> {
-        let done = sqlx::query(
+        let done = query(
             "INSERT INTO arrangement (job, held)
-             SELECT id, ?1 FROM job WHERE id = ?2 AND state = 'waiting'
+             SELECT id, $1 FROM job WHERE id = $2 AND state = 'waiting'
              ON CONFLICT (job) DO UPDATE SET held = excluded.held",
         )
         .bind(i64::from(held))
@@ -55,10 +55,10 @@ impl Store {
 
     /// Puts a waiting job before all others; false if no such job waits.
     pub async fn put_first(&self, job: &str) -> Result<bool, StoreError> {
-        let done = sqlx::query(
+        let done = query(
             "INSERT INTO arrangement (job, place)
              SELECT id, (SELECT coalesce(min(place), 0) - 1 FROM arrangement)
-             FROM job WHERE id = ?1 AND state = 'waiting'
+             FROM job WHERE id = $1 AND state = 'waiting'
              ON CONFLICT (job) DO UPDATE SET place = excluded.place",
         )
         .bind(job)
@@ -69,9 +69,9 @@ impl Store {
 
     /// Puts a job away that is over; false if no such job is. Nothing of it is deleted.
     pub async fn retire(&self, job: &str, now: i64) -> Result<bool, StoreError> {
-        let done = sqlx::query(
+        let done = query(
             "INSERT INTO arrangement (job, retired_at)
-             SELECT id, ?1 FROM job WHERE id = ?2 AND state IN ('done', 'failed')
+             SELECT id, $1 FROM job WHERE id = $2 AND state IN ('done', 'failed')
              ON CONFLICT (job) DO UPDATE SET retired_at = excluded.retired_at",
         )
         .bind(now)
@@ -83,16 +83,14 @@ impl Store {
 
     /// Jobs that are put away.
     pub async fn retired(&self) -> Result<Vec<String>, StoreError> {
-        Ok(sqlx::query_scalar("SELECT job FROM arrangement WHERE retired_at IS NOT NULL")
+        query_scalar("SELECT job FROM arrangement WHERE retired_at IS NOT NULL")
             .fetch_all(&self.pool)
-            .await?)
+            .await
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use sqlx::{AssertSqlSafe, Row as _};
-
     use super::*;
     use crate::{Commit, Store};
 
@@ -136,9 +134,9 @@ mod tests {
     async fn a_look_at_the_queue_does_not_read_the_jobs_that_are_over() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        let plan = sqlx::query(AssertSqlSafe(format!("EXPLAIN QUERY PLAN {QUEUE}")));
+        let plan = query(format!("EXPLAIN QUERY PLAN {QUEUE}"));
         let steps = plan.fetch_all(&store.pool).await.unwrap();
-        let steps: Vec<String> = steps.iter().map(|step| step.get("detail")).collect();
+        let steps: Vec<String> = steps.iter().map(|step| step.try_get("detail").unwrap()).collect();
         assert!(steps.iter().any(|step| step.contains("USING INDEX job_open")), "{steps:?}");
     }
 }

@@ -2,11 +2,9 @@
 //!
 //! Must not know: what a study says, and what an answer means.
 
-use sqlx::Row;
-
 use crate::Store;
 use crate::model::StoreError;
-use crate::rows::{array, each};
+use crate::sql::{array, each, query};
 
 /// An access request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,9 +37,10 @@ pub struct StoredAnswer {
 impl Store {
     /// Keeps a study; says whether it is new. Nobody asks for one whose access has ended.
     pub async fn put_study(&self, study: &StoredStudy) -> Result<bool, StoreError> {
-        let insert = "INSERT OR IGNORE INTO study (hash, text, submitter, at) SELECT ?1, ?2, ?3, ?4
-             WHERE NOT EXISTS (SELECT 1 FROM person WHERE member = ?3 AND revoked_at IS NOT NULL)";
-        let done = sqlx::query(insert)
+        let insert = "INSERT INTO study (hash, text, submitter, at) SELECT $1, $2, $3, $4
+             WHERE NOT EXISTS (SELECT 1 FROM person WHERE member = $3 AND revoked_at IS NOT NULL)
+             ON CONFLICT DO NOTHING";
+        let done = query(insert)
             .bind(study.hash.as_slice())
             .bind(&study.text)
             .bind(&study.submitter)
@@ -54,8 +53,8 @@ impl Store {
     /// Two numbers: the first grows with every study that comes, and one of them changes with every one that ends before its
     /// last day. Cheap enough to ask all the time.
     pub async fn study_changes(&self) -> Result<(u64, u64), StoreError> {
-        // A row's number is one more than the largest.
-        let count = sqlx::query("SELECT ifnull(max(rowid), 0), count(ended_at) FROM study");
+        // A row's number is above all before it.
+        let count = query("SELECT coalesce(max(rowid), 0), count(ended_at) FROM study");
         let row = count.fetch_one(&self.pool).await?;
         let count = |column: usize| -> Result<u64, StoreError> {
             Ok(u64::try_from(row.try_get::<i64, _>(column)?).unwrap_or(0))
@@ -66,15 +65,15 @@ impl Store {
     /// Takes studies away that have ended before their last day, with what agencies have said to them. The newest study of
     /// all stays.
     pub async fn forget_studies(&self, studies: &[[u8; 32]]) -> Result<(), StoreError> {
-        let mut all = self.pool.begin_with("BEGIN IMMEDIATE").await?;
+        let mut all = self.pool.begin().await?;
         for study in studies {
             for delete in [
-                "DELETE FROM study_answer WHERE study IN (SELECT hash FROM study WHERE hash = ? AND
+                "DELETE FROM study_answer WHERE study IN (SELECT hash FROM study WHERE hash = $1 AND
                  ended_at IS NOT NULL AND rowid < (SELECT max(rowid) FROM study))",
-                "DELETE FROM study WHERE hash = ? AND ended_at IS NOT NULL AND
+                "DELETE FROM study WHERE hash = $1 AND ended_at IS NOT NULL AND
                  rowid < (SELECT max(rowid) FROM study)",
             ] {
-                sqlx::query(delete).bind(study.as_slice()).execute(&mut *all).await?;
+                query(delete).bind(study.as_slice()).execute(&mut all).await?;
             }
         }
         all.commit().await?;
@@ -83,15 +82,15 @@ impl Store {
 
     /// Ends a study before its last day; false if there is none, or if it has ended.
     pub async fn close_study(&self, study: &[u8; 32], at: i64) -> Result<bool, StoreError> {
-        let update = "UPDATE study SET ended_at = ? WHERE hash = ? AND ended_at IS NULL";
-        let update = sqlx::query(update).bind(at).bind(study.as_slice());
+        let update = "UPDATE study SET ended_at = $1 WHERE hash = $2 AND ended_at IS NULL";
+        let update = query(update).bind(at).bind(study.as_slice());
         Ok(update.execute(&self.pool).await?.rows_affected() > 0)
     }
 
     /// All studies, the newest first.
     pub async fn studies(&self) -> Result<Vec<StoredStudy>, StoreError> {
         let select = "SELECT hash, text, submitter, at, ended_at FROM study ORDER BY at DESC, hash";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
+        let rows = query(select).fetch_all(&self.pool).await?;
         each(&rows, |(hash, text, submitter, at, ended_at)| {
             Ok(StoredStudy { hash: array(hash, "study.hash")?, text, submitter, at, ended_at })
         })
@@ -104,10 +103,10 @@ impl Store {
         answer: &StoredAnswer,
     ) -> Result<bool, StoreError> {
         let insert = "INSERT INTO study_answer (study, agency, answer, until, at)
-             SELECT hash, ?, ?, ?, ? FROM study WHERE hash = ?
+             SELECT hash, $1, $2, $3, $4 FROM study WHERE hash = $5
              ON CONFLICT (study, agency) DO UPDATE SET answer = excluded.answer, until = excluded.until,
                  at = excluded.at";
-        let done = sqlx::query(insert)
+        let done = query(insert)
             .bind(&answer.agency)
             .bind(&answer.answer)
             .bind(answer.until)
@@ -121,8 +120,8 @@ impl Store {
     /// What agencies say to a study, by name.
     pub async fn answers(&self, study: &[u8; 32]) -> Result<Vec<StoredAnswer>, StoreError> {
         let select =
-            "SELECT agency, answer, until, at FROM study_answer WHERE study = ? ORDER BY agency";
-        let rows = sqlx::query(select).bind(study.as_slice()).fetch_all(&self.pool).await?;
+            "SELECT agency, answer, until, at FROM study_answer WHERE study = $1 ORDER BY agency";
+        let rows = query(select).bind(study.as_slice()).fetch_all(&self.pool).await?;
         each(&rows, |(agency, answer, until, at)| Ok(StoredAnswer { agency, answer, until, at }))
     }
 }

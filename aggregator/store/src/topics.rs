@@ -2,12 +2,9 @@
 //!
 //! Must not know: how the words follow from a specification.
 
-use sqlx::Row;
-use sqlx::sqlite::SqliteRow;
-
 use crate::Store;
 use crate::model::{JobState, StoreError};
-use crate::rows::each;
+use crate::sql::{Row, each, query};
 
 /// All jobs, the newest first. Those of one second are in the order in which they came.
 const LISTED: &str =
@@ -47,8 +44,8 @@ pub struct ListedJob {
 impl Store {
     /// All jobs, the newest first.
     pub async fn listed(&self) -> Result<Vec<ListedJob>, StoreError> {
-        let rows = sqlx::query(LISTED).fetch_all(&self.pool).await?;
-        let listed = |row: &SqliteRow| {
+        let rows = query(LISTED).fetch_all(&self.pool).await?;
+        let listed = |row: &Row| {
             let topic = Topic {
                 dataset: row.try_get::<Option<_>, _>(5)?.unwrap_or_default(),
                 purpose: row.try_get::<Option<_>, _>(6)?.unwrap_or_default(),
@@ -69,27 +66,25 @@ impl Store {
     /// So many jobs at most of which nobody has said what they are about: identifier and specification of each.
     pub async fn without_topic(&self, most: u32) -> Result<Vec<(String, String)>, StoreError> {
         let select =
-            "SELECT id, specification FROM job WHERE id NOT IN (SELECT job FROM topic) LIMIT ?";
-        let rows = sqlx::query(select).bind(most).fetch_all(&self.pool).await?;
+            "SELECT id, specification FROM job WHERE id NOT IN (SELECT job FROM topic) LIMIT $1";
+        let rows = query(select).bind(most).fetch_all(&self.pool).await?;
         each(&rows, Ok)
     }
 
     /// Says of these jobs what they are about.
     pub async fn put_topics(&self, topics: &[(String, Topic)]) -> Result<(), StoreError> {
-        let mut tx = self.pool.begin_with("BEGIN IMMEDIATE").await?;
+        let mut tx = self.pool.begin().await?;
         for (job, Topic { dataset, purpose }) in topics {
-            let insert = "INSERT OR IGNORE INTO topic (job, dataset, purpose) VALUES (?, ?, ?)";
-            let insert = sqlx::query(insert).bind(job).bind(dataset).bind(purpose);
-            insert.execute(&mut *tx).await?;
+            let insert = "INSERT INTO topic (job, dataset, purpose) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
+            let insert = query(insert).bind(job).bind(dataset).bind(purpose);
+            insert.execute(&mut tx).await?;
         }
-        Ok(tx.commit().await?)
+        tx.commit().await
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use sqlx::AssertSqlSafe;
-
     use super::*;
     use crate::Store;
 
@@ -115,9 +110,9 @@ mod tests {
         assert_eq!(ids, ["c", "z", "a", "b"]);
         assert_eq!((&listed[1].topic, listed[2].retired, listed[3].retired), (&topic, true, false));
 
-        let plan = sqlx::query(AssertSqlSafe(format!("EXPLAIN QUERY PLAN {LISTED}")));
+        let plan = query(format!("EXPLAIN QUERY PLAN {LISTED}"));
         let steps = plan.fetch_all(&store.pool).await.unwrap();
-        let steps: Vec<String> = steps.iter().map(|step| step.get("detail")).collect();
+        let steps: Vec<String> = steps.iter().map(|step| step.try_get("detail").unwrap()).collect();
         let index = "COVERING INDEX job_listed";
         assert!(steps.iter().any(|step| step.contains(index)), "{steps:?}");
     }

@@ -11,7 +11,7 @@ use tributary_secagg::Identity;
 use tributary_daemon::shell::quoted;
 
 use crate::authorities;
-use crate::config::{CapacityConfig, Config, TimeoutConfig};
+use crate::config::{CapacityConfig, Config, StoreConfig, TimeoutConfig};
 use crate::data_dir::DataDir;
 use crate::lifetime::Lifetime;
 
@@ -63,6 +63,7 @@ impl Init {
             log_json: false,
             metrics: None,
             certificate_lifetime: Lifetime::DEFAULT,
+            store: StoreConfig::default(),
             capacity: CapacityConfig::default(),
             timeouts: TimeoutConfig::default(),
             pki: Vec::new(),
@@ -79,8 +80,10 @@ impl Init {
         let dir = DataDir::create(&self.data_dir)?;
         let identity = Identity::generate()?;
         dir.save_identity(&identity)?;
+        // Before the settings: after a server's refusal the command can be given again.
+        let settings = Config::parse(text).map_err(anyhow::Error::msg)?.store;
+        dir.new_store(&settings).await?.close().await;
         tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;
-        dir.new_store().await?.close().await;
         // The CA's key last: its presence is what makes the directory complete.
         authorities::create(&dir, &self.name, SystemTime::now())?;
         println!("made {}", dir.path().display());

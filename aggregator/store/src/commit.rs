@@ -1,0 +1,109 @@
+//! One step of a job: all that it changes, in one transaction.
+//!
+//! On a server it waits for nobody but whoever changes the same job.
+
+use crate::model::{CertifiedState, Commit, StoreError};
+use crate::parts::LargeValue;
+use crate::piecewise::{self, PiecewiseValue};
+use crate::sql::{Transaction, query};
+use crate::{Store, origins};
+
+impl Store {
+    /// Everything one step of a job changes, at once. A step that is there already, by the lines of its record, is not
+    /// stored again and no error: so whoever got [`StoreError::AnswerLost`] tries again.
+    pub async fn commit(&self, job: &str, commit: &Commit) -> Result<(), StoreError> {
+        self.commit_piecewise(job, commit).await
+    }
+
+    /// The same, of a sum and a state that are read piece by piece.
+    pub async fn commit_piecewise(
+        &self,
+        job: &str,
+        commit: &Commit<impl PiecewiseValue>,
+    ) -> Result<(), StoreError> {
+        match self.write(job, commit).await {
+            Err(StoreError::Duplicate(_)) if self.has_lines(job, &commit.record).await? => Ok(()),
+            done => done.map_err(|error| error.in_folder(&self.folder)),
+        }
+    }
+
+    async fn write(
+        &self,
+        job: &str,
+        commit: &Commit<impl PiecewiseValue>,
+    ) -> Result<(), StoreError> {
+        let mut tx = self.pool.begin_rows().await?;
+        update_job(&mut tx, job, commit).await?;
+        for (sequence, line) in &commit.record {
+            let sequence =
+                i64::try_from(*sequence).map_err(|_| StoreError::Corrupt("record.sequence"))?;
+            let insert = query("INSERT INTO record (job, sequence, line) VALUES ($1, $2, $3)");
+            insert.bind(job).bind(sequence).bind(line).execute(&mut tx).await?;
+        }
+        if let Some((round, lanes)) = &commit.sum {
+            let what = LargeValue::Sum(*round).name();
+            let first = piecewise::write(&mut tx, (job, &what), lanes, self.piece).await?;
+            let insert = query("INSERT INTO published_sum (job, round, lanes) VALUES ($1, $2, $3)");
+            insert.bind(job).bind(round).bind(first).execute(&mut tx).await?;
+        }
+        if let Some(CertifiedState { round, bytes, certificate }) = &commit.certified {
+            let what = LargeValue::State.name();
+            let first = piecewise::write(&mut tx, (job, &what), bytes, self.piece).await?;
+            let replace = query(
+                "INSERT INTO state (job, round, bytes, certificate) VALUES ($1, $2, $3, $4)
+                 ON CONFLICT (job) DO UPDATE SET round = excluded.round,
+                     bytes = excluded.bytes, certificate = excluded.certificate",
+            );
+            replace.bind(job).bind(round).bind(first).bind(certificate).execute(&mut tx).await?;
+        }
+        for source in &commit.sources {
+            origins::insert(job, source).execute(&mut tx).await?;
+        }
+        tx.commit().await
+    }
+
+    /// Whether there are some lines, and the record has just these under their numbers.
+    async fn has_lines(&self, job: &str, lines: &[(u64, String)]) -> Result<bool, StoreError> {
+        for (number, line) in lines {
+            let found = self.record_part(job, *number..number.saturating_add(1)).await?;
+            if found.first() != Some(line) {
+                return Ok(false);
+            }
+        }
+        Ok(!lines.is_empty())
+    }
+}
+
+/// Changes the job's own row, which is locked from here on.
+async fn update_job(
+    tx: &mut Transaction,
+    job: &str,
+    commit: &Commit<impl PiecewiseValue>,
+) -> Result<(), StoreError> {
+    let (state, reason) = match &commit.state {
+        Some((state, reason)) => (Some(state.to_string()), Some(reason.as_str())),
+        None => (None, None),
+    };
+    let updated = query(
+        // What is over stays over: a cancellation is not overwritten by a step in flight.
+        "UPDATE job SET
+             reason = CASE WHEN state IN ('done', 'failed') THEN reason
+                           ELSE coalesce($2, reason) END,
+             state = CASE WHEN state IN ('done', 'failed') THEN state
+                          ELSE coalesce($1, state) END,
+             progress = coalesce($3, progress), manifest = coalesce($4, manifest),
+             snapshot = coalesce($5, snapshot) WHERE id = $6",
+    )
+    .bind(state)
+    .bind(reason)
+    .bind(&commit.progress)
+    .bind(&commit.manifest)
+    .bind(&commit.snapshot)
+    .bind(job)
+    .execute(tx)
+    .await?;
+    match updated.rows_affected() {
+        0 => Err(StoreError::UnknownJob(job.to_owned())),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,89 @@
+//! The rows of jobs: submitting one, and where each stands.
+
+use crate::Store;
+use crate::model::{Job, JobHead, JobState, StoreError};
+use crate::sql::{Row, each, query};
+
+impl Store {
+    /// Queues a job that somebody has submitted, with the job from whose model it goes on, if there is one. Nobody
+    /// submits one whose access has ended.
+    pub async fn submit(
+        &self,
+        id: &str,
+        name: &str,
+        specification: &str,
+        submitter: &str,
+        now: i64,
+        from_job: Option<&str>,
+    ) -> Result<(), StoreError> {
+        let done = query(
+            "INSERT INTO job (id, name, specification, submitter, submitted_at, from_job, state)
+             SELECT $1, $2, $3, $4, $5, $6, 'waiting'
+             WHERE NOT EXISTS (SELECT 1 FROM person WHERE member = $4 AND revoked_at IS NOT NULL)",
+        )
+        .bind(id)
+        .bind(name)
+        .bind(specification)
+        .bind(submitter)
+        .bind(now)
+        .bind(from_job)
+        .execute(&self.pool)
+        .await?;
+        match done.rows_affected() {
+            0 => Err(StoreError::Gone(submitter.to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    /// All jobs, oldest first.
+    pub async fn jobs(&self) -> Result<Vec<Job>, StoreError> {
+        let rows =
+            query("SELECT * FROM job ORDER BY submitted_at, id").fetch_all(&self.pool).await?;
+        rows.iter().map(job_of_row).collect()
+    }
+
+    /// Jobs that wait or train, oldest first, without what is large about them: cheap enough to
+    /// ask all the time.
+    pub async fn open_jobs(&self) -> Result<Vec<JobHead>, StoreError> {
+        let rows = query(
+            "SELECT id, state FROM job WHERE state IN ('waiting', 'training')
+             ORDER BY submitted_at, id",
+        )
+        .fetch_all(&self.pool)
+        .await?;
+        each(&rows, |(id, state): (_, String)| Ok(JobHead { id, state: state.parse()? }))
+    }
+
+    /// Where a job stands, and why; `None` if there is no such job. As cheap as
+    /// [`Store::open_jobs`].
+    pub async fn job_state(&self, id: &str) -> Result<Option<(JobState, String)>, StoreError> {
+        let row = query("SELECT state, reason FROM job WHERE id = $1")
+            .bind(id)
+            .fetch_optional(&self.pool)
+            .await?;
+        row.map(|row| Ok((row.try_get::<String, _>(0)?.parse()?, row.try_get(1)?))).transpose()
+    }
+
+    /// One job.
+    pub async fn job(&self, id: &str) -> Result<Option<Job>, StoreError> {
+        let row =
+            query("SELECT * FROM job WHERE id = $1").bind(id).fetch_optional(&self.pool).await?;
+        row.as_ref().map(job_of_row).transpose()
+    }
+}
+
+pub(crate) fn job_of_row(row: &Row) -> Result<Job, StoreError> {
+    Ok(Job {
+        id: row.try_get("id")?,
+        name: row.try_get("name")?,
+        specification: row.try_get("specification")?,
+        submitted_at: row.try_get("submitted_at")?,
+        submitter: row.try_get("submitter")?,
+        from_job: row.try_get("from_job")?,
+        state: row.try_get::<String, _>("state")?.parse::<JobState>()?,
+        reason: row.try_get("reason")?,
+        progress: row.try_get("progress")?,
+        manifest: row.try_get("manifest")?,
+        snapshot: row.try_get("snapshot")?,
+    })
+}

@@ -1,0 +1,58 @@
+//! What an error of a server, or of the way to it, is about.
+
+use std::io;
+
+use crate::failure_cause::FailureCause;
+use crate::model::StoreError;
+
+/// With the database's name and the cause. A server's details, which may repeat a value, are left out.
+pub(super) fn named(database: &str, error: sqlx::Error) -> StoreError {
+    let (cause, error) = match &error {
+        sqlx::Error::Database(said) => {
+            let code = said.code().unwrap_or_default();
+            if code == "23505" {
+                return StoreError::Duplicate(said.message().to_owned());
+            }
+            (cause(&code), format!("{} (SQLSTATE {code})", said.message()))
+        }
+        sqlx::Error::PoolTimedOut => (FailureCause::Away, silent_words().to_owned()),
+        // How rustls reports a certificate that it refuses.
+        sqlx::Error::Io(io) if io.kind() == io::ErrorKind::InvalidData => {
+            (FailureCause::Refused, io.to_string())
+        }
+        sqlx::Error::Io(io) => (FailureCause::Away, io.to_string()),
+        sqlx::Error::Protocol(_) => (FailureCause::Away, error.to_string()),
+        sqlx::Error::Tls(_) | sqlx::Error::Configuration(_) => {
+            (FailureCause::Refused, error.to_string())
+        }
+        _ => (FailureCause::Operation, error.to_string()),
+    };
+    StoreError::Server { database: database.to_owned(), cause, error }
+}
+
+/// A server that has not answered in time.
+pub(super) fn silent() -> sqlx::Error {
+    sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, silent_words()))
+}
+
+fn silent_words() -> &'static str {
+    "the server does not answer"
+}
+
+/// By appendix A of PostgreSQL's manual.
+fn cause(code: &str) -> FailureCause {
+    match (code, code.get(..2).unwrap_or_default()) {
+        ("53100", _) => FailureCause::Full,
+        ("25006", _) => FailureCause::ReadOnly,
+        // Cancelled, a deadlock, a lock that is held, no memory or connection left.
+        ("57014", _) | (_, "40" | "53" | "55") => FailureCause::Busy,
+        // This process was silent for too long; the connection; the server stops or starts.
+        ("25P03" | "25P04", _) | (_, "08" | "57") => FailureCause::Away,
+        // Rights, the password, no such database or schema.
+        ("42501", _) | (_, "28" | "3D" | "3F") => FailureCause::Refused,
+        (_, "58") => FailureCause::Failing,
+        // A table is gone, or its data are damaged.
+        ("42P01", _) | (_, "XX") => FailureCause::Damaged,
+        _ => FailureCause::Operation,
+    }
+}

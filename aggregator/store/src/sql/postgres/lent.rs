@@ -1,0 +1,141 @@
+//! A connection that is out of the pool, and goes back only with nothing open on it.
+//!
+//! sqlx's own transaction stays open, with its locks, if whoever begins it stops waiting: as the handler of a request
+//! does whose client has gone.
+
+use std::sync::Arc;
+
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::PgConnection;
+use sqlx::{AssertSqlSafe, Executor as _, Postgres};
+use tokio::runtime::Handle;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::timeout;
+
+use super::{ANSWER, CONNECT, errors, escaped};
+use crate::failure_cause::FailureCause;
+use crate::model::StoreError;
+use crate::sql::{Answer, Row, Statement, Value};
+
+/// A connection, with its transaction if one was begun.
+pub(crate) struct Lent {
+    /// `None` while an answer is due, and for good if none came.
+    connection: Option<PoolConnection<Postgres>>,
+    in_transaction: bool,
+    /// This process' turn at the write lock.
+    turn: Option<OwnedMutexGuard<()>>,
+    name: Arc<str>,
+}
+
+/// Closes a connection that is dropped while an answer is due: the server takes back what is open.
+struct Busy(Option<PoolConnection<Postgres>>);
+
+/// What is sent.
+enum Request {
+    /// Several statements without values.
+    Script(String),
+    Statement(Statement),
+}
+
+impl Lent {
+    pub(super) fn new(connection: PoolConnection<Postgres>, name: Arc<str>) -> Self {
+        Self { connection: Some(connection), in_transaction: false, turn: None, name }
+    }
+
+    pub(super) async fn begin(
+        &mut self,
+        script: String,
+        turn: Option<OwnedMutexGuard<()>>,
+    ) -> Result<(), StoreError> {
+        (self.in_transaction, self.turn) = (true, turn);
+        self.ask(Request::Script(script)).await.map(drop)
+    }
+
+    pub(in crate::sql) async fn run(&mut self, statement: Statement) -> Result<Answer, StoreError> {
+        self.ask(Request::Statement(statement)).await
+    }
+
+    pub(in crate::sql) async fn commit(mut self) -> Result<(), StoreError> {
+        // After an error `COMMIT` alone would take everything back and report success.
+        match self.ask(Request::Script("SELECT 1; COMMIT".to_owned())).await {
+            Ok(_) => {
+                self.in_transaction = false;
+                Ok(())
+            }
+            Err(StoreError::Server { database, cause: FailureCause::Away, error }) => {
+                Err(StoreError::AnswerLost { database, error })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn ask(&mut self, request: Request) -> Result<Answer, StoreError> {
+        let mut busy = Busy(self.connection.take());
+        let answer = match &mut busy.0 {
+            Some(connection) => timeout(ANSWER, send(connection, request)).await.ok(),
+            None => None,
+        };
+        let answer = answer.unwrap_or_else(|| Err(errors::silent()));
+        let answer = answer.map_err(|error| errors::named(&self.name, error));
+        // The next one may reach a server that has taken this one's place.
+        let is_lost = |error: &StoreError| {
+            matches!(error.failure_cause(), FailureCause::Away | FailureCause::ReadOnly)
+        };
+        if !answer.as_ref().is_err_and(is_lost) {
+            self.connection = busy.0.take();
+        }
+        answer
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        if !self.in_transaction {
+            return;
+        }
+        let (mut busy, turn) = (Busy(self.connection.take()), self.turn.take());
+        let Ok(runtime) = Handle::try_current() else { return };
+        runtime.spawn(async move {
+            let _turn = turn;
+            let Some(connection) = busy.connection() else { return };
+            let back = timeout(CONNECT, send(connection, Request::Script("ROLLBACK".to_owned())));
+            if matches!(back.await, Ok(Ok(_))) {
+                drop(busy.0.take());
+            }
+        });
+    }
+}
+
+impl Busy {
+    fn connection(&mut self) -> Option<&mut PgConnection> {
+        self.0.as_deref_mut()
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        drop(self.0.take().map(PoolConnection::detach));
+    }
+}
+
+async fn send(on: &mut PgConnection, request: Request) -> Result<Answer, sqlx::Error> {
+    let mut answer = Answer::default();
+    let statement = match request {
+        Request::Script(script) => return on.execute(AssertSqlSafe(script)).await.map(|_| answer),
+        Request::Statement(statement) => statement,
+    };
+    let mut query = sqlx::query(AssertSqlSafe(statement.text));
+    for value in statement.values {
+        query = match value {
+            Value::Integer(integer) => query.bind(integer),
+            Value::Text(text) => query.bind(text.map(escaped)),
+            Value::Bytes(bytes) => query.bind(bytes),
+        };
+    }
+    if statement.wants_rows {
+        answer.rows = query.fetch_all(on).await?.into_iter().map(Row::Postgres).collect();
+    } else {
+        answer.changed = query.execute(on).await?.rows_affected();
+    }
+    Ok(answer)
+}

@@ -1,0 +1,184 @@
+//! A PostgreSQL database that several processes use at once.
+//!
+//! Locks and settings last for one transaction, so the server takes them from a process that is frozen in one.
+
+mod address;
+mod errors;
+mod lent;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sqlx::migrate::{MigrateError, Migrator};
+use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions, PgRow};
+use sqlx::{AssertSqlSafe, Column as _, Connection as _, Row as _, TypeInfo as _};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+pub use address::Server;
+pub(crate) use lent::Lent;
+
+use super::{Answer, Statement, Value};
+use crate::model::StoreError;
+
+/// Connections of one process: steps of so many jobs are stored at a time.
+const CONNECTIONS: u32 = 16;
+
+/// For a connection.
+const CONNECT: Duration = Duration::from_secs(10);
+
+/// For the answer to a statement; longer than any wait for a lock.
+const ANSWER: Duration = Duration::from_secs(60);
+
+/// What writes is durable when it returns, whatever the server's default, and does not keep others waiting for long.
+const WRITING: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
+    SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL lock_timeout = '45s';
+    SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
+
+/// The number is "tributar" in ASCII.
+const WRITE_LOCK: &str = "SELECT pg_advisory_xact_lock(8390884927342928242)";
+
+/// Only a change of the schema waits for a reader, who may be copying to a slow place.
+const READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
+    SET LOCAL idle_in_transaction_session_timeout = '10min'";
+
+/// Stands before what a text of PostgreSQL cannot hold, and before itself.
+const ESCAPE: char = '\u{1}';
+
+/// The kinds of transactions, as [`Pool`](super::Pool) describes them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Begin {
+    Locked,
+    Rows,
+    Reading,
+}
+
+/// The connections of one process.
+pub(crate) struct Connections {
+    pool: PgPool,
+    /// The database, for people.
+    pub(crate) name: Arc<str>,
+    /// One connection at a time asks for the write lock. Else a frozen process would get it once for each.
+    turn: Arc<Mutex<()>>,
+}
+
+impl Connections {
+    /// Connects and brings the schema up to date, under the write lock. Where there is none, it is made if `create`.
+    pub(crate) async fn open(
+        server: &Server,
+        mut steps: Migrator,
+        create: bool,
+    ) -> Result<Self, StoreError> {
+        let (name, options) = (Arc::<str>::from(server.to_string()), server.options());
+        let failed = |error| errors::named(&name, error);
+        // Not from the pool, which would try again and then not say what is wrong.
+        let mut first = connect(&options).await.map_err(failed)?;
+        let begin = format!("{WRITING}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
+        let mut tx = first.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
+        let found = "SELECT current_setting('server_encoding'), to_regclass('_sqlx_migrations') IS NOT NULL";
+        let (encoding, has_schema): (String, bool) =
+            sqlx::query_as(found).fetch_one(&mut *tx).await.map_err(failed)?;
+        if encoding != "UTF8" {
+            let problem = format!("its encoding is {encoding}; create one with ENCODING 'UTF8'");
+            return Err(StoreError::Unfit { database: name.to_string(), problem });
+        }
+        if !has_schema && !create {
+            return Err(StoreError::NoState(name.to_string()));
+        }
+        // Its own lock would outlast a frozen process' transaction.
+        steps.set_locking(false);
+        steps.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
+            MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _) => {
+                failed(error)
+            }
+            other => other.into(),
+        })?;
+        tx.commit().await.map_err(failed)?;
+        first.close().await.map_err(failed)?;
+        let pool = PgPoolOptions::new()
+            .max_connections(CONNECTIONS)
+            .acquire_timeout(CONNECT)
+            .idle_timeout(Duration::from_secs(60))
+            .connect_lazy_with(options);
+        Ok(Self { pool, name, turn: Arc::default() })
+    }
+
+    pub(super) async fn begin(&self, how: Begin) -> Result<Lent, StoreError> {
+        let (turn, begin) = match how {
+            Begin::Locked => {
+                let turn = timeout(ANSWER, self.turn.clone().lock_owned()).await;
+                let turn = turn.map_err(|_| errors::named(&self.name, errors::silent()))?;
+                (Some(turn), format!("{WRITING}; {WRITE_LOCK}"))
+            }
+            Begin::Rows => (None, WRITING.to_owned()),
+            Begin::Reading => (None, READING.to_owned()),
+        };
+        let mut lent = self.lend().await?;
+        lent.begin(begin, turn).await?;
+        Ok(lent)
+    }
+
+    /// A statement outside a transaction.
+    pub(super) async fn run(&self, statement: Statement) -> Result<Answer, StoreError> {
+        if statement.text.trim_start().starts_with("SELECT") {
+            return self.lend().await?.run(statement).await;
+        }
+        let mut tx = self.begin(Begin::Locked).await?;
+        let answer = tx.run(statement).await?;
+        tx.commit().await?;
+        Ok(answer)
+    }
+
+    /// A server that does not answer is not waited for.
+    pub(super) async fn close(&self) {
+        let _ = timeout(Duration::from_secs(2), self.pool.close()).await;
+    }
+
+    async fn lend(&self) -> Result<Lent, StoreError> {
+        let connection = self.pool.acquire().await;
+        let connection = connection.map_err(|error| errors::named(&self.name, error))?;
+        Ok(Lent::new(connection, self.name.clone()))
+    }
+}
+
+// The pool knows the password.
+impl fmt::Debug for Connections {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+async fn connect(options: &PgConnectOptions) -> Result<PgConnection, sqlx::Error> {
+    timeout(CONNECT, PgConnection::connect_with(options)).await.map_err(|_| errors::silent())?
+}
+
+pub(super) fn value(row: &PgRow, number: usize) -> Result<Value, sqlx::Error> {
+    Ok(match row.try_column(number)?.type_info().name() {
+        "INT8" => Value::Integer(row.try_get(number)?),
+        "INT4" => Value::Integer(row.try_get::<Option<i32>, _>(number)?.map(i64::from)),
+        "BOOL" => Value::Integer(row.try_get::<Option<bool>, _>(number)?.map(i64::from)),
+        "BYTEA" => Value::Bytes(row.try_get(number)?),
+        _ => Value::Text(row.try_get::<Option<String>, _>(number)?.map(unescaped)),
+    })
+}
+
+/// A text without NUL, which sorts as the text does.
+fn escaped(text: String) -> String {
+    if !text.contains(['\0', ESCAPE]) {
+        return text;
+    }
+    text.replace(ESCAPE, "\u{1}\u{2}").replace('\0', "\u{1}\u{1}")
+}
+
+fn unescaped(text: String) -> String {
+    if !text.contains(ESCAPE) {
+        return text;
+    }
+    let mut characters = text.chars();
+    let next = || match characters.next()? {
+        ESCAPE if characters.next() == Some(ESCAPE) => Some('\0'),
+        other => Some(other),
+    };
+    std::iter::from_fn(next).collect()
+}

@@ -1,0 +1,90 @@
+//! From the databases' rows to the store's.
+
+use sqlx::postgres::PgRow;
+use sqlx::sqlite::SqliteRow;
+use sqlx::{Column as _, Row as _};
+
+use super::{FromValue, Value, postgres, sqlite};
+use crate::model::StoreError;
+
+/// A row of either database.
+pub(crate) enum Row {
+    Sqlite(SqliteRow),
+    Postgres(PgRow),
+}
+
+/// A column, by its number from 0 or its name.
+pub(crate) trait Column {
+    fn number(self, row: &Row) -> Result<usize, sqlx::Error>;
+}
+
+/// A tuple of a row's first columns.
+pub(crate) trait FromRow: Sized {
+    fn from_row(row: &Row) -> Result<Self, StoreError>;
+}
+
+impl Row {
+    pub(crate) fn try_get<T: FromValue, C: Column>(&self, column: C) -> Result<T, StoreError> {
+        let number = column.number(self)?;
+        T::from_value(self.value(number)?).ok_or_else(|| {
+            let source = format!("it is no {}", std::any::type_name::<T>()).into();
+            sqlx::Error::ColumnDecode { index: number.to_string(), source }.into()
+        })
+    }
+
+    /// A column, whatever its kind.
+    pub(crate) fn value(&self, number: usize) -> Result<Value, StoreError> {
+        Ok(match self {
+            Self::Sqlite(row) => sqlite::value(row, number)?,
+            Self::Postgres(row) => postgres::value(row, number)?,
+        })
+    }
+}
+
+impl Column for usize {
+    fn number(self, _: &Row) -> Result<usize, sqlx::Error> {
+        Ok(self)
+    }
+}
+
+impl Column for &str {
+    fn number(self, row: &Row) -> Result<usize, sqlx::Error> {
+        Ok(match row {
+            Row::Sqlite(row) => row.try_column(self)?.ordinal(),
+            Row::Postgres(row) => row.try_column(self)?.ordinal(),
+        })
+    }
+}
+
+/// For the tuple of these types, and for all shorter ones.
+macro_rules! from_row {
+    () => {};
+    ($first:ident $($others:ident)*) => {
+        impl<$first: FromValue, $($others: FromValue),*> FromRow for ($first, $($others,)*) {
+            fn from_row(row: &Row) -> Result<Self, StoreError> {
+                let mut numbers = 0_usize..;
+                let mut next = || numbers.next().unwrap_or_default();
+                Ok((row.try_get::<$first, _>(next())?, $(row.try_get::<$others, _>(next())?,)*))
+            }
+        }
+        from_row!($($others)*);
+    };
+}
+
+from_row!(A B C D E F G H I J K L);
+
+/// What `make` makes of each row's columns, which it takes as a tuple.
+pub(crate) fn each<C: FromRow, T>(
+    rows: &[Row],
+    make: impl Fn(C) -> Result<T, StoreError>,
+) -> Result<Vec<T>, StoreError> {
+    rows.iter().map(|row| make(C::from_row(row)?)).collect()
+}
+
+/// A key, hash or signature in its length.
+pub(crate) fn array<const N: usize>(
+    bytes: Vec<u8>,
+    column: &'static str,
+) -> Result<[u8; N], StoreError> {
+    bytes.try_into().map_err(|_| StoreError::Corrupt(column))
+}

@@ -1,0 +1,93 @@
+//! The three kinds of values that both databases keep alike.
+
+/// A value of a column. NULL has a kind, too: PostgreSQL asks for it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Value {
+    Integer(Option<i64>),
+    Text(Option<String>),
+    Bytes(Option<Vec<u8>>),
+}
+
+/// What can be given to a statement.
+pub(crate) trait ToValue {
+    /// NULL of its kind.
+    const NULL: Value;
+
+    fn into_value(self) -> Value;
+}
+
+/// What can be taken from a column.
+pub(crate) trait FromValue: Sized {
+    /// `None` if it is of another kind, out of range or NULL.
+    fn from_value(value: Value) -> Option<Self>;
+}
+
+macro_rules! to_value {
+    ($kind:ident: $($from:ty),+) => {$(
+        impl ToValue for $from {
+            const NULL: Value = Value::$kind(None);
+
+            fn into_value(self) -> Value {
+                Value::$kind(Some(self.into()))
+            }
+        }
+    )+};
+}
+
+to_value!(Integer: i64, i32, u32, bool);
+to_value!(Text: String, &str);
+to_value!(Bytes: Vec<u8>, &[u8]);
+
+impl<const N: usize> ToValue for [u8; N] {
+    const NULL: Value = Value::Bytes(None);
+
+    fn into_value(self) -> Value {
+        Value::Bytes(Some(self.into()))
+    }
+}
+
+impl<T: ToValue> ToValue for Option<T> {
+    const NULL: Value = T::NULL;
+
+    fn into_value(self) -> Value {
+        self.map_or(T::NULL, T::into_value)
+    }
+}
+
+impl<T: ToValue + Clone> ToValue for &T {
+    const NULL: Value = T::NULL;
+
+    fn into_value(self) -> Value {
+        T::into_value(T::clone(self))
+    }
+}
+
+macro_rules! from_value {
+    ($kind:ident: $($to:ty),+) => {$(
+        impl FromValue for $to {
+            fn from_value(value: Value) -> Option<Self> {
+                let Value::$kind(value) = value else { return None };
+                value?.try_into().ok()
+            }
+        }
+    )+};
+}
+
+from_value!(Integer: i64, u64, u32);
+from_value!(Text: String);
+from_value!(Bytes: Vec<u8>);
+
+impl FromValue for bool {
+    fn from_value(value: Value) -> Option<Self> {
+        i64::from_value(value).map(|flag| flag != 0)
+    }
+}
+
+impl<T: FromValue> FromValue for Option<T> {
+    fn from_value(value: Value) -> Option<Self> {
+        match value {
+            Value::Integer(None) | Value::Text(None) | Value::Bytes(None) => Some(None),
+            value => T::from_value(value).map(Some),
+        }
+    }
+}

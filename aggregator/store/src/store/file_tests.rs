@@ -1,0 +1,154 @@
+//! The store in a file.
+
+use sqlx::sqlite::SqlitePoolOptions;
+use tributary_daemon::database;
+
+use super::*;
+use crate::{CertifiedState, Commit, FailureCause, JobState};
+
+#[tokio::test]
+async fn a_large_value_is_written_in_pieces_and_what_is_replaced_leaves_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.db");
+    let store = Store { piece: 4, ..Store::open(&path).await.unwrap() };
+    store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
+    let value = |length: u8| (0..length).collect::<Vec<u8>>();
+    for (round, length) in (0_u32..).zip([0_u8, 3, 4, 5, 8, 30, 9, 1]) {
+        let certified = Some(CertifiedState { round, bytes: value(length), certificate: vec![1] });
+        let sum = Some((round, value(length)));
+        store.commit("j", &Commit { certified, sum, ..Commit::default() }).await.unwrap();
+        assert_eq!(store.state("j").await.unwrap().unwrap().bytes, value(length));
+        assert_eq!(store.sum("j", round).await.unwrap(), Some(value(length)));
+        let pieces = query_scalar("SELECT count(*) FROM piece WHERE what = 'state'");
+        let pieces: i64 = pieces.fetch_one(&store.pool).await.unwrap();
+        assert_eq!(pieces, i64::from(length.div_ceil(4).saturating_sub(1)), "{length}");
+    }
+    assert_eq!(store.summed_rounds("j").await.unwrap(), (0..8).collect::<Vec<_>>());
+    assert_eq!(store.sum("j", 8).await.unwrap(), None);
+    // Whatever the length of pieces was when they were written, and in a copy.
+    let copy = dir.path().join("copy.db");
+    store.snapshot(&copy).await.unwrap();
+    let copy = Store::open(&copy).await.unwrap();
+    assert_eq!(copy.sum("j", 5).await.unwrap(), Some(value(30)));
+}
+
+#[tokio::test]
+async fn a_full_disk_is_named_with_its_folder_and_passes_where_a_wrong_step_does_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.db");
+    let store = Store::open(&path).await.unwrap();
+    store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
+    let small = sqlite::options(&path).pragma("max_page_count", "100");
+    let small = Store::with(small).await.unwrap();
+    let sum = |bytes| Commit { sum: Some((0, vec![7; bytes])), ..Commit::default() };
+    // More often than there are connections: none is stuck in a transaction that SQLite has taken back.
+    for _ in 0..9 {
+        let full = small.commit("j", &sum(1 << 20)).await.unwrap_err();
+        assert_eq!(full.failure_cause(), FailureCause::Full, "{full}");
+        assert!(full.failure_cause().is_temporary());
+        let said = full.to_string();
+        assert!(said.contains(dir.path().to_str().unwrap()), "{said}");
+        assert!(said.contains("Free disk space") && !said.contains("backup"), "{said}");
+    }
+    small.commit("j", &Commit::default()).await.unwrap();
+    store.commit("j", &sum(1 << 20)).await.unwrap();
+    // The same round again is a defect of that job, and nobody else's trouble.
+    let twice = store.commit("j", &sum(1)).await.unwrap_err();
+    assert_eq!(twice.failure_cause(), FailureCause::Operation);
+}
+
+#[tokio::test]
+async fn everything_is_there_after_reopening() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.db");
+    let store = Store::open(&path).await.unwrap();
+    store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
+    let commit = Commit { record: vec![(0, "line".into())], ..Commit::default() };
+    store.commit("j", &commit).await.unwrap();
+    store.close().await;
+    let again = Store::open(&path).await.unwrap();
+    assert_eq!(again.record("j").await.unwrap(), ["line"]);
+}
+
+#[tokio::test]
+async fn a_copy_is_whole_while_others_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+    store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
+    let writer = store.clone();
+    let writes = tokio::spawn(async move {
+        for i in 0..200_u64 {
+            let record = vec![(i, format!("line {i}"))];
+            writer.commit("j", &Commit { record, ..Commit::default() }).await.unwrap();
+        }
+    });
+    let copy = dir.path().join("copy.db");
+    while store.record("j").await.unwrap().len() < 20 {}
+    store.snapshot(&copy).await.unwrap();
+    writes.await.unwrap();
+    assert!(store.snapshot(&copy).await.is_err(), "nothing is overwritten");
+    let copied = Store::open(&copy).await.unwrap().record("j").await.unwrap();
+    assert!((20..=200).contains(&copied.len()), "{}", copied.len());
+    for (i, line) in copied.iter().enumerate() {
+        assert_eq!(*line, format!("line {i}"), "a record without a gap");
+    }
+}
+
+/// The schema of version 0.1.0, filled, opened by this version.
+#[tokio::test]
+async fn a_database_of_the_previous_schema_is_brought_up_to_date_with_everything_in_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.db");
+    let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
+    let pool = SqlitePoolOptions::new().connect_with(options).await.unwrap();
+    let mut previous = database::migrator(schema::STEPS);
+    let old: Vec<_> = previous.migrations.iter().filter(|m| m.version <= 1).cloned().collect();
+    assert_eq!(old.len(), 1);
+    previous.migrations = old.into();
+    previous.run(&pool).await.unwrap();
+    for statement in [
+        "INSERT INTO agency VALUES ('nih', x'0101010101010101010101010101010101010101010101010101010101010101', 7, NULL)",
+        "INSERT INTO job VALUES ('j', 'toy', 'name = 1', 5, 'training', '', '{}', '{}', x'02')",
+        "INSERT INTO record VALUES ('j', 0, 'line 0')",
+        "INSERT INTO published_sum VALUES ('j', 0, x'03')",
+        "INSERT INTO state VALUES ('j', 1, x'04', x'05')",
+    ] {
+        sqlx::query(statement).execute(&pool).await.unwrap();
+    }
+    pool.close().await;
+    let store = Store::open(&path).await.unwrap();
+    let agency = store.agencies().await.unwrap().remove(0);
+    assert_eq!((agency.name.as_str(), agency.enrolled_at), ("nih", 7));
+    let job = store.job("j").await.unwrap().unwrap();
+    assert_eq!((job.state, job.submitter.as_str()), (JobState::Training, "local"));
+    assert_eq!(job.from_job, None);
+    assert_eq!(store.record("j").await.unwrap(), ["line 0"]);
+    assert_eq!(store.sums("j").await.unwrap(), [(0, vec![3])]);
+    assert_eq!(store.state("j").await.unwrap().unwrap().certificate, [5]);
+    assert_eq!(store.own_record().await.unwrap(), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_schema_from_the_future_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.db");
+    let store = Store::open(&path).await.unwrap();
+    query(
+        "INSERT INTO _sqlx_migrations (version, description, success, checksum, execution_time)
+         VALUES (9999, 'future', 1, x'00', 0)",
+    )
+    .execute(&store.pool)
+    .await
+    .unwrap();
+    store.close().await;
+    assert!(matches!(Store::open(&path).await, Err(StoreError::Migration(_))));
+}
+
+#[tokio::test]
+async fn a_file_that_is_no_database_is_an_error_and_stays_as_it_was() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.db");
+    std::fs::write(&path, b"something of somebody's that is not a database at all").unwrap();
+    assert!(Store::open(&path).await.is_err());
+    assert!(std::fs::read(&path).unwrap().starts_with(b"something"));
+}

@@ -1,0 +1,172 @@
+//! What only a server can do or suffer: several processes, locks, and being away.
+
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tributary_harness::Postgres;
+
+use super::*;
+use crate::testing::{KEY, database, on_both};
+use crate::{Commit, FailureCause, JobState, NewCertificate, StoredStudy};
+
+/// So many processes that start at the same moment on an empty database.
+async fn processes(postgres: &Postgres, count: usize) -> Vec<Store> {
+    let (server, mut starting) = (database(postgres), JoinSet::new());
+    for _ in 0..count {
+        let server = server.clone();
+        starting.spawn(async move { Store::create(&server, Path::new("."), &KEY).await.unwrap() });
+    }
+    starting.join_all().await
+}
+
+fn line(number: u64, line: &str) -> Commit {
+    Commit { record: vec![(number, line.to_owned())], ..Commit::default() }
+}
+
+#[tokio::test]
+async fn processes_start_at_once_and_keep_one_record_and_one_winner_of_a_token() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let stores = processes(&postgres, 4).await;
+    assert!(stores[0].is_shared());
+    stores[0].put_token(&[1; 32], "nih", 100).await.unwrap();
+    let mut running = JoinSet::new();
+    for (number, store) in (0_u8..).zip(stores.clone()) {
+        running.spawn(async move {
+            let certificate = NewCertificate {
+                member: "nih".to_owned(),
+                serial: number.to_string(),
+                key: [number; 32],
+                issuer: "ca".to_owned(),
+                renewed_from: None,
+                ends_at: 1000,
+            };
+            let enrolled = store.enrol(&[1; 32], Some(&[number; 32]), &certificate, 5).await;
+            for _ in 0..20 {
+                let next = |last: Option<&str>| {
+                    let number = last.map_or(0, |last| last.parse::<u64>().unwrap() + 1);
+                    Ok((number, number.to_string()))
+                };
+                store.append_own(next).await.unwrap();
+            }
+            enrolled.unwrap().is_ok()
+        });
+    }
+    assert_eq!(running.join_all().await.into_iter().filter(|won| *won).count(), 1);
+    let expected: Vec<_> = (0..80).map(|number| number.to_string()).collect();
+    assert_eq!(stores[0].own_record().await.unwrap(), expected);
+}
+
+#[tokio::test]
+async fn a_step_waits_for_no_other_job_and_a_frozen_process_loses_its_locks() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let stores = processes(&postgres, 2).await;
+    let (frozen, other) = (&stores[0], &stores[1]);
+    for job in ["a", "b"] {
+        other.submit(job, "toy", "spec", "local", 1, None).await.unwrap();
+    }
+    let mut held = frozen.pool.begin().await.unwrap();
+    query("UPDATE job SET reason = 'late' WHERE id = 'a'").execute(&mut held).await.unwrap();
+    other.commit("b", &line(0, "goes on")).await.unwrap();
+    // Still alive, so that step has not waited for its end.
+    let patience = "SELECT current_setting('idle_in_transaction_session_timeout')";
+    assert_eq!(query_scalar::<String>(patience).fetch_one(&mut held).await.unwrap(), "10s");
+    let sooner = "SET LOCAL idle_in_transaction_session_timeout = '300ms'";
+    query(sooner).execute(&mut held).await.unwrap();
+    other.put_token(&[1; 32], "nih", 5).await.unwrap();
+    other.commit("a", &line(0, "goes on, too")).await.unwrap();
+    assert!(held.commit().await.unwrap_err().failure_cause().is_temporary());
+    assert_eq!(frozen.job_state("a").await.unwrap(), Some((JobState::Waiting, String::new())));
+}
+
+#[tokio::test]
+async fn whoever_stops_waiting_for_the_lock_does_not_keep_it() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let stores = processes(&postgres, 2).await;
+    let held = stores[0].pool.begin().await.unwrap();
+    let waiting = stores[1].put_token(&[1; 32], "nih", 5);
+    assert!(tokio::time::timeout(Duration::from_millis(200), waiting).await.is_err());
+    drop(held);
+    for (token, store) in [(1, &stores[1]), (2, &stores[0])] {
+        store.put_token(&[token; 32], "nih", 5).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_database_is_one_federations_and_an_empty_one_is_no_state() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let (server, here) = (database(&postgres), Path::new("."));
+    assert!(matches!(Store::connect(&server, here, &KEY).await, Err(StoreError::NoState(_))));
+    Store::attach(&server, here, true).await.unwrap();
+    assert!(matches!(Store::connect(&server, here, &KEY).await, Err(StoreError::NoState(_))));
+    Store::create(&server, here, &KEY).await.unwrap();
+    Store::connect(&server, here, &KEY).await.unwrap();
+    let other = [8; 32];
+    let both =
+        [Store::connect(&server, here, &other).await, Store::create(&server, here, &other).await];
+    assert!(both.iter().all(|opened| matches!(opened, Err(StoreError::OtherFederation(_)))));
+}
+
+#[tokio::test]
+async fn a_server_that_is_away_or_full_is_named_and_waited_for() {
+    let Some(postgres) = Postgres::start().unwrap() else { return };
+    let (server, here) = (database(&postgres), Path::new("."));
+    let store = Store::create(&server, here, &KEY).await.unwrap();
+    store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
+    postgres.stop().unwrap();
+    let at_start = Store::connect(&server, here, &KEY).await.unwrap_err();
+    for error in [at_start, store.commit("j", &line(0, "a")).await.unwrap_err()] {
+        assert_eq!(error.failure_cause(), FailureCause::Away, "{error}");
+        assert!(error.failure_cause().is_temporary() && error.to_string().contains(&store.name()));
+    }
+    postgres.go_on().unwrap();
+    store.commit("j", &line(0, "a")).await.unwrap();
+    // The server's own error for a full disk, without filling one.
+    for statement in [
+        "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'",
+        "CREATE TRIGGER no_room BEFORE INSERT ON record EXECUTE FUNCTION no_room()",
+    ] {
+        query(statement).execute(&store.pool).await.unwrap();
+    }
+    let full = store.commit("j", &line(1, "b")).await.unwrap_err();
+    assert_eq!(full.failure_cause(), FailureCause::Full, "{full}");
+    query("DROP TRIGGER no_room ON record").execute(&store.pool).await.unwrap();
+    store.commit("j", &line(1, "b")).await.unwrap();
+    assert_eq!(store.record("j").await.unwrap(), ["a", "b"]);
+}
+
+#[tokio::test]
+async fn a_step_that_is_tried_again_is_stored_once() {
+    on_both(async |store| {
+        store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
+        let step = Commit { sum: Some((0, vec![1, 2])), ..line(0, "first") };
+        for _ in 0..2 {
+            store.commit("j", &step).await.unwrap();
+        }
+        let other = store.commit("j", &line(0, "another")).await.unwrap_err();
+        assert_eq!(other.failure_cause(), FailureCause::Operation);
+        assert_eq!(store.record("j").await.unwrap(), ["first"]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn texts_keep_every_character_and_their_order_and_the_clock_goes() {
+    on_both(async |store| {
+        let mut texts =
+            ["a", "B", "a\0b", "a\u{1}", "a\u{1}\u{1}\0", "a\u{2}", "a-c", "ab", "é", "z"];
+        for text in texts {
+            store.submit(text, "toy", text, "local", 1, None).await.unwrap();
+        }
+        texts.sort_unstable();
+        let jobs = store.jobs().await.unwrap();
+        assert_eq!(jobs.iter().map(|job| job.specification.as_str()).collect::<Vec<_>>(), texts);
+        assert_eq!(store.jobs_with("\0b").await.unwrap().len(), 1);
+        let (text, submitter) = ("\0".to_owned(), "local".to_owned());
+        let study = StoredStudy { hash: [1; 32], text, submitter, at: 1, ended_at: None };
+        store.put_study(&study).await.unwrap();
+        assert_eq!(store.studies().await.unwrap(), [study]);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+        assert!((store.clock().await.unwrap() - now).abs() < 3_600_000);
+    })
+    .await;
+}

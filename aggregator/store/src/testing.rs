@@ -1,0 +1,21 @@
+//! Stores for tests.
+
+use tributary_harness::Postgres;
+
+use crate::{Server, Store};
+
+/// The federation of tests.
+pub(crate) const KEY: [u8; 32] = [7; 32];
+
+/// Runs a test on an empty store in a file and, where PostgreSQL is installed, on one on a server.
+pub(crate) async fn on_both(test: impl AsyncFn(Store)) {
+    let dir = tempfile::tempdir().unwrap();
+    test(Store::open(&dir.path().join("a.db")).await.unwrap()).await;
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    test(Store::create(&database(&postgres), dir.path(), &KEY).await.unwrap()).await;
+}
+
+/// A new, empty database.
+pub(crate) fn database(postgres: &Postgres) -> Server {
+    Server::parse(&postgres.new_database().unwrap()).unwrap()
+}

@@ -1,0 +1,199 @@
+//! This machine's own PostgreSQL, started in a temporary folder and thrown away.
+//!
+//! It is reached through a socket in that folder, and its user `owner` needs no password there.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::command::{describe, log_tail};
+
+/// For the names of folders and databases.
+static COUNT: AtomicU32 = AtomicU32::new(0);
+
+/// A running server.
+#[derive(Debug)]
+pub struct Postgres {
+    folder: PathBuf,
+    programs: PathBuf,
+}
+
+impl Postgres {
+    /// Starts one. `None`, with the word "skipped", where PostgreSQL is not installed.
+    ///
+    /// # Errors
+    /// If it does not start, or is missing while `TRIBUTARY_REQUIRE_POSTGRES` is set.
+    pub fn start() -> Result<Option<Self>> {
+        Self::start_with("")
+    }
+
+    /// The same with further lines of `postgresql.conf`.
+    ///
+    /// # Errors
+    /// As [`Postgres::start`].
+    pub fn start_with(settings: &str) -> Result<Option<Self>> {
+        let Some(programs) = programs() else {
+            return Self::missing("no PostgreSQL server programs (initdb, pg_ctl) on this machine");
+        };
+        // A socket's path is short, and the server's user must get there.
+        let folder = Path::new("/tmp").join(format!("tributary-postgres-{}", unique()));
+        fs::create_dir(&folder).with_context(|| format!("making {}", folder.display()))?;
+        let server = Self { folder, programs };
+        run(Command::new("chmod").arg("700").arg(&server.folder))?;
+        Self::hand_over(&server.folder)?;
+        let how = ["-A", "trust", "-U", "owner", "-E", "UTF8", "--locale=C", "-N", "-D"];
+        run(server.program("initdb").args(how).arg(server.path("data")))?;
+        let (file, socket) = (server.path("data/postgresql.conf"), server.folder.display());
+        let own =
+            format!("unix_socket_directories = '{socket}'\nlisten_addresses = ''\nfsync = off");
+        fs::write(&file, format!("{}\n{own}\n{settings}\n", fs::read_to_string(&file)?))?;
+        server.go_on()?;
+        Ok(Some(server))
+    }
+
+    /// The one that tests of this program have at the moment; for those that only need a database of their own.
+    ///
+    /// # Errors
+    /// As [`Postgres::start`].
+    pub fn shared() -> Result<Option<Arc<Self>>> {
+        static SHARED: Mutex<Weak<Postgres>> = Mutex::new(Weak::new());
+        let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+        let server = match shared.upgrade() {
+            Some(server) => Some(server),
+            None => Self::start()?.map(Arc::new),
+        };
+        *shared = server.as_ref().map_or_else(Weak::new, Arc::downgrade);
+        Ok(server)
+    }
+
+    /// Says that a test is skipped for what is missing.
+    ///
+    /// # Errors
+    /// If `TRIBUTARY_REQUIRE_POSTGRES` is set.
+    pub fn missing<T>(what: &str) -> Result<Option<T>> {
+        ensure!(std::env::var_os("TRIBUTARY_REQUIRE_POSTGRES").is_none(), "{what}");
+        println!("skipped: {what}");
+        Ok(None)
+    }
+
+    /// Makes an empty database, and returns its address as `[store] database` takes it. Where the server can, it sorts
+    /// texts as people do and not by their bytes, like most databases in use.
+    ///
+    /// # Errors
+    /// If the server refuses.
+    pub fn new_database(&self) -> Result<String> {
+        let name = format!("state_{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        let plain = format!("CREATE DATABASE {name}");
+        let sorted = format!("{plain} TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'");
+        self.sql("postgres", &sorted).or_else(|_| self.sql("postgres", &plain))?;
+        Ok(format!("postgres://owner@localhost/{name}?host={}", self.folder.display()))
+    }
+
+    /// Runs statements in a database, named or by its address, and returns their rows.
+    ///
+    /// # Errors
+    /// What the server says.
+    pub fn sql(&self, database: &str, statements: &str) -> Result<String> {
+        run(self.psql(&self.folder, 5432, database).args(["-c", statements]))
+    }
+
+    /// `psql` for a socket in some folder, which may be a pool's.
+    pub fn psql(&self, socket: &Path, port: u16, database: &str) -> Command {
+        let mut psql = self.program("psql");
+        psql.arg("-h").arg(socket).args(["-p", &port.to_string(), "-U", "owner", "-d", database]);
+        psql.args(["-qXAt", "-v", "ON_ERROR_STOP=1"]);
+        psql
+    }
+
+    /// A path in the server's folder, where its socket and its `log` are, too.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// Ends it as a crash does.
+    ///
+    /// # Errors
+    /// If it does not run.
+    pub fn stop(&self) -> Result<()> {
+        run(self.control().args(["-m", "immediate", "stop"])).map(drop)
+    }
+
+    /// Starts it again.
+    ///
+    /// # Errors
+    /// With the end of its log.
+    pub fn go_on(&self) -> Result<()> {
+        let log = self.path("log");
+        let started = run(self.control().arg("-l").arg(&log).arg("start"));
+        started.map(drop).with_context(|| log_tail(&log, 10))
+    }
+
+    /// A program as the server's user: PostgreSQL does not run as root.
+    pub fn as_its_user(program: &Path) -> Command {
+        let mut command = Command::new(if is_root() { Path::new("setpriv") } else { program });
+        if is_root() {
+            command.args(["--reuid=postgres", "--regid=postgres", "--clear-groups"]).arg(program);
+        }
+        command.current_dir("/tmp").stdin(Stdio::null());
+        command
+    }
+
+    /// Makes a file or folder that user's.
+    ///
+    /// # Errors
+    /// If there is no such user.
+    pub fn hand_over(path: &Path) -> Result<()> {
+        if is_root() {
+            run(Command::new("chown").arg("postgres").arg(path))?;
+        }
+        Ok(())
+    }
+
+    fn program(&self, name: &str) -> Command {
+        Self::as_its_user(&self.programs.join(name))
+    }
+
+    fn control(&self) -> Command {
+        let mut control = self.program("pg_ctl");
+        control.arg("-w").arg("-D").arg(self.path("data"));
+        control
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        // It may have been stopped before.
+        let _ = self.stop();
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+fn unique() -> String {
+    let nanos = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos();
+    format!("{}-{}-{nanos}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
+}
+
+/// What it prints.
+fn run(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| describe(command))?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}: {}: {said}", describe(command), output.status);
+    Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
+}
+
+fn is_root() -> bool {
+    Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout.trim_ascii() == b"0")
+}
+
+/// Where `initdb`, `pg_ctl` and `psql` are.
+fn programs() -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let of_versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let of_versions = of_versions.map(|version| version.path().join("bin"));
+    let mut places = of_versions.chain(std::env::split_paths(&path));
+    places.find(|place| ["initdb", "pg_ctl", "psql"].iter().all(|name| place.join(name).is_file()))
+}
