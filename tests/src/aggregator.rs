@@ -16,8 +16,12 @@ pub type Aggregator = Tested<tributary_harness::Aggregator>;
 impl Aggregator {
     /// `aggregator init` below `root`, on a free port.
     pub fn init(root: &Path) -> Self {
-        let program = binaries::path(Program::Aggregator);
-        let daemon = tributary_harness::Aggregator::init(&program, root, root).unwrap();
+        Self::init_with(&binaries::path(Program::Aggregator), root)
+    }
+
+    /// As [`Aggregator::init`], with the program of another build.
+    pub fn init_with(program: &Path, root: &Path) -> Self {
+        let daemon = tributary_harness::Aggregator::init(program, root, root).unwrap();
         Self { daemon, process: None }
     }
 

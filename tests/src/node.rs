@@ -18,8 +18,12 @@ pub type Node = Tested<tributary_harness::Node>;
 impl Node {
     /// A node that is not set up yet; its data directory will lie below `root`.
     pub fn new(agency: &str, root: &Path) -> Self {
-        let program = binaries::path(Program::AgencyNode);
-        Self { daemon: tributary_harness::Node::new(agency, &program, root, root), process: None }
+        Self::with_program(agency, &binaries::path(Program::AgencyNode), root)
+    }
+
+    /// As [`Node::new`], with the program of another build.
+    pub fn with_program(agency: &str, program: &Path, root: &Path) -> Self {
+        Self { daemon: tributary_harness::Node::new(agency, program, root, root), process: None }
     }
 
     /// Its agency.

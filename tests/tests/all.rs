@@ -16,6 +16,7 @@ mod documents;
 mod end_to_end;
 mod evidence;
 mod fairness;
+mod fips;
 mod first_job;
 mod going_on;
 mod guide;

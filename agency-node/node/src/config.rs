@@ -48,6 +48,9 @@ pub struct Config {
     /// Log lines as JSON.
     #[serde(default)]
     pub log_json: bool,
+    /// Whether the daemon refuses to start unless its cryptography is a module in FIPS mode.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub require_fips: bool,
     /// Longest pause between attempts to reach the aggregator, seconds.
     #[serde(default = "default_backoff")]
     pub max_backoff_seconds: u64,

@@ -39,6 +39,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     let mut lock = dir.lock("serve").map_err(|e| disk::explain(dir.path(), e.into()))?;
     let config = dir.config()?;
     logs::init(config.log_json);
+    tributary_daemon::fips::admit(config.require_fips)?;
     let metrics = Metrics::new(dir.path());
     let metrics = Arc::new(match &config.tls {
         Some(own) => metrics.with_certificate(dir.path().join(&own.certificate)),

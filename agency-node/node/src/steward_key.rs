@@ -6,7 +6,7 @@
 use std::num::NonZeroU32;
 use std::path::Path;
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, Nonce, RandomizedNonceKey};
 use aws_lc_rs::{pbkdf2, rand};
 use serde::{Deserialize, Serialize};
 use tributary_files::FileError;
@@ -196,24 +196,20 @@ impl StewardKey {
                 return Err(KeyFileError::Short { found: passphrase.len() });
             }
             Some(passphrase) => {
-                let (mut salt, mut nonce) = ([0; 16], [0; 12]);
+                let mut salt = [0; 16];
                 rand::fill(&mut salt).map_err(|_| KeyFileError::Library)?;
-                rand::fill(&mut nonce).map_err(|_| KeyFileError::Library)?;
                 // Room for the tag: growing would leave a copy of the key behind.
                 let mut text = Zeroizing::new(Vec::with_capacity(document.len() + 64));
                 text.extend_from_slice(&document);
                 let key = key_of(passphrase, &salt, iterations)?;
                 let about = about(&fields.name, &fields.public);
-                key.seal_in_place_append_tag(
-                    Nonce::assume_unique_for_key(nonce),
-                    Aad::from(about),
-                    &mut *text,
-                )
-                .map_err(|_| KeyFileError::Library)?;
+                let nonce = key
+                    .seal_in_place_append_tag(Aad::from(about), &mut *text)
+                    .map_err(|_| KeyFileError::Library)?;
                 fields.sealed = Some(Sealed {
                     iterations,
                     salt: hex::encode(salt),
-                    nonce: hex::encode(nonce),
+                    nonce: hex::encode(nonce.as_ref()),
                     text: hex::encode(&*text),
                 });
             }
@@ -266,13 +262,16 @@ fn open(
     Ok(text)
 }
 
-fn key_of(passphrase: &str, salt: &[u8], iterations: u32) -> Result<LessSafeKey, KeyFileError> {
+fn key_of(
+    passphrase: &str,
+    salt: &[u8],
+    iterations: u32,
+) -> Result<RandomizedNonceKey, KeyFileError> {
     let iterations = NonZeroU32::new(iterations).ok_or(KeyFileError::Library)?;
     let mut key = Zeroizing::new([0_u8; 32]);
     let bytes = passphrase.as_bytes();
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt, bytes, &mut *key);
-    let key = UnboundKey::new(&AES_256_GCM, &*key).map_err(|_| KeyFileError::Library)?;
-    Ok(LessSafeKey::new(key))
+    RandomizedNonceKey::new(&AES_256_GCM, &*key).map_err(|_| KeyFileError::Library)
 }
 
 /// Bound to the sealed key: a file cannot be given another name or public half.

@@ -33,6 +33,9 @@ pub struct Config {
     /// Log lines as JSON.
     #[serde(default)]
     pub log_json: bool,
+    /// Whether the daemon refuses to start unless its cryptography is a module in FIPS mode.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub require_fips: bool,
     /// Address of the listener for metrics and health; there is none if it is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,

@@ -35,6 +35,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tributary_transport::install_provider();
     let config = dir.config()?;
     logs::init(config.log_json);
+    tributary_daemon::fips::admit(config.require_fips)?;
     let identity = Arc::new(dir.identity()?);
     let store = dir.store().await?;
     let listener = TcpListener::bind(config.listen).await.with_context(|| {

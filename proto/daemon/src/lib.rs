@@ -9,6 +9,7 @@ pub mod browser;
 pub mod database;
 pub mod disk;
 pub mod file_modes;
+pub mod fips;
 pub mod follow;
 pub mod lock;
 pub mod logs;

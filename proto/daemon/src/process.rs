@@ -12,6 +12,10 @@ pub fn run<E: AsRef<dyn Error + Send + Sync>>(
     runtime: &mut Builder,
     command: impl Future<Output = Result<(), E>>,
 ) -> ExitCode {
+    if let Err(error) = crate::fips::check_build() {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -2,12 +2,14 @@
 //! hashes, and the sealed parcel for each holder. It knows the key schedule and
 //! the secret sharing, not the phases.
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, RandomizedNonceKey, UnboundKey};
+use aws_lc_rs::error::Unspecified;
 use rand_core::RngCore;
 use zeroize::{Zeroize as _, Zeroizing};
 
 use crate::digest::{Digest, hash};
 use crate::fault::Fault;
+use crate::fips;
 use crate::graph::Graph;
 use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::SEALED_SHARES;
@@ -48,26 +50,44 @@ impl SharePair {
         to: NodeIndex,
         rng: &mut dyn RngCore,
     ) -> Result<[u8; SEALED_SHARES], Fault> {
+        let aad = Aad::from(associated(ctx, from, to));
+        self.seal_with(key, aad, (!fips::is_on()).then_some(rng))
+    }
+
+    /// Without a generator the library draws the nonce itself, as FIPS 140 asks.
+    fn seal_with(
+        &self,
+        key: &ShareKey,
+        aad: Aad<[u8; 36]>,
+        rng: Option<&mut dyn RngCore>,
+    ) -> Result<[u8; SEALED_SHARES], Fault> {
         let mut out = [0u8; SEALED_SHARES];
         let (nonce, sealed) = out.split_at_mut(NONCE);
-        rng.fill_bytes(nonce);
-        let nonce = read_nonce(nonce)?;
         let (body, tag) = sealed.split_at_mut(64);
         let (first, second) = body.split_at_mut(32);
         first.copy_from_slice(self.of_self.expose());
         second.copy_from_slice(self.of_escrow.expose());
-        let aad = Aad::from(associated(ctx, from, to));
-        let sealed = aead(key).and_then(|key| {
-            key.seal_in_place_separate_tag(nonce, aad, body)
-                .map_err(|_| Fault::Crypto { what: "sealing shares" })
-        });
-        match sealed {
-            Ok(found) => tag.copy_from_slice(found.as_ref()),
-            Err(fault) => {
-                out.zeroize();
-                return Err(fault);
+        let sealed = match rng {
+            Some(rng) => {
+                let mut drawn = [0u8; NONCE];
+                rng.fill_bytes(&mut drawn);
+                nonce.copy_from_slice(&drawn);
+                let nonce = Nonce::assume_unique_for_key(drawn);
+                UnboundKey::new(&AES_256_GCM, key.expose()).and_then(|key| {
+                    LessSafeKey::new(key).seal_in_place_separate_tag(nonce, aad, body)
+                })
             }
-        }
+            None => aead(key).and_then(|key| {
+                let (drawn, tag) = key.seal_in_place_separate_tag(aad, body)?;
+                nonce.copy_from_slice(drawn.as_ref());
+                Ok(tag)
+            }),
+        };
+        let Ok(found) = sealed else {
+            out.zeroize();
+            return Err(Fault::Crypto { what: "sealing shares" });
+        };
+        tag.copy_from_slice(found.as_ref());
         Ok(out)
     }
 
@@ -83,7 +103,8 @@ impl SharePair {
         let mut buffer = Zeroizing::new(*sealed);
         let aad = Aad::from(associated(ctx, from, to));
         let (nonce, sealed) = buffer.split_at_mut(NONCE);
-        let Ok(plain) = aead(key)?.open_in_place(read_nonce(nonce)?, aad, sealed) else {
+        let key = aead(key).map_err(|_| Fault::Crypto { what: "AES-256-GCM key" })?;
+        let Ok(plain) = key.open_in_place(read_nonce(nonce)?, aad, sealed) else {
             return Ok(None);
         };
         let Some((first, rest)) = plain.split_first_chunk::<32>() else { return Ok(None) };
@@ -141,10 +162,8 @@ pub(crate) fn escrow_share_hash(
     hash("escrow share", &[&ctx.0, &from.to_bytes(), &to.to_bytes(), share])
 }
 
-fn aead(key: &ShareKey) -> Result<LessSafeKey, Fault> {
-    UnboundKey::new(&AES_256_GCM, key.expose())
-        .map(LessSafeKey::new)
-        .map_err(|_| Fault::Crypto { what: "AES-256-GCM key" })
+fn aead(key: &ShareKey) -> Result<RandomizedNonceKey, Unspecified> {
+    RandomizedNonceKey::new(&AES_256_GCM, key.expose())
 }
 
 fn read_nonce(bytes: &[u8]) -> Result<Nonce, Fault> {
@@ -201,6 +220,26 @@ mod tests {
         let mut altered = sealed;
         altered[40] ^= 1;
         assert!(open(&key, &ctx, from, to, &altered).is_none());
+    }
+
+    #[test]
+    fn pairs_sealed_under_the_modules_nonces_open_as_all_others() {
+        let pair = SharePair {
+            of_self: SelfShare::copied(&[1; 32]),
+            of_escrow: EscrowShare::copied(&[2; 32]),
+        };
+        let (key, ctx) = (ShareKey::copied(&[8; 32]), hash("c", &[]));
+        let (from, to) = (NodeIndex(0), NodeIndex(2));
+        let aad = || Aad::from(associated(&ctx, from, to));
+        let [mut one, other] = [(); 2].map(|()| pair.seal_with(&key, aad(), None).unwrap());
+        assert_ne!(one[..NONCE], other[..NONCE]);
+        let opened = SharePair::open(&key, &ctx, from, to, &other).unwrap().unwrap();
+        assert_eq!(opened.of_escrow.expose(), &[2; 32]);
+        // As nodes of earlier versions open them.
+        let plain = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.expose()).unwrap());
+        let (nonce, sealed) = one.split_at_mut(NONCE);
+        let opened = plain.open_in_place(read_nonce(nonce).unwrap(), aad(), sealed).unwrap();
+        assert_eq!(opened.to_vec(), [[1u8; 32], [2; 32]].concat());
     }
 
     #[test]

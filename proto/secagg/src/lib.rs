@@ -23,6 +23,7 @@ mod dealing;
 mod digest;
 mod evidence;
 mod fault;
+mod fips;
 mod graph;
 mod identity;
 mod ids;

@@ -28,13 +28,15 @@ pub fn install_provider() {
     let _ = aws_lc_rs::default_provider().install_default();
 }
 
-/// aws-lc with X25519MLKEM768 first; the classical groups serve peers behind old middleboxes.
+/// aws-lc with X25519MLKEM768 first; the classical groups serve peers behind old middleboxes. In FIPS mode
+/// X25519 alone is left out, which is not approved.
 pub fn provider() -> Arc<CryptoProvider> {
     use aws_lc_rs::kx_group::{SECP256R1, X25519, X25519MLKEM768};
-    Arc::new(CryptoProvider {
-        kx_groups: vec![X25519MLKEM768, X25519, SECP256R1],
-        ..aws_lc_rs::default_provider()
-    })
+    let mut kx_groups = vec![X25519MLKEM768, X25519, SECP256R1];
+    if ::aws_lc_rs::try_fips_mode().is_ok() {
+        kx_groups.retain(|group| group.fips());
+    }
+    Arc::new(CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() })
 }
 
 /// Settings of a node that has credentials.

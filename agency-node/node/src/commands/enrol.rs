@@ -105,6 +105,7 @@ impl Enrol {
             trainer_seconds: 3600,
             policy: "policy.toml".into(),
             log_json: false,
+            require_fips: false,
             max_backoff_seconds: 30,
             heartbeat_seconds: 15,
             renewal_check_seconds: 3600,

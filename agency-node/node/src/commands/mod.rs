@@ -42,7 +42,7 @@ use crate::lock::DirLock;
 #[derive(Debug, Parser)]
 #[command(
     name = "agency-node",
-    version,
+    version = tributary_daemon::fips::version(),
     after_help = "\
 First steps:
   agency-node enrol --data-dir /var/lib/tributary --aggregator https://HOST:7443 --token-file TOKEN

@@ -61,6 +61,7 @@ impl Init {
             listen: self.listen,
             hosts,
             log_json: false,
+            require_fips: false,
             metrics: None,
             certificate_lifetime: Lifetime::DEFAULT,
             store: StoreConfig::default(),

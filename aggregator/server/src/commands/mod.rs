@@ -29,7 +29,7 @@ use crate::data_dir::DataDir;
 #[derive(Debug, Parser)]
 #[command(
     name = "aggregator",
-    version,
+    version = tributary_daemon::fips::version(),
     after_help = "\
 First steps:
   aggregator init --data-dir /var/lib/tributary --listen 0.0.0.0:7443 --host aggregator.example.gov

@@ -31,7 +31,7 @@ pub fn make(
     profile: Profile,
     out: &Path,
 ) -> Result<PathBuf> {
-    let version = env!("CARGO_PKG_VERSION");
+    let version = programs.version();
     let architecture = capture(Command::new("dpkg").arg("--print-architecture"))
         .context("Debian packages need dpkg (Debian, Ubuntu: dpkg; Fedora: dpkg-dev)")?;
     let architecture = architecture.trim();

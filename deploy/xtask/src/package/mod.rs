@@ -4,6 +4,7 @@
 
 mod contents;
 mod deb;
+mod fips;
 mod programs;
 mod wheel;
 
@@ -26,6 +27,9 @@ pub struct PackageArgs {
     /// Only the Debian packages, unless --wheel is given, too.
     #[arg(long)]
     deb: bool,
+    /// Debian packages whose programs use the FIPS module of AWS-LC. Needs cmake, Go and Perl.
+    #[arg(long, conflicts_with = "wheel")]
+    fips: bool,
     /// Build profile of the programs; `dev` is for trying out.
     #[arg(long, value_enum, default_value_t = Profile::Release)]
     profile: Profile,
@@ -36,11 +40,11 @@ pub struct PackageArgs {
 
 /// Makes the packages.
 pub fn run(repo: &Repo, args: &PackageArgs) -> Result<()> {
-    let (wheel, deb) = (args.wheel || !args.deb, args.deb || !args.wheel);
+    let (wheel, deb) = (args.wheel || !(args.deb || args.fips), args.deb || !args.wheel);
     let out = repo.root().join(&args.out);
     fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
     ui::heading("Programs");
-    let programs = programs::Programs::build(repo, args.profile)?;
+    let programs = programs::Programs::build(repo, args.profile, args.fips)?;
     let mut made = Vec::new();
     if deb {
         ui::heading("Debian packages");

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use super::fips;
 use crate::demo::Profile;
 use crate::support::command::{build, cargo, executable};
 use crate::support::repo::Repo;
@@ -16,23 +17,44 @@ pub const TRAINER: &str = "tributary-trainer";
 const NO_RPATH: &str = "TRIBUTARY_NO_RPATH";
 
 /// What cargo says about a finished build.
-pub struct Programs(String);
+pub struct Programs {
+    messages: String,
+    fips: bool,
+}
 
 impl Programs {
     /// Builds all programs, with cargo's progress on the terminal.
-    pub fn build(repo: &Repo, profile: Profile) -> Result<Self> {
+    pub fn build(repo: &Repo, profile: Profile, fips: bool) -> Result<Self> {
         let trainer = repo.libtorch_link().join("lib").is_dir();
         if !trainer {
             println!(
                 "  without {TRAINER}: `cargo xtask setup` brings the libtorch that it is built with"
             );
         }
-        Ok(Self(build(&mut command(repo, profile, trainer))?))
+        let mut command = command(repo, profile, trainer);
+        if fips {
+            fips::check_tools()?;
+            fips::with_module(&mut command);
+        }
+        let programs = Self { messages: build(&mut command)?, fips };
+        for name in ["agency-node", "aggregator"].into_iter().filter(|_| fips) {
+            println!("  {}", fips::version(&programs.path(name)?)?);
+        }
+        Ok(programs)
+    }
+
+    /// The version of their packages.
+    pub fn version(&self) -> &'static str {
+        if self.fips {
+            concat!(env!("CARGO_PKG_VERSION"), "+fips")
+        } else {
+            env!("CARGO_PKG_VERSION")
+        }
     }
 
     /// Where a program is.
     pub fn path(&self, name: &str) -> Result<PathBuf> {
-        executable(&self.0, name)
+        executable(&self.messages, name)
     }
 
     /// Where the trainer is, if it was built.

@@ -18,14 +18,22 @@ pub enum Kernel {
     AesNi,
     /// aarch64: the ARMv8 cryptographic extension.
     Armv8Ce,
+    /// The cryptographic library's AES-CTR: every machine, and the only one in FIPS mode.
+    Module,
     /// The `aes` and `ctr` crates: every machine, constant time.
     Portable,
 }
 
 impl Kernel {
     /// All of them, the quickest first.
-    const ALL: [Self; 5] =
-        [Self::VaesAvx512, Self::VaesAvx2, Self::AesNi, Self::Armv8Ce, Self::Portable];
+    const ALL: [Self; 6] = [
+        Self::VaesAvx512,
+        Self::VaesAvx2,
+        Self::AesNi,
+        Self::Armv8Ce,
+        Self::Module,
+        Self::Portable,
+    ];
 
     /// For `--version`, logs and benches.
     #[must_use]
@@ -35,6 +43,7 @@ impl Kernel {
             Self::VaesAvx2 => "vaes-avx2",
             Self::AesNi => "aes-ni",
             Self::Armv8Ce => "armv8-ce",
+            Self::Module => "aws-lc",
             Self::Portable => "portable",
         }
     }
@@ -68,7 +77,7 @@ impl Kernel {
                 std::arch::is_aarch64_feature_detected!("neon")
                     && std::arch::is_aarch64_feature_detected!("aes")
             }
-            Self::Portable => true,
+            Self::Module | Self::Portable => true,
             #[allow(unreachable_patterns, reason = "which kernels exist depends on the target")]
             _ => false,
         }
@@ -100,11 +109,14 @@ impl fmt::Display for Kernel {
 }
 
 /// The kernel in use: the quickest that this machine has and that passes its known
-/// answers. Found at the first call, then remembered.
+/// answers, or in FIPS mode the module's. Found at the first call, then remembered.
 #[must_use]
 pub fn kernel() -> Kernel {
     static IN_USE: OnceLock<Kernel> = OnceLock::new();
     *IN_USE.get_or_init(|| {
+        if crate::fips::is_on() {
+            return Kernel::Module;
+        }
         Kernel::available()
             .into_iter()
             .find(|kernel| kernel.agrees_with_portable())

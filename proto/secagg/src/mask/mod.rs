@@ -10,7 +10,7 @@
 //! mod       the interface             tile      many masks, cache tiles, threads
 //! stream    one key: any lane range   kernel    which instructions this machine has
 //! schedule  round keys                lane      u16 and u32
-//! vaes512, vaes, aesni, neon, portable: the same 512 bytes, made in five ways
+//! vaes512, vaes, aesni, neon, module, portable: the same 512 bytes, made in six ways
 //! ```
 
 #[cfg(target_arch = "x86_64")]
@@ -18,6 +18,7 @@ mod aesni;
 mod group;
 mod kernel;
 mod lane;
+mod module;
 #[cfg(target_arch = "aarch64")]
 mod neon;
 mod portable;

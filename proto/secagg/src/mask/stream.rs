@@ -6,6 +6,7 @@
 )]
 
 use aes::Aes256;
+use aws_lc_rs::cipher::EncryptingKey;
 use ctr::cipher::KeyInit as _;
 use zeroize::Zeroizing;
 
@@ -15,7 +16,7 @@ use super::lane::{Lane, bytes_of};
 use super::neon;
 #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
 use super::schedule::Schedule;
-use super::{Kernel, MaskKey, Sign, portable};
+use super::{Kernel, MaskKey, Sign, module, portable};
 #[cfg(target_arch = "x86_64")]
 use super::{aesni, vaes, vaes512};
 
@@ -33,6 +34,7 @@ enum Engine {
     AesNi(Schedule),
     #[cfg(target_arch = "aarch64")]
     Armv8Ce(Schedule),
+    Module(Box<EncryptingKey>),
     Portable(Box<Aes256>),
 }
 
@@ -54,6 +56,7 @@ impl Stream {
             // SAFETY: `is_available` has just detected NEON and its AES instructions.
             #[cfg(target_arch = "aarch64")]
             Kernel::Armv8Ce => Engine::Armv8Ce(unsafe { neon::expand(key) }),
+            Kernel::Module => Engine::Module(Box::new(module::expand(key))),
             _ => Engine::Portable(Box::new(Aes256::new(key.into()))),
         })
     }
@@ -122,6 +125,7 @@ impl Stream {
             Engine::Armv8Ce(schedule) => unsafe {
                 neon::apply::<L, MINUS>(schedule.keys(), first, groups);
             },
+            Engine::Module(key) => module::apply::<L, MINUS>(key, first, groups),
             Engine::Portable(cipher) => portable::apply::<L, MINUS>(cipher, first, groups),
         }
     }

@@ -12,6 +12,7 @@ use crate::context::{RoundView, context};
 use crate::dealing;
 use crate::digest::Digest;
 use crate::fault::Fault;
+use crate::fips::{self, ModuleRng};
 use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{
     CommitEntry, NodeMessage, RoundCommit, RoundStart, ShareParcel, SignedMessage as _,
@@ -39,7 +40,7 @@ impl NodeRound {
     /// On success `epoch` has moved past the step: store it **before** the
     /// returned commit is sent. On a fault it is unchanged.
     ///
-    /// `rng` draws the seeds and the coefficients of the sharing.
+    /// `rng` draws the seeds and the coefficients of the sharing; in FIPS mode the module does.
     ///
     /// # Errors
     /// [`Fault`] saying who is wrong about what.
@@ -124,6 +125,8 @@ impl Attempt {
         rng: &mut dyn RngCore,
     ) -> Result<(Committed, RoundCommit), Fault> {
         let (ctx, me) = (&self.ctx, self.config.me);
+        let mut module = ModuleRng;
+        let rng: &mut dyn RngCore = if fips::is_on() { &mut module } else { rng };
         let self_seed = SelfSeed::random(rng);
         let escrow_seed = EscrowSeed::random(rng);
         let threshold = self.config.roster.thresholds.shamir_t;

@@ -1,0 +1,116 @@
+//! The FIPS build beside the ordinary one. Its programs take long to build, so tests take those in the folder that
+//! `TRIBUTARY_FIPS_BINARIES` names: after `cargo xtask package --fips` that is `target/fips/release`.
+
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call;
+use tributary_tests::{Aggregator, Evidence, Job, Node, table};
+
+const AGENCIES: [&str; 3] = ["north", "east", "south"];
+
+/// What a daemon's log says in FIPS mode.
+const LOGGED: &str = "cryptography in FIPS mode";
+
+fn fips_programs() -> Option<PathBuf> {
+    let folder = std::env::var_os("TRIBUTARY_FIPS_BINARIES");
+    if folder.is_none() {
+        eprintln!("skipped: TRIBUTARY_FIPS_BINARIES names no folder with the FIPS build");
+    }
+    folder.map(|folder| tributary_tests::root().join(folder))
+}
+
+fn require_fips(settings: &Path) {
+    let text = fs::read_to_string(settings).unwrap();
+    fs::write(settings, format!("require_fips = true\n{text}")).unwrap();
+}
+
+#[test]
+fn ordinary_daemons_do_not_start_where_fips_is_required() {
+    let root = tempfile::tempdir().unwrap();
+    let mut aggregator = Aggregator::init(root.path());
+    aggregator.serve();
+    let node = Node::new("north", root.path());
+    node.enrol(&aggregator);
+    assert!(!aggregator.process().log().contains(LOGGED));
+    aggregator.terminate();
+    require_fips(&node.dir().join("node.toml"));
+    require_fips(&aggregator.dir().join("aggregator.toml"));
+    node.try_serve().refused(&["has no FIPS module"]);
+    aggregator.call(&["serve"]).refused(&["has no FIPS module"]);
+}
+
+#[test]
+fn fips_and_ordinary_programs_finish_secure_rounds_together() {
+    let Some(fips) = fips_programs() else { return };
+    let program = |program: Program, is_fips: bool| {
+        if is_fips { fips.join(program.name()) } else { binaries::path(program) }
+    };
+    // Nodes of both kinds in each: shares are opened and masks cancelled across the builds.
+    for (centre, kinds) in [(false, [true, true, false]), (true, [false, false, true])] {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path();
+        let mut aggregator = Aggregator::init_with(&program(Program::Aggregator, centre), root);
+        if centre {
+            require_fips(&aggregator.dir().join("aggregator.toml"));
+        }
+        aggregator.serve();
+        assert_eq!(aggregator.process().log().contains(LOGGED), centre);
+        let mut nodes = Vec::new();
+        for (seed, (agency, is_fips)) in (0..).zip(AGENCIES.into_iter().zip(kinds)) {
+            let mut node = Node::with_program(agency, &program(Program::AgencyNode, is_fips), root);
+            node.enrol(&aggregator);
+            node.write_policy(&["toy"], 3);
+            node.add_dataset("toy", &table::table(seed, 300), &[]);
+            if is_fips {
+                require_fips(&node.dir().join("node.toml"));
+            }
+            node.serve();
+            node.wait_for_session();
+            assert_eq!(node.process().log().contains(LOGGED), is_fips);
+            nodes.push(node);
+        }
+        let job = aggregator.submit(&Job::new(AGENCIES, 3));
+        aggregator.wait_until_done(&job);
+        let out = root.join("evidence");
+        aggregator.call(&["job", "export", &job, "--out", out.to_str().unwrap()]).ok();
+        let evidence = Evidence::read(&out);
+        assert_eq!(evidence.end()["complete"], true);
+        for agency in AGENCIES {
+            assert_eq!(evidence.rounds_without(agency), [], "{agency}");
+        }
+    }
+}
+
+#[test]
+fn the_fips_build_names_its_module_and_refuses_tls_that_is_not_approved() {
+    let Some(fips) = fips_programs() else { return };
+    for name in ["aggregator", "agency-node"] {
+        let said = call(Command::new(fips.join(name)).arg("--version")).ok();
+        // Another series has another certificate: deploy/docs/trust/fips.md.
+        assert!(said.contains("(AWS-LC FIPS 4.") && said.contains("FIPS mode"), "{said}");
+    }
+    for (program, is_fips) in
+        [(fips.join("aggregator"), true), (binaries::path(Program::Aggregator), false)]
+    {
+        let root = tempfile::tempdir().unwrap();
+        let mut aggregator = Aggregator::init_with(&program, root.path());
+        aggregator.serve();
+        for (group, suite, is_approved) in [
+            ("P-256", "TLS_AES_256_GCM_SHA384", true),
+            ("X25519", "TLS_AES_256_GCM_SHA384", false),
+            ("P-256", "TLS_CHACHA20_POLY1305_SHA256", false),
+        ] {
+            let mut client = Command::new("openssl");
+            client.args(["s_client", "-alpn", "h2", "-groups", group, "-ciphersuites", suite]);
+            client.arg("-connect").arg(aggregator.address().to_string()).stdin(Stdio::null());
+            let said = client.output().expect("openssl runs").stdout;
+            let agreed = String::from_utf8_lossy(&said).contains(&format!("Cipher is {suite}"));
+            assert_eq!(agreed, is_approved || !is_fips, "{group}, {suite}, FIPS: {is_fips}");
+        }
+    }
+}
