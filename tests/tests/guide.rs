@@ -72,7 +72,7 @@ const SAID: [(&str, &[&str]); 6] = [
 #[test]
 fn the_tutorial_leads_from_nothing_through_all_its_chapters() {
     let dir = tempfile::tempdir().unwrap();
-    let said = follow("tutorial.md", dir.path());
+    let said = follow(&page("tutorial.md"), dir.path());
     for (title, expected) in SAID {
         let said = chapter(&said, title);
         for expected in expected {
@@ -98,6 +98,30 @@ fn the_tutorial_leads_from_nothing_through_all_its_chapters() {
     assert_eq!(first, ["doe", "usda"], "{gap}");
 }
 
+#[test]
+fn a_project_is_made_joined_used_and_closed() {
+    let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("tutorial.md"));
+    let (set_up, _) = tutorial.split_once("## 1. ").unwrap();
+    let end = "## Beside it\n```sh\nagency-node requests list --data-dir usda --all --json\nkill $(jobs -p)\nwait\n```\n";
+    let said = follow(&[set_up, &page("central/projects.md"), end].concat(), dir.path());
+    for (title, expected) in [
+        ("Make one", &["project returns is made"][..]),
+        ("Agencies join", &["approved the project returns", "joined until "]),
+        ("Work in it", &["4 of 5 agencies", "researcher/ada  project returns"]),
+        ("Who sees what", &["\n[]\n"]),
+        ("Change members, close it", &["researcher/ada  project returns", "returns is closed"]),
+        // An agency that was not asked has heard of nothing.
+        ("Beside it", &["[]\n"]),
+    ] {
+        let said = chapter(&said, title);
+        assert!(expected.iter().all(|words| said.contains(words)), "{title}: {said}");
+    }
+}
+
+fn page(name: &str) -> String {
+    fs::read_to_string(tributary_tests::root().join("deploy/docs").join(name)).unwrap()
+}
+
 /// What one chapter has printed.
 fn chapter<'a>(said: &'a str, title: &str) -> &'a str {
     let (_, rest) = said.split_once(&format!("{CHAPTER}{title}\n")).unwrap();
@@ -106,8 +130,7 @@ fn chapter<'a>(said: &'a str, title: &str) -> &'a str {
 
 /// Does what a page says in a folder; returns what that printed.
 fn follow(page: &str, dir: &Path) -> String {
-    let guide = tributary_tests::root().join("deploy/docs").join(page);
-    let script = script(&fs::read_to_string(guide).unwrap());
+    let script = script(page);
     assert!(script.contains("aggregator init") && !script.contains("cargo build"));
     // All are taken before one is free again.
     let taken = PORTS.map(|port| (port, TcpListener::bind("127.0.0.1:0").unwrap()));

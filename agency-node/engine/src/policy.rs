@@ -272,6 +272,9 @@ impl Policy {
         if !self.datasets.contains(&spec.dataset) {
             return refuse(RefusalCode::UnknownDataset, format!("dataset {}", spec.dataset));
         }
+        if self.approval.project_required && spec.project.is_none() {
+            return refuse(RefusalCode::PolicyOperation, RefusalCode::NEEDS_PROJECT.to_owned());
+        }
         if !self.modes.contains(&spec.privacy.mode) {
             return refuse(RefusalCode::PolicyMode, format!("mode {}", spec.privacy.mode.name()));
         }

@@ -239,7 +239,7 @@ mod tests {
         let what = Revoke::Member { member: ada.clone(), keep_jobs: false };
         let notes = said(&revoke(&store, &what, &actor).await.unwrap().notes);
         assert!(notes.contains(&own) && notes.contains(&study[..SHORT]), "{notes}");
-        let status = arrange::status(&store, &own).await.unwrap();
+        let status = arrange::status(&crate::view::View::whole(&store), &own).await.unwrap();
         assert!(status.reason.contains("researcher/ada, who had submitted it"), "{status:?}");
         let record = store.own_record().await.unwrap().join("\n");
         assert!(record.contains("job-cancelled") && record.contains("access-ended"), "{record}");
@@ -247,7 +247,7 @@ mod tests {
         let notes = said(&earlier_holder(&store, &ada).await.unwrap());
         assert!(notes.contains("begins anew"), "{notes}");
         store.let_in(name, unix_now()).await.unwrap();
-        let shown = studies::status(&store, &study).await.unwrap();
+        let shown = studies::status(&crate::view::View::whole(&store), &study).await.unwrap();
         assert!(shown.is_over && shown.in_short().contains("with its requester's access"));
         let mine = |problem: OperationError| problem.to_string();
         let mut under = plain.clone();

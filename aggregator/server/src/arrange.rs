@@ -15,11 +15,12 @@ use crate::job_list;
 use crate::operations::{self, OperationError};
 use crate::status::JobStatus;
 use crate::unix_now;
+use crate::view::{JobWalls, View};
 
 /// How often, and how far apart, a submitter's command looks whether the service has said something.
 const LOOKS: (u32, Duration) = (15, Duration::from_millis(100));
 
-/// The positions of all jobs in the queue at one moment.
+/// The positions of all jobs in the queue at one moment, as somebody sees them.
 #[derive(Debug, Default)]
 pub struct QueuePositions {
     queue: Vec<Queued>,
@@ -28,22 +29,26 @@ pub struct QueuePositions {
     disk: Option<DiskCause>,
     /// Agencies whose nodes stay away until somebody there acts, and since when.
     away: BTreeMap<String, i64>,
+    walls: JobWalls,
 }
 
 impl QueuePositions {
-    /// As they are now.
+    /// As they are now. Comes after the jobs that it is asked about: what is said of them may name any job until then.
     ///
     /// # Errors
     /// From the store.
-    pub async fn now(store: &Store) -> Result<Self, StoreError> {
+    pub async fn now(view: &View) -> Result<Self, StoreError> {
+        let store = view.store();
         let retired = store.retired().await?.into_iter().collect();
-        let queue = store.queue().await?;
+        let mut queue = store.queue().await?;
         let trains = queue.iter().any(|queued| queued.state == JobState::Training);
         // Whoever looks may have fewer rights than the service.
         let disk = trains.then(|| disk::problem(store.folder())).flatten();
         let disk = disk.map(|problem| problem.cause).filter(|cause| *cause != DiskCause::Denied);
         let away = if trains { store.away().await? } else { BTreeMap::new() };
-        Ok(Self { queue, retired, disk, away })
+        let walls = view.job_walls().await?;
+        queue.retain(|queued| walls.shows(&queued.id));
+        Ok(Self { queue, retired, disk, away, walls })
     }
 
     /// Where a job stands, its place included.
@@ -55,6 +60,9 @@ impl QueuePositions {
     pub fn status_about(&self, job: &Job, topic: Topic) -> JobStatus {
         let mut status = JobStatus::about(job, topic);
         status.retired = self.retired.contains(&job.id);
+        status.project = self.walls.project_of(&job.id);
+        let texts = [&mut status.reason, &mut status.step].into_iter();
+        texts.chain(status.sits_out.values_mut()).for_each(|text| *text = self.walls.told(text));
         status.stay_away(&self.away);
         if let Some(cause) = self.disk.filter(|_| job.state == JobState::Training) {
             status.stand_still(&format!("the aggregator cannot write its state, {cause}"));
@@ -81,11 +89,10 @@ impl QueuePositions {
 ///
 /// # Errors
 /// From the store.
-pub async fn statuses(store: &Store) -> Result<Vec<JobStatus>, OperationError> {
-    let positions = QueuePositions::now(store).await?;
-    let listed = job_list::listed(store).await?.into_iter();
+pub async fn statuses(view: &View) -> Result<Vec<JobStatus>, OperationError> {
+    let listed = job_list::listed(view).await?.into_iter();
     let mut topics: HashMap<String, Topic> = listed.map(|job| (job.id, job.topic)).collect();
-    let jobs = store.jobs().await?;
+    let (jobs, positions) = (view.jobs().await?, QueuePositions::now(view).await?);
     let status = |job| positions.status_about(job, topics.remove(&job.id).unwrap_or_default());
     Ok(jobs.iter().map(status).collect())
 }
@@ -94,9 +101,9 @@ pub async fn statuses(store: &Store) -> Result<Vec<JobStatus>, OperationError> {
 ///
 /// # Errors
 /// As [`operations::named`].
-pub async fn status(store: &Store, id: &str) -> Result<JobStatus, OperationError> {
-    let job = operations::named(store, id).await?;
-    Ok(QueuePositions::now(store).await?.status(&job))
+pub async fn status(view: &View, id: &str) -> Result<JobStatus, OperationError> {
+    let job = operations::named(view, id).await?;
+    Ok(QueuePositions::now(view).await?.status(&job))
 }
 
 /// Why a job that was just queued does not begin at once, in the words of the running service; nothing
@@ -104,14 +111,15 @@ pub async fn status(store: &Store, id: &str) -> Result<JobStatus, OperationError
 ///
 /// # Errors
 /// From the store.
-pub async fn first_words(store: &Store, id: &str) -> Result<Vec<String>, OperationError> {
+pub async fn first_words(view: &View, id: &str) -> Result<Vec<String>, OperationError> {
     for _ in 0..LOOKS.0 {
         tokio::time::sleep(LOOKS.1).await;
-        match store.job_state(id).await? {
+        match view.store().job_state(id).await? {
             Some((JobState::Waiting, reason)) if reason.is_empty() => {}
             Some((JobState::Waiting, reason)) => {
+                let reason = view.job_walls().await?.told(&reason);
                 let mut words = vec![format!("note: the job waits: {reason}")];
-                let before = status(store, id).await?.before;
+                let before = status(view, id).await?.before;
                 if !before.is_empty() {
                     words.push(format!("note: before it in the queue: {}", before.join(", ")));
                 }
@@ -135,7 +143,7 @@ pub async fn arrange(
     own_only: Option<&Member>,
     actor: &Actor,
 ) -> Result<(), OperationError> {
-    let job = operations::named(store, id).await?;
+    let job = operations::named(&View::of_caller(store, own_only), id).await?;
     let id = job.id.as_str();
     if let Some(member) = own_only {
         if job.submitter != member.to_string() {
@@ -197,7 +205,7 @@ mod tests {
         let training = Some((JobState::Training, String::new()));
         store.commit("a", &Commit { state: training, ..Commit::default() }).await.unwrap();
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
-        let before = async |id: &str| status(&store, id).await.unwrap().before;
+        let before = async |id: &str| status(&View::whole(&store), id).await.unwrap().before;
         assert_eq!(before("c").await, ["a", "b"]);
         assert!(before("a").await.is_empty(), "it runs");
 
@@ -208,7 +216,7 @@ mod tests {
         assert!(refused.contains("researcher/bob"), "{refused}");
         let refused = own("b", Arrangement::First).await.unwrap_err().to_string();
         assert!(refused.contains("operator"), "{refused}");
-        assert!(status(&store, "b").await.unwrap().held);
+        assert!(status(&View::whole(&store), "b").await.unwrap().held);
         assert_eq!(before("c").await, ["a"]);
 
         let any = async |id: &str, how| arrange(&store, id, how, None, &actor).await;
@@ -221,7 +229,8 @@ mod tests {
         let over = Some((JobState::Done, String::new()));
         store.commit("a", &Commit { state: over, ..Commit::default() }).await.unwrap();
         any("a", Arrangement::Retire).await.unwrap();
-        let retired: Vec<_> = statuses(&store).await.unwrap().iter().map(|s| s.retired).collect();
+        let retired: Vec<_> =
+            statuses(&View::whole(&store)).await.unwrap().iter().map(|s| s.retired).collect();
         assert_eq!(retired, [true, false, false]);
     }
 }

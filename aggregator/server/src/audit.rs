@@ -121,6 +121,27 @@ pub enum Act {
         /// The study's hash.
         study: String,
     },
+    /// A project was made.
+    ProjectCreated {
+        /// Its name.
+        project: String,
+        /// Its first members.
+        members: Vec<String>,
+    },
+    /// A project has other members.
+    ProjectChanged {
+        /// Its name.
+        project: String,
+        /// Who has come.
+        added: Vec<String>,
+        /// Who has gone.
+        removed: Vec<String>,
+    },
+    /// A project was closed.
+    ProjectClosed {
+        /// Its name.
+        project: String,
+    },
     /// Every agency has accepted a job: it has its hash now.
     JobStarted {
         /// Its identifier.

@@ -68,6 +68,10 @@ impl Caller {
     /// # Errors
     /// As [`require_member`].
     pub fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+        #[cfg(test)]
+        if let Some(caller) = request.extensions().get::<Self>() {
+            return Ok(caller.clone());
+        }
         match request.extensions().get::<LocalAccount>() {
             Some(account) => Ok(Self::Local(account.clone())),
             None => Ok(Self::Member(require_member(request)?.0)),

@@ -15,7 +15,7 @@ use tributary_transport::{Member, Role};
 use tributary_wire::Text;
 use tributary_wire::control::{
     AccessRequested, ArrangeJob, CloseStudy, FileChunk, IssueToken, IssuedToken, JobName,
-    RequestAccess, Revoke, SubmitJob, Submitted, WaiveModel, Wanted,
+    ProjectChange, ProjectChanged, RequestAccess, Revoke, SubmitJob, Submitted, WaiveModel, Wanted,
 };
 use tributary_wire::limits::MAX_NOTES;
 use tributary_wire::v1;
@@ -30,7 +30,8 @@ use crate::operations::{self, OperationError};
 use crate::portal::links;
 use crate::status::JobStatus;
 use crate::trust::Trust;
-use crate::{admission, arrange, catalogue, fairness, running, studies};
+use crate::view::View;
+use crate::{admission, arrange, catalogue, fairness, projects, running, studies};
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -95,6 +96,7 @@ impl Control for ControlService {
     type FetchEvidenceStream = Answers<v1::FileChunk>;
     type SearchCatalogueStream = Answers<v1::CatalogueEntry>;
     type ListStudiesStream = Answers<v1::StudyReport>;
+    type ListProjectsStream = Answers<v1::ProjectReport>;
 
     async fn submit_job(
         &self,
@@ -115,7 +117,7 @@ impl Control for ControlService {
             Served::NotYet => {
                 vec!["note: the job waits until the service runs (`aggregator serve`)".to_owned()]
             }
-            _ => arrange::first_words(&self.store, &done.id).await.unwrap_or_default(),
+            _ => arrange::first_words(&self.view(&caller), &done.id).await.unwrap_or_default(),
         });
         let job = JobName::parse("submitted.job", done.id).map_err(malformed)?;
         let notes = done.notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
@@ -124,9 +126,10 @@ impl Control for ControlService {
 
     async fn list_jobs(
         &self,
-        _: Request<v1::ListJobsRequest>,
+        request: Request<v1::ListJobsRequest>,
     ) -> Result<Response<Self::ListJobsStream>, Status> {
-        let jobs = arrange::statuses(&self.store).await?;
+        let view = self.view(&Caller::of(&request)?);
+        let jobs = arrange::statuses(&view).await?;
         Ok(answers(jobs.iter().map(report).collect()))
     }
 
@@ -230,9 +233,10 @@ impl Control for ControlService {
         &self,
         request: Request<v1::LineageRequest>,
     ) -> Result<Response<v1::LineageReport>, Status> {
+        let view = self.view(&Caller::of(&request)?);
         let traced = tributary_wire::control::Traced::try_from(request.into_inner());
         let traced = traced.map_err(malformed)?;
-        let json = crate::lineage::message(&self.store, &traced).await?;
+        let json = crate::lineage::message(&view, &traced).await?;
         Ok(Response::new(v1::LineageReport { json }))
     }
 
@@ -299,8 +303,9 @@ impl Control for ControlService {
         &self,
         request: Request<v1::CatalogueRequest>,
     ) -> Result<Response<Self::SearchCatalogueStream>, Status> {
+        let view = self.view(&Caller::of(&request)?);
         let wanted = Wanted::try_from(request.into_inner()).map_err(malformed)?;
-        let found = catalogue::find(&self.store, &wanted).await?;
+        let found = catalogue::find(&view, &wanted).await?;
         Ok(answers(found.into_iter().map(|entry| Ok(entry.report.into())).collect()))
     }
 
@@ -335,19 +340,50 @@ impl Control for ControlService {
 
     async fn list_studies(
         &self,
-        _: Request<v1::ListStudiesRequest>,
+        request: Request<v1::ListStudiesRequest>,
     ) -> Result<Response<Self::ListStudiesStream>, Status> {
+        let view = self.view(&Caller::of(&request)?);
         let report = |study: &studies::StudyStatus| -> Result<v1::StudyReport, Status> {
             let json = serde_json::to_string(study).map_err(|e| Status::internal(e.to_string()))?;
             Ok(v1::StudyReport { json })
         };
-        Ok(answers(studies::all(&self.store).await?.iter().map(report).collect()))
+        Ok(answers(studies::all(&view).await?.iter().map(report).collect()))
+    }
+
+    async fn list_projects(
+        &self,
+        request: Request<v1::ListProjectsRequest>,
+    ) -> Result<Response<Self::ListProjectsStream>, Status> {
+        let view = self.view(&Caller::of(&request)?);
+        let report = |project: &projects::ProjectStatus| -> Result<v1::ProjectReport, Status> {
+            let json =
+                serde_json::to_string(project).map_err(|e| Status::internal(e.to_string()))?;
+            Ok(v1::ProjectReport { json })
+        };
+        Ok(answers(projects::all(&view).await?.iter().map(report).collect()))
+    }
+
+    async fn change_project(
+        &self,
+        request: Request<v1::ChangeProjectRequest>,
+    ) -> Result<Response<v1::ChangeProjectReply>, Status> {
+        let caller = Caller::of(&request)?;
+        let change = ProjectChange::try_from(request.into_inner()).map_err(malformed)?;
+        let (who, actor) = (caller.submitter(), self.actor(&caller));
+        let notes = projects::change(&self.store, change, &who, &actor).await?;
+        self.served.look();
+        let notes = notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
+        Ok(Response::new(ProjectChanged { notes }.into()))
     }
 }
 
 impl ControlService {
     fn actor(&self, caller: &Caller) -> Actor {
         Actor::new(self.identity.clone(), caller.to_string())
+    }
+
+    fn view(&self, caller: &Caller) -> View {
+        View::of_caller(&self.store, caller.member())
     }
 
     async fn note(&self, caller: &Caller, act: Act) -> Result<(), Status> {
@@ -362,7 +398,7 @@ impl ControlService {
         request: Request<v1::JobRequest>,
     ) -> Result<Job, Status> {
         let id = JobName::try_from(request.into_inner()).map_err(malformed)?;
-        let job = operations::named(&self.store, id.as_str()).await?;
+        let job = operations::named(&self.view(caller), id.as_str()).await?;
         if let Some(member) = caller.member() {
             studies::check_results(&self.store, &job, member).await?;
         }

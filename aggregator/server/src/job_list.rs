@@ -4,11 +4,12 @@
 
 use tributary_job::JobSpec;
 use tributary_store::former::member_of;
-use tributary_store::{JobState, ListedJob, Store, StoreError, Topic};
+use tributary_store::{JobState, ListedJob, StoreError, Topic};
 
 use crate::arrange::QueuePositions;
 use crate::operations::OperationError;
 use crate::status::JobStatus;
+use crate::view::View;
 
 /// Specifications that are read at a time where nobody has said yet what jobs are about.
 const AT_ONCE: u32 = 500;
@@ -108,7 +109,8 @@ pub fn topic(specification: &str) -> Topic {
 ///
 /// # Errors
 /// From the store.
-pub async fn listed(store: &Store) -> Result<Vec<ListedJob>, StoreError> {
+pub async fn listed(view: &View) -> Result<Vec<ListedJob>, StoreError> {
+    let store = view.store();
     loop {
         let missing = store.without_topic(AT_ONCE).await?;
         if missing.is_empty() {
@@ -124,7 +126,7 @@ pub async fn listed(store: &Store) -> Result<Vec<ListedJob>, StoreError> {
             break;
         }
     }
-    store.listed().await
+    view.listed().await
 }
 
 /// The jobs that somebody means, `most` of them after the first `skip`.
@@ -132,20 +134,38 @@ pub async fn listed(store: &Store) -> Result<Vec<ListedJob>, StoreError> {
 /// # Errors
 /// From the store.
 pub async fn find(
-    store: &Store,
+    view: &View,
     filter: &JobFilter,
     skip: usize,
     most: usize,
 ) -> Result<Found, OperationError> {
-    let all = listed(store).await?;
+    find_in(view, None, filter, skip, most).await
+}
+
+/// The same among those of one project, if one is named.
+///
+/// # Errors
+/// From the store.
+pub async fn find_in(
+    view: &View,
+    project: Option<&str>,
+    filter: &JobFilter,
+    skip: usize,
+    most: usize,
+) -> Result<Found, OperationError> {
+    let mut all = listed(view).await?;
+    if project.is_some() {
+        let walls = view.job_walls().await?;
+        all.retain(|job| walls.project_of(&job.id).as_deref() == project);
+    }
     let there = all.iter().filter(|job| filter.retired || !job.retired).count();
     let fit: Vec<ListedJob> = all.into_iter().filter(|job| filter.fits_listed(job)).collect();
-    let (positions, mut jobs) = (QueuePositions::now(store).await?, Vec::new());
+    let mut jobs = Vec::new();
     for listed in fit.iter().skip(skip).take(most) {
-        if let Some(job) = store.job(&listed.id).await? {
-            jobs.push(positions.status_about(&job, listed.topic.clone()));
-        }
+        jobs.extend(view.store().job(&listed.id).await?.map(|job| (job, listed.topic.clone())));
     }
+    let positions = QueuePositions::now(view).await?;
+    let jobs = jobs.into_iter().map(|(job, topic)| positions.status_about(&job, topic)).collect();
     Ok(Found { jobs, fit: fit.len(), there })
 }
 
@@ -155,6 +175,9 @@ pub fn entry(job: &JobStatus) -> String {
     let mut out = format!("{minute:<16}  {}", job.to_line());
     for text in [&job.dataset, &job.submitter] {
         out += &format!("  {text}");
+    }
+    if let Some(project) = &job.project {
+        out += &format!("  project {project}");
     }
     let why = if job.state == JobState::Done { "" } else { job.reason.as_str() };
     let before = match job.before.is_empty() {
@@ -176,7 +199,7 @@ mod tests {
     const TOY: &str = include_str!("../../../simulations/scenarios/toy-job.toml");
 
     async fn ids(store: &Store, filter: &JobFilter) -> Vec<String> {
-        let found = find(store, filter, 0, usize::MAX).await.unwrap();
+        let found = find(&View::whole(store), filter, 0, usize::MAX).await.unwrap();
         assert!(found.jobs.iter().all(|job| filter.fits(job)), "both see the same");
         found.jobs.into_iter().map(|job| job.id).collect()
     }
@@ -213,7 +236,7 @@ mod tests {
         ] {
             assert_eq!(ids(&store, &filter).await, expected, "{filter:?}");
         }
-        let second = find(&store, &no(), 1, 1).await.unwrap();
+        let second = find(&View::whole(&store), &no(), 1, 1).await.unwrap();
         assert_eq!((second.jobs.len(), second.fit, second.there), (1, 4, 4));
         let text = entry(&second.jobs[0]);
         assert!(

@@ -30,10 +30,12 @@ mod local;
 mod membership;
 pub mod metrics;
 mod open_settings;
+mod operation_error;
 pub mod operations;
 pub mod portal;
 pub mod predecessor;
 pub mod program;
+pub mod projects;
 pub mod query;
 pub mod release;
 mod resource_estimate;
@@ -45,6 +47,7 @@ pub mod status;
 pub mod studies;
 mod trust;
 mod turns;
+pub mod view;
 
 /// Unix seconds.
 fn unix_now() -> i64 {

@@ -1,5 +1,5 @@
 //! What people do at the aggregator, on its store: the same for the command line beside the service
-//! and for calls from elsewhere. Who may do it was decided before.
+//! and for calls from elsewhere. Who may do it was decided before; what they see of it follows from their [`View`].
 
 use rand_core::RngCore;
 use tributary_dp::Unit;
@@ -7,17 +7,18 @@ use tributary_job::spec::PrivacyMode;
 use tributary_job::{JobHash, JobSpec, Plan};
 use tributary_round::Capacity;
 use tributary_secagg::VerifyingKey;
-use tributary_store::{Commit, Job, JobState, Store, StoreError};
+use tributary_store::{Commit, Job, JobState, Store};
 use tributary_transport::Member;
 use tributary_value::calendar::utc;
 use tributary_wire::control::{AgencyReport, Serial};
 
 use crate::audit::{Act, Actor};
 use crate::resource_estimate::ResourceEstimate;
-use crate::{open_settings, predecessor, studies, unix_now};
+use crate::view::View;
+use crate::{open_settings, predecessor, projects, studies, unix_now};
 
-/// Who submits on the aggregator's own machine.
-pub const LOCAL: &str = "local";
+pub use crate::operation_error::OperationError;
+pub use crate::view::LOCAL;
 
 /// Jobs that one person may have in the queue, the running ones included.
 const MOST_JOBS: usize = 100;
@@ -27,23 +28,6 @@ const FEWEST_DIGITS: usize = 8;
 
 /// Records of an agency where no table is known yet.
 const STAND_IN_RECORDS: u64 = 10_000;
-
-/// Why something is not done.
-#[derive(Debug, thiserror::Error)]
-pub enum OperationError {
-    /// What was named does not exist.
-    #[error("{0}")]
-    Unknown(String),
-    /// What was asked for is malformed or impossible.
-    #[error("{0}")]
-    Invalid(String),
-    /// It is not possible now, or not for this caller.
-    #[error("{0}")]
-    Refused(String),
-    /// The state database.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
 
 /// A queued job.
 #[derive(Debug)]
@@ -58,7 +42,7 @@ pub struct Submission {
 ///
 /// # Errors
 /// [`OperationError::Invalid`] for a job that cannot run, [`OperationError::Refused`] for one that does not fit to
-/// the other, and as [`studies::check_job`].
+/// the other, and as [`projects::check_job`] and [`studies::check_job`].
 pub async fn submit(
     store: &Store,
     spec: &JobSpec,
@@ -66,9 +50,10 @@ pub async fn submit(
     submitter: &str,
     actor: &Actor,
 ) -> Result<Submission, OperationError> {
+    let view = &View::of_submitter(store, submitter);
     let (mut settled, mut notes) = (spec.clone(), Vec::new());
     if spec.open.any() {
-        let offered = store.offered().await?.into_iter();
+        let offered = view.offered().await?.into_iter();
         let offered = offered.map(|offer| (offer.agency, offer.dataset, offer.records));
         notes = open_settings::choose(&mut settled, offered);
     }
@@ -82,12 +67,14 @@ pub async fn submit(
         )));
     }
     if let Some(other) = from_job {
+        job(view, other).await?;
         predecessor::check(store, other, spec).await?;
         notes.push(format!(
             "note: it goes on from the model of {other}; for records that are in both jobs their costs add up, and the \
              plan is about this one alone"
         ));
     }
+    notes.extend(projects::check_job(view, spec).await?);
     notes.extend(studies::check_job(store, spec, &plan.kinds(), submitter).await?);
     let planned = plan.epsilon().map_err(invalid)?;
     if let Some(epsilon) = &planned {
@@ -122,6 +109,9 @@ pub async fn submit(
     tributary_dp::SecretRng::from_os().map_err(invalid)?.fill_bytes(&mut nonce);
     let id = format!("{}-{}", spec.name, hex::encode(nonce));
     let text = toml::to_string(spec).map_err(invalid)?;
+    if let Some(project) = &spec.project {
+        store.put_in_project(&id, project).await?;
+    }
     store.submit(&id, &spec.name, &text, submitter, unix_now(), from_job).await?;
     tracing::info!(job = %id, %submitter, "job submitted");
     let epsilon = planned.map(|planned| planned.epsilon);
@@ -149,25 +139,25 @@ pub async fn check_room(store: &Store, submitter: &str) -> Result<(), OperationE
 ///
 /// # Errors
 /// [`OperationError::Unknown`].
-pub async fn job(store: &Store, id: &str) -> Result<Job, OperationError> {
+pub async fn job(view: &View, id: &str) -> Result<Job, OperationError> {
     let unknown =
         || OperationError::Unknown(format!("no job {id}; `aggregator job list` shows them"));
-    store.job(id).await?.ok_or_else(unknown)
+    view.job(id).await?.ok_or_else(unknown)
 }
 
 /// The job that a person means: by its identifier, or by the beginning of its hash, which is its name at the agencies.
 ///
 /// # Errors
 /// [`OperationError::Unknown`], or [`OperationError::Invalid`] if several jobs begin so.
-pub async fn named(store: &Store, name: &str) -> Result<Job, OperationError> {
+pub async fn named(view: &View, name: &str) -> Result<Job, OperationError> {
     let is_hash = name.len() >= FEWEST_DIGITS && name.bytes().all(|b| b.is_ascii_hexdigit());
-    let unknown = match job(store, name).await {
+    let unknown = match job(view, name).await {
         Err(unknown @ OperationError::Unknown(_)) if is_hash => unknown,
         other => return other,
     };
     let wanted = name.to_ascii_lowercase();
     let is_it = |job: &Job| hash_of(job).is_some_and(|hash| hash.starts_with(&wanted));
-    let mut found = store.jobs().await?.into_iter().filter(is_it);
+    let mut found = view.jobs().await?.into_iter().filter(is_it);
     match (found.next(), found.next()) {
         (Some(job), None) => Ok(job),
         (None, _) => Err(unknown),
@@ -195,7 +185,7 @@ pub async fn cancel(
     own_only: Option<&Member>,
     actor: &Actor,
 ) -> Result<(), OperationError> {
-    let job = named(store, id).await?;
+    let job = named(&View::of_caller(store, own_only), id).await?;
     let id = job.id.as_str();
     if own_only.is_some_and(|member| job.submitter != member.to_string()) {
         return Err(OperationError::Refused(format!(
@@ -325,12 +315,12 @@ mod tests {
         store.submit("toy-4", "toy", JOB, LOCAL, 1, None).await.unwrap();
         let (one, two) = (JobHash::of(b"one").to_string(), JobHash::of(b"two").to_string());
         for name in ["toy-1", &one, &one[..12], &one[..8].to_uppercase()] {
-            assert_eq!(named(&store, name).await.unwrap().id, "toy-1", "{name}");
+            assert_eq!(named(&View::whole(&store), name).await.unwrap().id, "toy-1", "{name}");
         }
         for (name, words) in
             [(&one[..7], "no job"), ("toy-", "no job"), (&two[..12], "give more digits")]
         {
-            let refused = named(&store, name).await.unwrap_err().to_string();
+            let refused = named(&View::whole(&store), name).await.unwrap_err().to_string();
             assert!(refused.contains(words), "{refused}");
         }
 

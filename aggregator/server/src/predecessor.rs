@@ -9,6 +9,7 @@ use tributary_store::{JobState, Store};
 
 use crate::fairness;
 use crate::operations::{self, OperationError};
+use crate::view::View;
 
 /// Folder of the evidence in which it lies.
 const FOLDER: &str = "start";
@@ -86,7 +87,7 @@ pub fn path(name: &str) -> String {
 }
 
 async fn over(store: &Store, id: &str) -> Result<tributary_store::Job, OperationError> {
-    let job = operations::job(store, id).await?;
+    let job = operations::job(&View::whole(store), id).await?;
     if matches!(job.state, JobState::Done | JobState::Failed) {
         return Ok(job);
     }

@@ -30,6 +30,9 @@ pub struct JobStatus {
     /// The dataset that it uses.
     #[serde(default)]
     pub dataset: String,
+    /// The project that it belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// What was asked, or what the job is for, in its author's words.
     #[serde(default)]
     pub purpose: String,
@@ -84,7 +87,7 @@ pub struct JobStatus {
 }
 
 impl JobStatus {
-    /// From the store's row. Its place in the queue is not in there: see
+    /// From the store's row. Its place in the queue and its project are not in there: see
     /// [`QueuePositions`](crate::arrange::QueuePositions).
     pub fn of(job: &Job) -> Self {
         Self::about(job, topic(&job.specification))
@@ -98,6 +101,7 @@ impl JobStatus {
             hash: hash_of(job),
             name: job.name.clone(),
             dataset: topic.dataset,
+            project: None,
             purpose: topic.purpose,
             submitted_at: utc(job.submitted_at),
             submitter: job.submitter.clone(),
@@ -189,6 +193,7 @@ impl JobStatus {
         let mut facts = vec![
             ("hash", self.short_hash()),
             ("dataset", self.dataset.clone()),
+            ("project", self.project.clone().unwrap_or_default()),
             ("purpose", self.purpose.clone()),
             ("submitted by", self.submitted()),
             ("goes on from", self.from_job.clone().unwrap_or_default()),

@@ -56,6 +56,7 @@ pub(crate) async fn leave(
     ] {
         query(rename).bind(&former).bind(member).execute(&mut *tx).await?;
     }
+    crate::projects::leave_all(tx, member).await?;
     Ok(Left { jobs, studies })
 }
 

@@ -117,6 +117,10 @@ pub struct JobSpec {
     /// The study under which agencies have approved such jobs: its hash, as `aggregator access status` shows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub study: Option<String>,
+    /// The project that it belongs to, by its name: only its members see the job, and only agencies that have joined it take
+    /// part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// What its file leaves to [`JobSpec::settle`].
     #[serde(skip)]
     #[schemars(skip)]
@@ -223,6 +227,9 @@ impl JobSpec {
             // One form, or equal jobs would have several.
             let is_hash = Digest::from_hex(study).is_ok_and(|hash| hash.to_string() == *study);
             found.unless(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
+        }
+        if let Some(project) = &self.project {
+            found.check(check_name("project", project));
         }
         found.end()
     }

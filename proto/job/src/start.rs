@@ -99,12 +99,15 @@ impl Origin {
 
 /// Whether a new job can go on from the one with this manifest. A parameter must mean the same in both: the same model
 /// over the same inputs, of which the same tensors travel. And no record may measure the new one that the old one
-/// trained on. Agencies, rounds, learning rates and noise may differ.
+/// trained on. Agencies, rounds, learning rates and noise may differ. The model of a project does not leave it so.
 ///
 /// # Errors
 /// Names the sections that do not fit.
 pub fn fits(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let old = &manifest.spec;
+    if let Some(project) = old.project.as_ref().filter(|_| old.project != new.project) {
+        return Err(StartError(format!("its model stays in its project {project}")));
+    }
     let (was, is) = (&old.data, &new.data);
     let sections = [
         ("model", shape(&old.model) == shape(&new.model)),

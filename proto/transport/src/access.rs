@@ -72,6 +72,12 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ("/tributary.v1.Control/OpenPortal", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     // Nobody lets out the model of an own job: the service looks at who submitted it.
     ("/tributary.v1.Control/WaiveModel", &[Person(Operator)]),
+    // A researcher is told of own projects only, in this call and in all others.
+    (
+        "/tributary.v1.Control/ListProjects",
+        &[Person(Operator), Person(Researcher), Person(Auditor)],
+    ),
+    ("/tributary.v1.Control/ChangeProject", &[Person(Operator)]),
 ];
 
 impl Caller {

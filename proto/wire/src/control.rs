@@ -4,11 +4,13 @@
 mod catalogue;
 mod jobs;
 mod members;
+mod projects;
 mod results;
 
 pub use self::catalogue::*;
 pub use self::jobs::*;
 pub use self::members::*;
+pub use self::projects::*;
 pub use self::results::*;
 
 use crate::convert::bounded;

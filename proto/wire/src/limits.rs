@@ -23,6 +23,9 @@ pub const MAX_WITHDRAWALS: usize = 1024;
 pub const MAX_SOURCE_BYTES: usize = 4 * 1024;
 /// Largest study, bytes of canonical JSON, and largest file that describes one.
 pub const MAX_STUDY_BYTES: usize = 64 * 1024;
+
+/// Members of a project, people and groups together.
+pub const MAX_PROJECT_MEMBERS: usize = 1000;
 /// Longest link into the portal, characters.
 pub const MAX_LINK_CHARS: usize = 1024;
 /// Largest manifest, bytes of canonical JSON.

@@ -95,7 +95,7 @@ fn manifest(
 ) -> Result<Manifest, SimulationError> {
     let agencies = &setup.job.agencies;
     // No steward of a simulated agency could approve its study.
-    let mut gathering = Gathering::new(JobSpec { study: None, ..setup.job.clone() });
+    let mut gathering = Gathering::new(JobSpec { study: None, project: None, ..setup.job.clone() });
     for (agency, declared) in agencies.iter().zip(setup.declared) {
         gathering.present(agency, *declared, MANIFEST_VERSION);
     }

@@ -53,6 +53,10 @@ fn sample_configurations_are_valid() {
                 let asked = Asked { by: "researcher/ada".into(), on: "2026-01-01".into() };
                 Study::from_toml(&text, asked).map(drop).map_err(|e| e.to_string())
             }
+            "project.toml" => {
+                let asked = Asked { by: "operator/joe".into(), on: "2026-01-01".into() };
+                tributary_server::projects::file::Project::from_toml(&text, &asked).map(drop)
+            }
             mapping if mapping.starts_with("mapping-") => {
                 Records::new(path.clone(), Kind::File, Some(&text)).map(drop)
             }

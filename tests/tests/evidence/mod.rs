@@ -28,6 +28,7 @@ const PARTS: [&str; 9] = [
     include_str!("records.toml"),
     include_str!("questions.toml"),
     include_str!("consent.toml"),
+    include_str!("projects.toml"),
     include_str!("history.toml"),
     include_str!("models.toml"),
     include_str!("web.toml"),

@@ -34,7 +34,7 @@ pub struct DatasetBook {
     pub(super) history: Vec<super::year::Charge>,
     /// What each job that is over has charged in Gaussian differential privacy.
     pub(super) paid: BTreeMap<String, f64>,
-    /// What jobs that are over have charged, by the study that they name.
+    /// What jobs that are over have charged, by the keys of the study and the project that they name.
     pub(super) studies: BTreeMap<String, Spent>,
 }
 
@@ -109,12 +109,12 @@ impl DatasetBook {
     pub(super) fn grant(
         &mut self,
         dataset: &str,
-        (job, study): (&str, Option<&String>),
+        (job, under): (&str, Vec<String>),
         g: &Grant,
     ) -> Result<(), BookError> {
         let count = self.check(dataset, job, g)?;
         let mut open = Reservation::new(Some(g.clone()));
-        open.study = study.cloned();
+        open.under = under;
         self.open.insert(job.to_owned(), open);
         if count == Count::Renyi {
             self.end_first_count();
@@ -232,7 +232,7 @@ impl DatasetBook {
         let over = self.open.remove(job).ok_or_else(|| BookError::NotReserved(job.to_owned()))?;
         self.settled = self.settled.plus(over.charged());
         self.paid.insert(job.to_owned(), over.charged().gaussian);
-        self.settle_study(over.study.as_deref(), over.charged());
+        over.under.iter().for_each(|key| self.settle_study(key, over.charged()));
         // Masks and samplers were at work from the first release on.
         if let Some(grant) = over.grant.filter(|_| !over.attempts.is_empty()) {
             self.settled_delta = self.settled_delta.plus(&grant.delta);
@@ -273,7 +273,7 @@ impl DatasetBook {
         self.settled = self.committed().max(self.everything());
         self.settled_delta = self.delta_terms();
         for (job, open) in std::mem::take(&mut self.open) {
-            self.settle_study(open.study.as_deref(), open.reserved());
+            open.under.iter().for_each(|key| self.settle_study(key, open.reserved()));
             self.closed.insert(job);
         }
     }

@@ -43,7 +43,7 @@ pub enum BookEntry {
         unprotected: Vec<String>,
         /// Where the other book ended.
         until: Head,
-        /// What of it jobs have committed that name a study, by its hash.
+        /// What of it jobs have committed that name a study or a project, by its key.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         studies: BTreeMap<String, StudyCost>,
     },
@@ -74,6 +74,9 @@ pub enum BookEntry {
         /// The study that it names, by its hash, hex.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         study: Option<String>,
+        /// The project that it names.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        project: Option<String>,
     },
     /// A job may spend this much. Version 0.1 wrote these; now there are grants.
     Reserved {

@@ -101,7 +101,7 @@ impl Book {
             *sum = round_up(*sum + paid);
         }
         for (study, spent) in account.studies {
-            joint.settle_study(Some(&study), spent);
+            joint.settle_study(&study, spent);
         }
         Some(joint)
     }

@@ -42,6 +42,7 @@ pub use forecast::largest;
 pub use grant::{DeltaCost, Grant, JobCost, Line, PlanKind, PlannedReleases, Stated};
 pub use limits::{BudgetLimit, BudgetStatus};
 pub use reservation::{Attempt, Reservation};
+pub use study::project_key;
 pub use tributary_dp::account::MIN_DELTA;
 pub use unit::ProtectedUnit;
 pub use year::{DAYS_OF_A_YEAR, Year};
@@ -213,7 +214,7 @@ impl Book {
         at: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BookError> {
-        self.reserve_for(dataset, (job, None), cost, at, identity)
+        self.reserve_for(dataset, (job, None, None), cost, at, identity)
     }
 
     /// Notes that a job without differential privacy is accepted; `None` if that is noted already.
@@ -365,7 +366,7 @@ impl Book {
                 let account = self.account_mut(dataset)?;
                 account.absorb(all, delta, unprotected, at);
                 for (study, spent) in studies {
-                    account.settle_study(Some(&study), spent);
+                    account.settle_study(&study, spent);
                 }
                 self.absorbed.push(until.clone());
             }
@@ -375,8 +376,9 @@ impl Book {
                 self.shared.insert(dataset.clone(), account);
             }
             BookEntry::Joined { dataset, with, limit } => self.joined(dataset, with, limit)?,
-            BookEntry::Granted { dataset, job, grant, study } => {
-                self.account_mut(dataset)?.grant(dataset, (job, study.as_ref()), grant)?;
+            BookEntry::Granted { dataset, job, grant, study, project } => {
+                let under = study.iter().cloned().chain(project.as_deref().map(project_key));
+                self.account_mut(dataset)?.grant(dataset, (job, under.collect()), grant)?;
             }
             BookEntry::Reserved { dataset, job, rdp, statistics, training } => {
                 let lines = [("statistics", *statistics), ("training", *training)].into_iter();

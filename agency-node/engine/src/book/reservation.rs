@@ -16,8 +16,8 @@ use super::grant::{Grant, PlanKind, total};
 pub struct Reservation {
     /// The terms; `None` in mode `none`, where each round is uploaded once and costs no number.
     pub grant: Option<Grant>,
-    /// The study that the job names, by its hash, hex.
-    pub study: Option<String>,
+    /// Keys of the study and the project that the job names.
+    pub under: Vec<String>,
     /// Attempts that are paid for, by round and attempt.
     pub attempts: BTreeMap<(u32, u16), Attempt>,
     /// Releases that are paid for, by kind.
@@ -42,7 +42,7 @@ pub struct Attempt {
 impl Reservation {
     pub(super) fn new(grant: Option<Grant>) -> Self {
         let (attempts, used) = (BTreeMap::new(), BTreeMap::new());
-        Self { grant, study: None, attempts, used, spent: 0.0 }
+        Self { grant, under: Vec::new(), attempts, used, spent: 0.0 }
     }
 
     /// Whether a unit pays for some of the releases alone.

@@ -1,6 +1,7 @@
 //! What all jobs of a study have committed on a dataset's account: an upper bound, in epsilon on the account's own terms.
 //!
-//! Whoever asks for access names the most that the study may take. Knows a study by its hash alone.
+//! Whoever asks for access names the most that the study may take. Knows a study by its hash alone, and counts a
+//! project in the same way under its [key](project_key).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,15 +13,20 @@ use super::account::DatasetBook;
 use super::reservation::Reservation;
 use super::{Book, BookEntry, BookError, JobCost, unknown};
 
+/// What stands for a project where a study's hash does. It goes by the name: another charter begins no new count.
+pub fn project_key(project: &str) -> String {
+    format!("project/{project}")
+}
+
 impl Book {
-    /// As [`Book::reserve`], for a job that may name a study, by its hash.
+    /// As [`Book::reserve`], for a job that may name a study, by its hash, and a project.
     ///
     /// # Errors
     /// As [`Book::reserve`]. What the study may take is not checked here: see [`Book::study_with_new`].
     pub fn reserve_for(
         &mut self,
         dataset: &str,
-        (job, study): (&str, Option<&str>),
+        (job, study, project): (&str, Option<&str>, Option<&str>),
         cost: &JobCost,
         at: &str,
         identity: &Identity,
@@ -28,7 +34,8 @@ impl Book {
         let account = self.account(dataset).ok_or_else(|| unknown(dataset))?;
         let grant = cost.grant(&account.limit).ok_or(BookError::BadCost)?;
         let (job, study) = (job.to_owned(), study.map(str::to_owned));
-        let what = BookEntry::Granted { dataset: dataset.to_owned(), job, grant, study };
+        let project = project.map(str::to_owned);
+        let what = BookEntry::Granted { dataset: dataset.to_owned(), job, grant, study, project };
         let opened = self.open(what, at, identity);
         opened.map_err(|error| self.with_advice(dataset, cost, error))
     }
@@ -55,12 +62,10 @@ impl Book {
 }
 
 impl DatasetBook {
-    /// Adds what a job that is over has charged to its study, if it names one.
-    pub(super) fn settle_study(&mut self, study: Option<&str>, spent: Spent) {
-        if let Some(study) = study {
-            let sum = self.studies.entry(study.to_owned()).or_default();
-            *sum = sum.plus(spent);
-        }
+    /// Adds what a job that is over has charged to its study, or to its project.
+    pub(super) fn settle_study(&mut self, key: &str, spent: Spent) {
+        let sum = self.studies.entry(key.to_owned()).or_default();
+        *sum = sum.plus(spent);
     }
 
     /// What jobs of each study have committed beyond an earlier state of this account, from above. `counts` says whether
@@ -75,7 +80,7 @@ impl DatasetBook {
             Some(earlier) => earlier.studies.get(study).copied().unwrap_or_default(),
             None => Spent::default(),
         };
-        let open = self.open.values().filter_map(|open| open.study.as_ref());
+        let open = self.open.values().flat_map(|open| &open.under);
         let studies: BTreeSet<&String> = self.studies.keys().chain(open).collect();
         let more = |study: &String| (study.clone(), self.of_study(study).since(before(study)));
         studies.into_iter().map(more).filter(|(_, more)| *more != Spent::default()).collect()
@@ -90,7 +95,7 @@ impl DatasetBook {
     /// What its jobs that are over have charged, and what open ones may.
     fn of_study(&self, study: &str) -> Spent {
         let settled = self.studies.get(study).copied().unwrap_or_default();
-        let open = self.open.values().filter(|open| open.study.as_deref() == Some(study));
+        let open = self.open.values().filter(|open| open.under.iter().any(|key| key == study));
         open.map(Reservation::reserved).fold(settled, Spent::plus)
     }
 }

@@ -40,6 +40,9 @@ pub struct Brief {
     /// The study that it names; absent where it names none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub study: Option<NamedStudy>,
+    /// The project that it names; absent where it names none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// What is asked, and what leaves for the answer, in words; empty where the job trains a model.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub question: Vec<String>,
@@ -235,6 +238,7 @@ impl Brief {
             aggregator: from.aggregator.clone(),
             submission: printable(&manifest.nonce),
             study: spec.study.as_ref().map(study),
+            project: spec.project.clone(),
             question: spec.query.as_ref().map_or_else(Vec::new, QuerySpec::in_words),
             work: work(job, declared),
             data: Data {

@@ -11,7 +11,7 @@ use super::statement::SignedApproval;
 use super::studies::{self, Access};
 use super::unseen::{CardFound, Columns, with_made};
 use super::validity::{Kind, Lapse, Subject};
-use super::{Consent, reader};
+use super::{Consent, projects, reader};
 use crate::policy::{self, Policy};
 
 /// What is judged.
@@ -38,9 +38,9 @@ pub struct Case<'a> {
     pub dataset_version: &'a dyn Fn() -> Result<String, String>,
     /// The dataset's card.
     pub card: &'a dyn Fn() -> CardFound,
-    /// Epsilon that all jobs of the job's study would have committed on the dataset's account with this one; `None` for one
-    /// that has its part already. Asked only where the job names a study that is known.
-    pub of_study: &'a dyn Fn() -> Option<f64>,
+    /// Epsilon that all jobs of the job's study or project, by its key in the book, would have committed on the dataset's
+    /// account with this one; `None` for one that has its part already. Asked only about those that are known.
+    pub of_study: &'a dyn Fn(&str) -> Option<f64>,
 }
 
 /// Whether a job may run.
@@ -58,6 +58,8 @@ pub enum Verdict {
     Excluded(String),
     /// The job names a study that is not known here or does not cover it; why, in words for the operator.
     NotCovered(String),
+    /// The job names a project that this agency is not in, or that does not cover it; why, in words for the operator.
+    Outside(String),
     /// It reads a column that is not for it, and others hear that this one is missing; which, in words for the operator.
     Concealed(String),
 }
@@ -178,6 +180,10 @@ pub fn judge(policy: &Policy, consent: &Consent, case: &Case<'_>) -> Verdict {
     // For good, whoever says yes later: what ran has ended, or will once this node hears of it.
     if let Some(no) = consent.refusal(case.job) {
         return Verdict::Refused(no);
+    }
+    // Whatever else allows it, and whoever approves it.
+    if let Err(verdict) = projects::admit(&policy.approval, consent, case) {
+        return verdict;
     }
     let (card, asks) = (case.card_for(consent), case.spec.query.is_some());
     let columns = Columns { policy, spec: case.spec, card: &card };

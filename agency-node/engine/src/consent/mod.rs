@@ -10,6 +10,7 @@ mod agreed;
 pub mod brief;
 pub mod judge;
 pub mod pins;
+pub mod projects;
 mod reader;
 pub mod statement;
 pub mod studies;

@@ -71,8 +71,9 @@ pub(super) fn objection(spec: &JobSpec, knows_network: bool) -> Option<Objection
         card,
         // The policy's fewest survivors and colluders.
         secure_aggregation: _,
-        // Has an approval of its own.
+        // Have approvals of their own.
         study: _,
+        project: _,
         // Nothing that a manifest has.
         open: _,
     } = spec;
@@ -138,7 +139,7 @@ mod tests {
         let trains = groups::job("") + more + "\n[card]\nlimits = \"none\"\n";
         for job in [trains, QUESTION.to_owned()] {
             let mut spec = JobSpec::from_toml(&job).unwrap();
-            spec.study = Some("77".repeat(32));
+            (spec.study, spec.project) = (Some("77".repeat(32)), Some("cardio".to_owned()));
             let fields = serde_json::to_value(&spec).unwrap();
             for field in fields.as_object().unwrap().keys() {
                 assert!(GUIDE.contains(&format!("| `{field}` |")), "{field}");

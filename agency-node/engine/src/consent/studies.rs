@@ -13,7 +13,7 @@ use super::judge::{Case, Grounds, Verdict};
 use super::statement::{SignedApproval, parse_time};
 use super::unseen::{CardFound, Columns};
 use super::validity::{ANY_VERSION, Kind, Lapse, Subject};
-use super::{Consent, reader};
+use super::{Consent, projects, reader};
 use crate::policy::{self, Policy, TermsRule};
 
 /// A dataset's terms, as its card says them; `None` without a card.
@@ -41,7 +41,7 @@ impl StudyCase<'_> {
     fn subject(&self) -> Subject<'_> {
         Subject {
             agency: self.agency,
-            kind: Kind::Study,
+            kind: if self.study.charter { Kind::Project } else { Kind::Study },
             hash: self.hash,
             dataset: &self.study.dataset,
             now: self.now,
@@ -135,11 +135,17 @@ pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'
     let Some(end) = end_of(study).filter(|end| case.now.is_some_and(|now| now < *end)) else {
         return Standing::Over(format!("its last day was {}", study.until));
     };
-    let fit = fits(case.terms, study);
+    // Terms are held against what is done in a project, and not against the project.
+    let fit = if study.charter { Fit::Fits } else { fits(case.terms, study) };
     if let Fit::Excluded(codes) = &fit {
         let codes = codes.join("; ");
         return Standing::Excluded(format!("the terms of {} exclude it: {codes}", study.dataset));
     }
+    if let Some(standing) = projects::against(policy, consent, case) {
+        return standing;
+    }
+    // A demand for projects would be worth nothing if the node joined each by itself.
+    let asks_nobody = !(policy.required || study.charter && policy.project_required);
     let was_refused = consent.refusal(case.hash).is_some();
     let until = |expires: &str| parse_time(expires).map_or(end, |expires| expires.min(end));
     match case.subject().agreed(policy, consent, case.with_networks) {
@@ -154,7 +160,7 @@ pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'
             },
         },
         // Nobody is asked about its jobs either.
-        Err(_) if !policy.required && fit == Fit::Fits && !was_refused => {
+        Err(_) if asks_nobody && fit == Fit::Fits && !was_refused => {
             Standing::Approved { grounds: Grounds::Policy, until: end }
         }
         Err(Lapse::Void(why)) => Standing::Waits(consent.with_refusal(case.hash, why)),
@@ -197,6 +203,14 @@ pub(super) fn access(
     if study.dataset != *dataset {
         return not_covered(format!("is about the dataset {}, not {dataset}", study.dataset));
     }
+    if let Some(project) = &study.project {
+        if study.charter {
+            return not_covered(format!("is the project {project}, and no study"));
+        }
+        if case.spec.project != study.project {
+            return not_covered(format!("is for jobs of the project {project} alone"));
+        }
+    }
     let (now, dataset_version) = (case.now, case.dataset_version);
     let of = |with_networks| {
         let (agency, terms) = (case.agency, &terms);
@@ -237,7 +251,7 @@ pub(super) fn access(
         let why = "has a limit in epsilon, and a job without differential privacy keeps to none";
         return not_covered(why.to_owned());
     }
-    let committed = (case.of_study)();
+    let committed = (case.of_study)(hash);
     if let Some(committed) = committed.filter(|committed| *committed > study.epsilon) {
         return not_covered(format!(
             "may take epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",

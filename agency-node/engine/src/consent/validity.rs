@@ -8,7 +8,7 @@ use super::Consent;
 use super::statement::{Approval, SignedApproval, parse_time};
 use crate::policy;
 
-/// The word for the dataset's version in an approval that holds for every version. Studies alone can have one.
+/// The word for the dataset's version in an approval that holds for every version. No job can have one.
 pub const ANY_VERSION: &str = "any";
 
 /// How far an approval may lie in the future: clocks of two machines differ.
@@ -58,6 +58,8 @@ pub(super) enum Kind {
     Job,
     /// Also for every version of its dataset.
     Study,
+    /// As a study.
+    Project,
 }
 
 impl Kind {
@@ -65,6 +67,7 @@ impl Kind {
         match self {
             Self::Job => "job",
             Self::Study => "study",
+            Self::Project => "project",
         }
     }
 }
@@ -140,7 +143,7 @@ impl Subject<'_> {
         self.is_about(&approval)?;
         self.is_in_time(policy, &approval)?;
         self.has_seen_all(&approval)?;
-        if self.kind == Kind::Study && approval.dataset_version == ANY_VERSION {
+        if self.kind != Kind::Job && approval.dataset_version == ANY_VERSION {
             return Ok(approval);
         }
         let version = (self.dataset_version)().map_err(|problem| Lapse::Unreadable {

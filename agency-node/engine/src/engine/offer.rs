@@ -429,7 +429,7 @@ impl Engine {
         let identity = &self.setup.identity;
         match &active.cost {
             Some(cost) => {
-                let job = (&*hex, spec.study.as_deref());
+                let job = (&*hex, spec.study.as_deref(), spec.project.as_deref());
                 self.book.reserve_for(dataset, job, cost, &now.0, identity)
             }
             None => self.book.accept_unprotected(dataset, &hex, &now.0, identity),

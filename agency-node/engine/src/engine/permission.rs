@@ -76,8 +76,7 @@ impl Engine {
         };
         let hash = job.hash().to_string();
         let year = || self.book.year_with_new(&spec.dataset, &hash, cost?, now.time());
-        let of_study =
-            || self.book.study_with_new(&spec.dataset, spec.study.as_deref()?, &hash, cost?);
+        let of_study = |key: &str| self.book.study_with_new(&spec.dataset, key, &hash, cost?);
         let case = Case {
             agency: &self.setup.agency,
             job: &hash,
@@ -110,6 +109,7 @@ impl Engine {
             Verdict::Refused(local) => deferral(RefusalCode::ApprovalRefused, local),
             Verdict::Excluded(local) => deferral(RefusalCode::PolicyTerms, local),
             Verdict::NotCovered(local) => deferral(RefusalCode::UnknownStudy, local),
+            Verdict::Outside(local) => deferral(RefusalCode::OutsideProject, local),
             Verdict::Concealed(local) => Deferral { local, ..does_not_fit().into() },
         })
     }
@@ -272,7 +272,7 @@ impl Engine {
         let (hash, name) = (job.hash(), job.manifest().spec.name.clone());
         if deferral.for_steward {
             out.push(requested(&job.job, now));
-            if job.manifest().spec.study.is_some() {
+            if job.manifest().spec.study.is_some() || job.manifest().spec.project.is_some() {
                 // The approval of its study may have ended: then a data steward hears of that now, too.
                 self.told_studies.look_again();
             }

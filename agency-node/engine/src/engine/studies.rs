@@ -114,6 +114,8 @@ impl Engine {
         };
         let is_decided = decided.is_some();
         self.consent.decide(&study, decision.clone());
+        // With a project its studies end.
+        self.told_studies.look_again();
         let forgotten = self.forget_ended_studies();
         if !forgotten.is_empty() {
             out.push(Output::Note(format!(
@@ -293,6 +295,10 @@ impl Engine {
                 aggregator_key: self.setup.aggregator.fingerprint(),
             }));
         }
+        if study.charter {
+            // Its studies may have come first.
+            self.told_studies.look_again();
+        }
         self.consent.studies.insert(hash, study);
     }
 }
@@ -301,7 +307,10 @@ impl Engine {
 fn study_event(hash: String, study: &Study) -> audit::event::Study {
     audit::event::Study {
         hash,
-        title: study.title.clone(),
+        title: match study.charter_of() {
+            Some(project) => format!("project {project}: {}", study.title),
+            None => study.title.clone(),
+        },
         by: study.asked.by.clone(),
         dataset: study.dataset.clone(),
         epsilon: study.epsilon,

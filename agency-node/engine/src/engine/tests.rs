@@ -7,6 +7,7 @@ mod keys;
 mod loading;
 mod offers;
 mod personal;
+mod projects;
 mod questions;
 mod questions_during_training;
 mod scaffold;

@@ -26,6 +26,10 @@ pub struct Approval {
     /// Most days that an approval may be valid; 90 if left out.
     #[serde(default = "default_days")]
     pub max_days: u32,
+    /// Whether every job, question and study has to belong to a project that a data steward here has joined; false if left
+    /// out.
+    #[serde(default)]
+    pub project_required: bool,
     /// Bounds within which jobs run without being asked about; none do if left out.
     #[serde(default)]
     pub auto: Option<Automatic>,
@@ -75,6 +79,7 @@ impl Default for Approval {
             stewards,
             people: one(),
             max_days: default_days(),
+            project_required: false,
             auto: None,
             suspended: None,
         }

@@ -57,6 +57,7 @@ fn who_asks(brief: &Brief) -> Section {
             ("its pinned key", key),
             ("job", &brief.job),
             ("submitted as", &brief.submission),
+            ("project", &brief.project.clone().unwrap_or_default()),
             ("study", &study),
         ])
         .say("A job names no person: the central team knows who has submitted it.")

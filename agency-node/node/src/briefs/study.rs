@@ -10,22 +10,20 @@ use crate::consent::brief::{StudyBrief, TermFit};
 
 /// All of it but its title and purpose.
 pub fn study(brief: &StudyBrief) -> Vec<Section> {
-    let (study, [address, key]) = (&brief.asks, &brief.aggregator);
+    let study = &brief.asks;
     let ethics = match study.ethics.as_str() {
         "" => "there is no document of an ethics committee",
         document => document,
     };
     let refusal = brief.decision.as_ref().and_then(Decision::refusal);
+    if let Some(project) = study.charter_of() {
+        let approvals = approvals(&brief.approvals, brief.people, refusal);
+        return vec![who(brief), joining(project, study), budget(brief), approvals];
+    }
     let later = "But a job waits for you whose model's documents name this agency, and one that brings a network of its own, \
                  unless your approval covers those (`--own-networks`).";
     vec![
-        Section::new("Who asks").facts([
-            ("person", &study.asked.by),
-            ("on", &study.asked.on),
-            ("by the word of the aggregator", address),
-            ("with the pinned key", key),
-            ("study", &brief.study),
-        ]),
+        who(brief),
         Section::new("What for").facts([
             ("research", research(study).as_str()),
             ("commercial", if study.commercial { "yes" } else { "no" }),
@@ -44,6 +42,40 @@ pub fn study(brief: &StudyBrief) -> Vec<Section> {
         terms(brief),
         approvals(&brief.approvals, brief.people, refusal),
     ]
+}
+
+fn who(brief: &StudyBrief) -> Section {
+    let (study, [address, key]) = (&brief.asks, &brief.aggregator);
+    let facts = [
+        ("person", &study.asked.by),
+        ("on", &study.asked.on),
+        ("by the word of the aggregator", address),
+        ("with the pinned key", key),
+        (brief.kind, &brief.study),
+    ];
+    let project = study.project.iter().filter(|_| !study.charter);
+    Section::new("Who asks").facts(facts.into_iter().chain(project.map(|name| ("project", name))))
+}
+
+/// What it means to approve a project.
+fn joining(project: &str, charter: &Study) -> Section {
+    let agencies = match charter.agencies.is_empty() {
+        true => "all that have the dataset".to_owned(),
+        false => charter.agencies.join(", "),
+    };
+    let facts = [
+        ("name", project),
+        ("dataset", charter.dataset.as_str()),
+        ("agencies", agencies.as_str()),
+        ("last day", charter.until.as_str()),
+    ];
+    Section::new("What it means to join")
+        .facts(facts)
+        .say(
+            "Jobs, questions and studies of the project are refused here until you approve it, and from the moment that \
+             you revoke that. Each of them still needs what it would need without a project.",
+        )
+        .say("The central team decides who its members are. Among researchers they alone see what it finds.")
 }
 
 fn columns(brief: &StudyBrief) -> Section {

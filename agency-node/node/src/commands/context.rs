@@ -183,9 +183,9 @@ impl CommandContext {
             let cost = job_cost(job).ok()??;
             self.book.year_with_new(&spec.dataset, &hash, &cost, self.now.time())
         };
-        let of_study = || {
+        let of_study = |key: &str| {
             let cost = job_cost(job).ok()??;
-            self.book.study_with_new(&spec.dataset, spec.study.as_deref()?, &hash, &cost)
+            self.book.study_with_new(&spec.dataset, key, &hash, &cost)
         };
         let case = Case {
             agency: &self.config.agency,

@@ -56,6 +56,8 @@ pub enum Requests {
     ///
     /// The approval of a study lets all jobs pass that name it, within its bounds, until it ends; those that bring a
     /// network of their own only with --own-networks.
+    ///
+    /// To approve a project is to join it with a dataset. That lets no job run by itself.
     Approve {
         #[command(flatten)]
         dir: Dir,
@@ -93,7 +95,7 @@ pub enum Requests {
         reason: String,
     },
     /// Revoke all approvals of a job or a study. A job in progress ends here for good, before it charges again; with a
-    /// study, all its jobs do.
+    /// study, all its jobs do. To revoke a project is to leave it.
     Revoke {
         #[command(flatten)]
         dir: Dir,
@@ -181,7 +183,7 @@ async fn refuse(dir: &Dir, job: &str, reason: &str, revoke: bool) -> anyhow::Res
 
 /// A request as it is listed.
 pub(crate) struct Listed {
-    /// `job` or `study`.
+    /// `job`, `study` or `project`.
     pub(crate) kind: &'static str,
     /// Hash, hex.
     pub(crate) hash: String,
@@ -220,7 +222,7 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
     for Listed { kind, hash, first_seen, state } in &rows {
         let State { name, dataset, state, why, asks } = state;
         let short = hash.get(..12).unwrap_or(hash);
-        let what = if *kind == "study" { "study " } else { "" };
+        let what = if *kind == "job" { String::new() } else { format!("{kind} ") };
         println!("{short}  {state:<9} {what}{name} on {dataset}, since {first_seen}: {why}");
         asks.iter().for_each(|asks| println!("              {asks}"));
     }
@@ -257,9 +259,13 @@ pub(crate) fn state_of(context: &CommandContext, request: &RequestRow) -> State 
         (None, Verdict::Waits(why)) => ("waits", why),
         (None, Verdict::Unreadable(why)) => ("approved", why),
         (None, Verdict::Refused(why)) => ("denied", why),
-        (None, Verdict::Excluded(why) | Verdict::NotCovered(why) | Verdict::Concealed(why)) => {
-            ("refused", why)
-        }
+        (
+            None,
+            Verdict::Excluded(why)
+            | Verdict::NotCovered(why)
+            | Verdict::Outside(why)
+            | Verdict::Concealed(why),
+        ) => ("refused", why),
     };
     let spec = job.spec();
     let asks = spec.query.is_some().then(|| spec.purpose().into_owned());

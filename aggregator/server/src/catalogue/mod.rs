@@ -16,10 +16,11 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tributary_job::catalogue::{DatasetCard, card_digest};
 use tributary_secagg::VerifyingKey;
-use tributary_store::{Offered, Store};
+use tributary_store::Offered;
 use tributary_wire::control::{CatalogueEntry, Wanted};
 
 use crate::operations::OperationError;
+use crate::view::View;
 
 /// Searches at a time. Each reads every card, and rounds that run meanwhile need the machine, too.
 static SEARCHES: Semaphore = Semaphore::const_new(2);
@@ -37,11 +38,11 @@ pub struct Entry {
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for a dataset that is not on offer.
-pub async fn find(store: &Store, wanted: &Wanted) -> Result<Vec<Entry>, OperationError> {
+pub async fn find(view: &View, wanted: &Wanted) -> Result<Vec<Entry>, OperationError> {
     // Nobody closes it: an error cannot be.
     let _turn = SEARCHES.acquire().await;
-    let mut all = store.offered().await?;
-    let connected = store.connected().await?.into_iter().map(|connected| connected.agency);
+    let mut all = view.offered().await?;
+    let connected = view.store().connected().await?.into_iter().map(|connected| connected.agency);
     let connected: BTreeSet<String> = connected.collect();
     let entry = move |offered: Offered| {
         let away = !connected.contains(&offered.agency);

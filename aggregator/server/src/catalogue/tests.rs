@@ -216,14 +216,21 @@ async fn everybody_finds_what_is_on_offer_and_nobody_else_s() {
     let card = SignedCard { text: String::from_utf8(text).unwrap(), signature };
     assert!(store.put_card("nih", "flights", &hash, &card).await.unwrap());
     let words = |words: &str| Wanted::Words(tributary_wire::Text::clipped(words));
-    assert_eq!(names(find(&store, &words("")).await.unwrap()), ["nih/flights", "nih/toys"]);
-    assert_eq!(names(find(&store, &words("airports")).await.unwrap()), ["nih/flights"]);
-    let toys = find(&store, &Wanted::dataset("nih/toys").unwrap()).await.unwrap();
+    assert_eq!(
+        names(find(&View::whole(&store), &words("")).await.unwrap()),
+        ["nih/flights", "nih/toys"]
+    );
+    assert_eq!(
+        names(find(&View::whole(&store), &words("airports")).await.unwrap()),
+        ["nih/flights"]
+    );
+    let toys = find(&View::whole(&store), &Wanted::dataset("nih/toys").unwrap()).await.unwrap();
     assert!(toys.len() == 1 && toys[0].card.is_none() && toys[0].report.away);
     let session = Connected { agency: "nih".into(), since: 1, software: "0.1.0".into() };
     store.put_connected(&[session]).await.unwrap();
-    assert!(!find(&store, &words("toys")).await.unwrap()[0].report.away);
-    let unknown = find(&store, &Wanted::dataset("va/toys").unwrap()).await.unwrap_err();
+    assert!(!find(&View::whole(&store), &words("toys")).await.unwrap()[0].report.away);
+    let unknown =
+        find(&View::whole(&store), &Wanted::dataset("va/toys").unwrap()).await.unwrap_err();
     assert!(
         matches!(&unknown, OperationError::Unknown(text) if text.contains("va has no dataset"))
     );

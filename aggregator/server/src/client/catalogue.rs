@@ -55,6 +55,11 @@ impl Client {
         let kept = self.studies().await?.into_iter().find(|study| study.hash == hash);
         let is_same = kept.is_some_and(|kept| {
             let own = Study::from_toml(study_toml, kept.study.asked.clone());
+            let own = own.map(|own| match own.project.is_some() && own.agencies.is_empty() {
+                // Those of its project.
+                true => Study { agencies: kept.study.agencies.clone(), ..own },
+                false => own,
+            });
             kept.study.asked.by == self.member && own.is_ok_and(|own| own == kept.study)
         });
         ensure!(is_same, "the aggregator has made another study of this file: tell the agencies");

@@ -8,6 +8,7 @@
 mod catalogue;
 mod jobs;
 mod members;
+mod projects;
 mod results;
 
 use std::path::{Path, PathBuf};

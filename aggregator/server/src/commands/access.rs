@@ -34,6 +34,9 @@ pub enum Access {
         /// Print a file to fill in. Nothing is sent.
         #[arg(long, conflicts_with = "file")]
         new: bool,
+        /// In this project, or `none`. Without it: the file's, or your one project that fits.
+        #[arg(long)]
+        project: Option<String>,
     },
     /// Show a study and what each agency says to it; without STUDY, all that are open.
     Status {
@@ -67,8 +70,8 @@ pub enum Access {
 impl Access {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Request { target, file, .. } => match file {
-                Some(file) => request(&target, &file).await,
+            Self::Request { target, file, project, .. } => match file {
+                Some(file) => request(&target, &file, project).await,
                 None => {
                     print!("{}", example());
                     Ok(())
@@ -113,24 +116,28 @@ impl Access {
     }
 }
 
-async fn request(target: &TargetArgs, file: &Path) -> anyhow::Result<()> {
-    let text = read(file)?;
-    let (hash, notes) = target.open().await?.request_access(&text).await?;
+async fn request(target: &TargetArgs, file: &Path, project: Option<String>) -> anyhow::Result<()> {
+    let (mut study, mut client) = (read(file)?, target.open().await?);
+    let wanted = project.or(study.project.take());
+    let project = client.choose_project(wanted.as_deref(), &study.dataset, &study.agencies).await?;
+    study.project = project.map(|status| status.project.name);
+    // The aggregator says who asks.
+    let text = toml::to_string(&Study { asked: Asked::default(), ..study })?;
+    let (hash, notes) = client.request_access(&text).await?;
     notes.iter().for_each(|note| eprintln!("{note}"));
     println!("{hash}");
     Ok(())
 }
 
-/// The text of a file that describes a study. All mistakes are named here: what comes back from elsewhere has room for one
+/// The study that a file describes. All mistakes are named here: what comes back from elsewhere has room for one
 /// line.
-fn read(file: &Path) -> anyhow::Result<String> {
+fn read(file: &Path) -> anyhow::Result<Study> {
     let text = tributary_files::read_text(file).context("reading the study")?;
     let asked = Asked { by: LOCAL.to_owned(), on: utc_day(unix_now()) };
     let shown = file.display();
     Study::from_toml(&text, asked).map_err(|error| {
         anyhow!("{shown}: {error}\n`aggregator access request --new` prints a study to fill in")
-    })?;
-    Ok(text)
+    })
 }
 
 fn example() -> String {

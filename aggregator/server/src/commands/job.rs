@@ -53,6 +53,9 @@ pub enum JobCommand {
         /// access`.
         #[arg(long)]
         study: Option<String>,
+        /// In this project, or `none`. Without it: the file's, or your one project that fits.
+        #[arg(long)]
+        project: Option<String>,
     },
     /// List the jobs, the newest first: the day, where each stands, its dataset, who submitted it, and what it asks.
     List {
@@ -143,14 +146,24 @@ impl JobCommand {
                 print!("{text}");
                 Ok(())
             }
-            Self::Submit { target, job, rounds, agencies, from_job, study } => {
+            Self::Submit { target, job, rounds, agencies, from_job, study, project } => {
                 let text = std::fs::read_to_string(&job)
                     .with_context(|| format!("reading {}", job.display()))?;
                 let mut spec = specification(&text, rounds, agencies)
                     .with_context(|| format!("job file {}", job.display()))?;
                 let mut client = target.open().await?;
-                if let Some(study) = study {
-                    spec.study = Some(client.study(&study).await?.hash);
+                let mut wanted = project.or(spec.project.take());
+                if let Some(study) = study.or(spec.study.take()) {
+                    let study = client.study(&study).await?;
+                    (spec.study, wanted) = (Some(study.hash), wanted.or(study.study.project));
+                }
+                if let Some(other) = from_job.as_ref().filter(|_| wanted.is_none()) {
+                    wanted = client.status(other).await?.project;
+                }
+                let project =
+                    client.choose_project(wanted.as_deref(), &spec.dataset, &spec.agencies);
+                if let Some(project) = project.await? {
+                    spec = spec.in_project(project.name())?;
                 }
                 submit(&mut client, &spec, from_job.as_deref()).await
             }

@@ -12,6 +12,7 @@ mod lineage;
 mod model;
 mod node;
 mod portal;
+mod project;
 mod query;
 mod role;
 mod status;
@@ -109,6 +110,9 @@ enum Command {
     /// Search the catalogue of the agencies' datasets.
     #[command(subcommand)]
     Catalogue(catalogue::Catalogue),
+    /// Make projects, whose work only their members see, and follow which agencies join them.
+    #[command(subcommand)]
+    Project(project::ProjectCommand),
     /// Ask agencies for access to a dataset, once for many jobs and questions, and follow their answers.
     #[command(subcommand)]
     Access(access::Access),
@@ -199,6 +203,7 @@ impl Cli {
             Command::Lineage(lineage) => lineage.run().await,
             Command::Catalogue(catalogue) => catalogue.run().await,
             Command::Access(access) => access.run().await,
+            Command::Project(project) => project.run().await,
             Command::Query(query) => query.run().await,
             Command::Portal(portal) => portal.run().await,
             Command::Audit(audit) => audit.run().await,

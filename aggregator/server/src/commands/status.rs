@@ -13,6 +13,7 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::running::{self, Service};
 use crate::status::{JobStatus, stays_away};
+use crate::view::View;
 use crate::{arrange, check, release, unix_now};
 
 /// Jobs that are over of which people hear: the newest.
@@ -38,7 +39,7 @@ struct Overview {
 pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let service = running::service(dir)?;
     let store = dir.store().await?;
-    let mut jobs = arrange::statuses(&store).await?;
+    let mut jobs = arrange::statuses(&View::whole(&store)).await?;
     jobs.retain(|job| !job.retired);
     let connected = match &service {
         Some(_) => store.connected().await?,

@@ -17,6 +17,7 @@ use tributary_transport::Member;
 
 use crate::operations::{self, OperationError};
 use crate::status::JobStatus;
+use crate::view::View;
 use crate::{arrange, export, lineage, studies};
 
 /// Jobs that are looked at at a time: their plans are derived and equations solved, and rounds that run meanwhile need the
@@ -93,9 +94,10 @@ pub async fn status(
     id: &str,
     member: Option<&Member>,
 ) -> Result<JobStatus, OperationError> {
-    let mut status = arrange::status(store, id).await?;
+    let view = &View::of_caller(store, member);
+    let mut status = arrange::status(view, id).await?;
     if matches!(status.state, JobState::Done | JobState::Failed) {
-        let job = operations::job(store, &status.id).await?;
+        let job = operations::job(view, &status.id).await?;
         if let Some(found) = known_to(store, &job, member).await? {
             status.fairness = serde_json::to_value(found).ok();
             status.specification = Some(job.specification);

@@ -3,14 +3,16 @@
 use tributary_job::JobSpec;
 use tributary_store::{Job, Store, StoreError};
 
-/// Jobs before this one that were to compare groups for the same label of the same dataset, and began.
+/// Jobs before this one that were to compare groups for the same label of the same dataset, and began. Those of other projects
+/// are not counted: the number is told to whoever sees this job.
 ///
 /// # Errors
 /// From the store.
 pub(super) async fn before(store: &Store, id: &str, spec: &JobSpec) -> Result<u32, StoreError> {
     let is_the_same = |other: JobSpec| {
         let about = other.dataset == spec.dataset && other.data.label == spec.data.label;
-        about && other.fairness.is_some()
+        let is_seen = other.project.is_none() || other.project == spec.project;
+        about && is_seen && other.fairness.is_some()
     };
     let is_try = |job: &&Job| {
         job.manifest.is_some() && JobSpec::from_toml(&job.specification).is_ok_and(is_the_same)

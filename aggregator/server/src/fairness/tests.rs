@@ -299,7 +299,7 @@ async fn a_status_says_how_groups_are_treated_once_the_job_is_over() {
     decide(&store, "unfair", "operator/bob").await.unwrap();
     let text = super::status(&store, "unfair", None).await.unwrap().section().to_string();
     assert!(text.contains("groups        fail, let out by operator/bob (`"), "{text}");
-    let listed = arrange::statuses(&store).await.unwrap();
+    let listed = arrange::statuses(&View::whole(&store)).await.unwrap();
     assert!(listed.iter().all(|status| status.fairness.is_none()));
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use tributary_job::catalogue::Study;
 use tributary_store::former::member_of;
 use tributary_value::calendar::utc_day;
 use tributary_wire::Text;
@@ -27,7 +28,11 @@ pub(super) struct Heard {
 
 impl Heard {
     /// The study has ended.
-    pub(super) fn end(&mut self, submitter: &str) {
+    pub(super) fn end(&mut self, study: &Study, submitter: &str) {
+        if let Some(project) = study.charter_of() {
+            self.ended = Some(Text::clipped(format!("the project {project} is closed")));
+            return;
+        }
         let who = member_of(submitter);
         let what = if who == submitter { "has closed it" } else { "has no access any more" };
         self.ended = Some(Text::clipped(format!("{who}, who had asked for it, {what}")));

@@ -95,7 +95,7 @@ impl Hub {
             session: session.id,
             hello: session.hello.clone(),
             frames: session.frames.downgrade(),
-            before_offer: self.studies.offer_for(&job.spec).into_iter().collect(),
+            before_offer: self.studies.offers_for(&job.spec),
         };
         job.tell(Command::Connected(Box::new(link)));
     }

@@ -1,7 +1,8 @@
 //! Studies at the agencies: each is offered to those that it concerns, at the beginning of a session and as soon as
 //! somebody asks for access; what they say to it is written down.
 //!
-//! No round waits for it: with one tick go few frames and few writes. Before a job goes the study that it names.
+//! No round waits for it: with one tick go few frames and few writes. Before a job go the project and the study that
+//! it names: a project's charters are studies here.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -58,12 +59,21 @@ pub(super) struct KnownStudy {
 }
 
 impl KnownStudies {
-    /// The offer of the study that a job names.
-    pub(super) fn offer_for(&self, spec: &JobSpec) -> Option<ToNode> {
-        let mut hash = [0; 32];
-        hex::decode_to_slice(spec.study.as_ref()?, &mut hash).ok()?;
-        let known = self.all.get(*self.places.get(&hash)?)?;
-        Some(ToNode::StudyOffer(known.offer.clone()))
+    /// The offers of the project and of the study that a job names.
+    pub(super) fn offers_for(&self, spec: &JobSpec) -> Vec<ToNode> {
+        let charter = spec.project.as_deref().and_then(|project| {
+            let is_it = |study: &Study| {
+                study.charter_of() == Some(project) && study.dataset == spec.dataset
+            };
+            self.all.iter().find(|known| is_it(&known.study))
+        });
+        let study = spec.study.as_ref().and_then(|study| {
+            let mut hash = [0; 32];
+            hex::decode_to_slice(study, &mut hash).ok()?;
+            self.all.get(*self.places.get(&hash)?)
+        });
+        let both = charter.into_iter().chain(study);
+        both.map(|known| ToNode::StudyOffer(known.offer.clone())).collect()
     }
 }
 
@@ -76,16 +86,18 @@ impl KnownStudy {
     /// Whether an agency's software can read it: older software refuses what it does not know.
     fn can_be_read(&self, hello: &Hello) -> bool {
         let least = match self.study.columns.is_empty() {
+            _ if self.study.project.is_some() => Version::TWELVE,
             true => Version::WITH_STUDY,
             false => Version::WITH_STUDY_COLUMNS,
         };
         hello.manifest_version >= least.number()
     }
 
-    /// Writes down that an agency would be asked if its software could read a study that names its columns; whether that
-    /// is news. Of studies that it does not know at all it was never said.
+    /// Writes down that an agency would be asked if its software could read a study that names its columns or a project;
+    /// whether that is news. Of studies that it does not know at all it was never said.
     fn is_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
-        if self.study.columns.is_empty() || self.can_be_read(hello) || !self.is_for(agency, hello) {
+        let is_plain = self.study.columns.is_empty() && self.study.project.is_none();
+        if is_plain || self.can_be_read(hello) || !self.is_for(agency, hello) {
             return false;
         }
         let (answer, at) = (OUTDATED.to_owned(), unix_now());
@@ -134,7 +146,7 @@ impl Hub {
             let known = self.studies.places.get(&new.hash);
             if let Some(known) = known.and_then(|place| self.studies.all.get_mut(*place)) {
                 if new.ended_at.is_some() && known.heard.ended.is_none() {
-                    known.heard.end(&new.submitter);
+                    known.heard.end(&known.study, &new.submitter);
                 }
                 continue;
             }
@@ -152,7 +164,7 @@ impl Hub {
             let offer = StudyOffer { study: new.text.into_bytes(), signature, ended: None };
             let mut heard = Heard::default();
             if new.ended_at.is_some() {
-                heard.end(&new.submitter);
+                heard.end(&study, &new.submitter);
             }
             self.studies.places.insert(new.hash, self.studies.all.len());
             self.studies.all.push(KnownStudy { hash: new.hash, study, offer, said, heard });

@@ -6,11 +6,12 @@ use std::iter::successors;
 use serde::{Deserialize, Serialize};
 use tributary_job::JobSpec;
 use tributary_job::nearest::nearest;
-use tributary_store::{Job, Store};
+use tributary_store::Job;
 use tributary_value::calendar::utc_day;
 
 use super::{Given, planned, rounds};
 use crate::operations::OperationError;
+use crate::view::View;
 
 /// What an agency's dataset is in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,11 +44,8 @@ pub struct Use {
 ///
 /// # Errors
 /// From the store, or if what is stored does not hold.
-pub async fn uses(
-    store: &Store,
-    agency: &str,
-    dataset: &str,
-) -> Result<DatasetUses, OperationError> {
+pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUses, OperationError> {
+    let store = view.store();
     let withdrawals = store.withdrawals().await?;
     let gone = withdrawals.iter().find(|gone| gone.agency == agency && gone.dataset == dataset);
     let mut given: BTreeMap<String, Vec<Given>> = BTreeMap::new();
@@ -60,7 +58,7 @@ pub async fn uses(
         models: Vec::new(),
         answers: Vec::new(),
     };
-    let jobs = store.jobs().await?;
+    let jobs = view.jobs().await?;
     let mut direct: BTreeSet<&str> = BTreeSet::new();
     for job in &jobs {
         if is_about(job, agency, dataset)
@@ -92,13 +90,13 @@ pub async fn uses(
 /// # Errors
 /// As [`uses`], and [`OperationError::Unknown`].
 pub(super) async fn uses_of_known(
-    store: &Store,
+    view: &View,
     agency: &str,
     dataset: &str,
 ) -> Result<DatasetUses, OperationError> {
-    let found = uses(store, agency, dataset).await?;
-    let offered = store.offered().await?;
-    let is_known = found.withdrawn.is_some()
+    let found = uses(view, agency, dataset).await?;
+    let (offered, hidden) = (view.offered().await?, view.hidden_datasets().await?);
+    let is_known = (found.withdrawn.is_some() && !hidden.has(agency, dataset))
         || !(found.models.is_empty() && found.answers.is_empty())
         || offered.iter().any(|offer| offer.agency == agency && offer.dataset == dataset);
     if is_known {

@@ -24,6 +24,7 @@ use tributary_wire::limits::MAX_MESSAGE_BYTES;
 
 use self::attendance::{Attendance, Reading};
 use crate::operations::{self, OperationError};
+use crate::view::View;
 
 pub use dataset::{DatasetUses, Use, uses};
 pub use rounds::last_round;
@@ -61,16 +62,17 @@ pub struct Given {
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for what is not here, and as [`of`].
-pub async fn report(store: &Store, traced: &Traced) -> Result<String, OperationError> {
+pub async fn report(view: &View, traced: &Traced) -> Result<String, OperationError> {
+    let store = view.store();
     let json = match traced {
         Traced::Job(id) => {
-            serde_json::to_string(&origin(store, operations::job(store, id.as_str()).await?).await?)
+            serde_json::to_string(&origin(store, operations::job(view, id.as_str()).await?).await?)
         }
         Traced::JobHash(hash) => {
-            serde_json::to_string(&origin(store, by_hash(store, hash).await?).await?)
+            serde_json::to_string(&origin(store, by_hash(view, hash).await?).await?)
         }
         Traced::Dataset(agency, dataset) => {
-            let found = dataset::uses_of_known(store, agency.as_str(), dataset.as_str()).await?;
+            let found = dataset::uses_of_known(view, agency.as_str(), dataset.as_str()).await?;
             serde_json::to_string(&found)
         }
     };
@@ -81,10 +83,10 @@ pub async fn report(store: &Store, traced: &Traced) -> Result<String, OperationE
 ///
 /// # Errors
 /// As [`report`], and [`OperationError::Refused`] for one that is too long to be sent.
-pub async fn message(store: &Store, traced: &Traced) -> Result<String, OperationError> {
+pub async fn message(view: &View, traced: &Traced) -> Result<String, OperationError> {
     // Nobody closes it: an error cannot be.
     let _turn = TRACES.acquire().await;
-    let json = report(store, traced).await?;
+    let json = report(view, traced).await?;
     if json.len() > MAX_REPORT {
         return Err(OperationError::Refused(format!(
             "this lineage has {} bytes, at most {MAX_REPORT} can be sent: ask for it on the aggregator's own machine",
@@ -126,7 +128,8 @@ async fn read(store: &Store, job: &Job, reading: Reading) -> Result<Lineage, Ope
     let mut earlier: Vec<Job> = Vec::new();
     let mut next = job.from_job.clone();
     while let Some(id) = next {
-        let other = operations::job(store, &id).await?;
+        // Whoever sees a job sees these: a model does not leave its project.
+        let other = operations::job(&View::whole(store), &id).await?;
         next = other.from_job.clone();
         earlier.push(other);
     }
@@ -184,7 +187,7 @@ pub(crate) fn planned(job: &Job) -> Result<tributary_job::Job, OperationError> {
 }
 
 /// The job with this hash, which released models carry.
-async fn by_hash(store: &Store, hash: &[u8; 32]) -> Result<Job, OperationError> {
+async fn by_hash(view: &View, hash: &[u8; 32]) -> Result<Job, OperationError> {
     let is_it = |job: &Job| {
         let manifest = job.manifest.as_deref();
         manifest.is_some_and(|text| JobHash::of(text.as_bytes()).0 == *hash)
@@ -195,7 +198,7 @@ async fn by_hash(store: &Store, hash: &[u8; 32]) -> Result<Job, OperationError> 
             "no job with the hash {hash}: it ran at another aggregator"
         ))
     };
-    store.jobs().await?.into_iter().find(is_it).ok_or_else(unknown)
+    view.jobs().await?.into_iter().find(is_it).ok_or_else(unknown)
 }
 
 impl Given {

@@ -113,7 +113,8 @@ async fn a_lineage_has_rounds_words_and_cards_of_each_agency_and_is_found_by_has
     assert!(store.put_card("north", "toy", &hash, &card).await.unwrap());
 
     let traced = Traced::JobHash(job.hash().0);
-    let found: Origin = serde_json::from_str(&report(&store, &traced).await.unwrap()).unwrap();
+    let found: Origin =
+        serde_json::from_str(&report(&View::whole(&store), &traced).await.unwrap()).unwrap();
     assert_eq!((found.id.as_str(), found.lineage.rounds), ("old", 2));
     let [north, east, south, ..] = &found.lineage.datasets[..] else { panic!("three at least") };
     assert_eq!((north.rounds, east.rounds, south.rounds), (2, 1, 0));
@@ -122,11 +123,18 @@ async fn a_lineage_has_rounds_words_and_cards_of_each_agency_and_is_found_by_has
     assert!(card.marking == "CUI//SP-PRVCY" && card.columns.is_empty(), "{card:?}");
     assert_eq!(found.lineage.terms.modifiers, ["NCU"]);
 
-    let unknown = report(&store, &Traced::JobHash([7; 32])).await.unwrap_err().to_string();
+    let unknown =
+        report(&View::whole(&store), &Traced::JobHash([7; 32])).await.unwrap_err().to_string();
     assert!(unknown.contains("another aggregator"), "{unknown}");
     store.submit("new", "toy", JOB, "local", 9, None).await.unwrap();
     let waits = Traced::Job(JobName::parse("job", "new".to_owned()).unwrap());
-    assert!(report(&store, &waits).await.unwrap_err().to_string().contains("has not begun"));
+    assert!(
+        report(&View::whole(&store), &waits)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("has not begun")
+    );
 }
 
 #[tokio::test]
@@ -143,7 +151,7 @@ async fn a_dataset_is_in_a_model_that_went_on_from_one_with_it() {
     store.put_released(&released).await.unwrap();
     store.put_released(&released).await.unwrap();
     let given = vec![Given::of(&released); 2];
-    let found = uses(&store, "north", "toy").await.unwrap();
+    let found = uses(&View::whole(&store), "north", "toy").await.unwrap();
     let expected = [
         Use { job: "old".into(), through: None, given: Vec::new() },
         Use { job: "next".into(), through: Some("old".into()), given },
@@ -154,9 +162,9 @@ async fn a_dataset_is_in_a_model_that_went_on_from_one_with_it() {
         assert!(text.contains(words), "{text}");
     }
     assert_eq!(text.matches("researcher/ada").count(), 1, "on one day: {text}");
-    assert_eq!(uses(&store, "south", "toy").await.unwrap().models.len(), 1);
+    assert_eq!(uses(&View::whole(&store), "south", "toy").await.unwrap().models.len(), 1);
     for (agency, dataset) in [("isle", "toy"), ("north", "other")] {
-        assert!(uses(&store, agency, dataset).await.unwrap().models.is_empty());
+        assert!(uses(&View::whole(&store), agency, dataset).await.unwrap().models.is_empty());
     }
 }
 
@@ -166,8 +174,11 @@ async fn a_record_is_read_until_it_says_that_the_dataset_is_in_the_model() {
     add(&store, "old", None, &[&["north", "east"], &["north"]]).await;
     let later = Commit { record: vec![(2, "unreadable".into())], ..Commit::default() };
     store.commit("old", &later).await.unwrap();
-    assert_eq!(uses(&store, "north", "toy").await.unwrap().models.len(), 1);
-    assert!(uses(&store, "south", "toy").await.is_err(), "it is in none of the rounds");
+    assert_eq!(uses(&View::whole(&store), "north", "toy").await.unwrap().models.len(), 1);
+    assert!(
+        uses(&View::whole(&store), "south", "toy").await.is_err(),
+        "it is in none of the rounds"
+    );
 }
 
 #[tokio::test]
@@ -177,7 +188,7 @@ async fn a_mistyped_dataset_is_not_said_to_be_in_nothing() {
     store.put_offers("nih", &[offer]).await.unwrap();
     let of = async |dataset: &str| {
         let traced = Traced::Dataset("nih".parse().unwrap(), dataset.parse().unwrap());
-        report(&store, &traced).await.map_err(|error| error.to_string())
+        report(&View::whole(&store), &traced).await.map_err(|error| error.to_string())
     };
     assert!(of("flights").await.unwrap().contains("\"models\":[]"));
     let mistyped = of("flight").await.unwrap_err();
@@ -200,7 +211,7 @@ async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
         store.put_withdrawal(&gone).await.unwrap();
         assert_eq!(withdrawn(&store, &job).await.unwrap().is_some(), marks, "{agency}");
     }
-    let found = uses(&store, "north", "toy").await.unwrap();
+    let found = uses(&View::whole(&store), "north", "toy").await.unwrap();
     assert_eq!(found.withdrawn.as_deref(), Some("1970-01-02"));
     assert!(text::uses(&found).contains("withdrawn on 1970-01-02"));
 }

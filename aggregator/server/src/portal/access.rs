@@ -45,6 +45,7 @@ const RELEASE: &str = "/tributary.v1.Control/FetchRelease";
 const REQUEST: &str = "/tributary.v1.Control/RequestAccess";
 const CLOSE: &str = "/tributary.v1.Control/CloseStudy";
 const STUDIES: &str = "/tributary.v1.Control/ListStudies";
+const PROJECTS: &str = "/tributary.v1.Control/ListProjects";
 
 /// Every page.
 pub const PAGES: &[Rule] = &[
@@ -71,6 +72,13 @@ pub const PAGES: &[Rule] = &[
     led_to("/answers/{job}", Audience::Of(EVIDENCE)),
     led_to("/answers/{job}/again", Audience::Of(SUBMIT)),
     led_to("/answers/{job}/{file}", Audience::Of(EVIDENCE)),
+    section(
+        "/projects",
+        Audience::Of(PROJECTS),
+        "Projects",
+        "See whom you work with, which agencies have joined, and what was done.",
+    ),
+    led_to("/projects/{project}", Audience::Of(PROJECTS)),
     section(
         "/studies",
         Audience::Of(STUDIES),

@@ -6,7 +6,7 @@ use maud::html;
 use tributary_job::JobSpec;
 use tributary_secagg::VerifyingKey;
 use tributary_sql::Cost;
-use tributary_store::{Job, Store};
+use tributary_store::Job;
 use tributary_transport::Member;
 use tributary_wire::Text;
 use tributary_wire::control::Wanted;
@@ -17,6 +17,7 @@ use super::turns::in_turn;
 use crate::audit::Act;
 use crate::file_receiver::FileReceiver;
 use crate::query::{Answered, mixed_units};
+use crate::view::View;
 use crate::{catalogue, export, studies};
 
 /// An answer, and what an attempt has cost each agency.
@@ -49,8 +50,9 @@ pub fn question(job: &Job) -> Result<JobSpec, Problem> {
 /// If the evidence does not hold, or from the store.
 pub async fn give(portal: &Portal, member: &Member, job: Job) -> Result<Given, Problem> {
     studies::check_results(&portal.store, &job, member).await?;
-    let (store, key, id) = (portal.store.clone(), portal.identity.verifying_key(), job.id.clone());
-    let given = in_turn(async move { read(&store, &job, &key).await }).await?;
+    let view = View::of(&portal.store, Some(member));
+    let (key, id) = (portal.identity.verifying_key(), job.id.clone());
+    let given = in_turn(async move { read(&view, &job, &key).await }).await?;
     let given = given.map_err(|error| {
         tracing::error!(job = %id, "no answer: {error:#}");
         Problem::new(StatusCode::CONFLICT, "There is no answer", &format!("{error:#}"))
@@ -59,9 +61,9 @@ pub async fn give(portal: &Portal, member: &Member, job: Job) -> Result<Given, P
     Ok(given)
 }
 
-async fn read(store: &Store, job: &Job, key: &VerifyingKey) -> anyhow::Result<Given> {
+async fn read(view: &View, job: &Job, key: &VerifyingKey) -> anyhow::Result<Given> {
     let folder = tempfile::tempdir().context("a folder for the evidence")?;
-    let files = export::evidence(store, job).await?;
+    let files = export::evidence(view.store(), job).await?;
     FileReceiver::new(files.stream()).evidence(folder.path()).await?;
     let answered = Answered::read(folder.path(), &job.id, key).map_err(|error| {
         // The folder is gone when somebody reads this.
@@ -69,7 +71,7 @@ async fn read(store: &Store, job: &Job, key: &VerifyingKey) -> anyhow::Result<Gi
         anyhow::Error::msg(format!("{error:#}").replace(&place, ""))
     })?;
     let cost = answered.cost()?;
-    let entries = catalogue::find(store, &Wanted::Words(Text::default())).await?;
+    let entries = catalogue::find(view, &Wanted::Words(Text::default())).await?;
     let warnings = mixed_units(answered.spec(), &entries);
     Ok(Given { answered, cost, warnings })
 }

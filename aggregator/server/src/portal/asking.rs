@@ -5,7 +5,7 @@ use tokio::sync::Semaphore;
 use tributary_job::query::Person;
 use tributary_job::{JobSpec, Operation};
 use tributary_sql::{Forecast, Question, Refusal};
-use tributary_store::{JobState, Store};
+use tributary_store::JobState;
 use tributary_transport::Member;
 use tributary_wire::Text;
 use tributary_wire::control::Wanted;
@@ -17,7 +17,8 @@ use crate::catalogue::Entry;
 use crate::operations::OperationError;
 use crate::query::{Inquiry, Noise, USUAL_NOISE, mixed_units, protects_persons, remembered};
 use crate::studies::StudyStatus;
-use crate::{arrange, catalogue, operations, studies};
+use crate::view::View;
+use crate::{arrange, catalogue, operations, projects, studies};
 
 /// Whoever presses a button twice asks once: by the second time the question is there.
 static ONE: Semaphore = Semaphore::const_new(1);
@@ -36,6 +37,8 @@ pub struct Typed {
     pub person: String,
     /// Hash of the study under which it is asked, or the beginning of it; [`ANY`] for the one that covers it.
     pub study: String,
+    /// The project in which it is asked, or `none`; empty for the visitor's one project that fits.
+    pub project: String,
 }
 
 /// Stands for whichever of the visitor's studies covers the question, if one does.
@@ -116,10 +119,10 @@ pub fn covering<'a>(
 ///
 /// # Errors
 /// What is wrong with it, or from the store.
-pub async fn inquire(store: &Store, typed: &Typed) -> Result<Inquiry, Trouble> {
+pub async fn inquire(view: &View, typed: &Typed) -> Result<Inquiry, Trouble> {
     let noise = typed.noise()?;
     let question = Question::parse(&typed.sql).map_err(|refusal| about_text(refusal.into()))?;
-    let entries = catalogue::find(store, &Wanted::Words(Text::default())).await?;
+    let entries = catalogue::find(view, &Wanted::Words(Text::default())).await?;
     let column = typed.person.trim();
     if column.is_empty() && protects_persons(question.table(), &entries) {
         let problem = "agencies protect persons in this dataset, and not single rows: name the column that tells them \
@@ -127,13 +130,15 @@ pub async fn inquire(store: &Store, typed: &Typed) -> Result<Inquiry, Trouble> {
         return Err(Wrong::new("person", problem).into());
     }
     let person = (!column.is_empty()).then(|| Person { column: column.to_owned(), records: 1 });
-    let inquiry = match typed.study.trim() {
-        "" | ANY => Inquiry::new(&question, &entries, person, noise),
-        hash => {
-            let study = studies::status(store, hash).await.map_err(about_study)?;
-            Inquiry::under(&study, &question, &entries, person, noise)
-        }
+    let study = match typed.study.trim() {
+        "" | ANY => None,
+        hash => Some(studies::status(view, hash).await.map_err(about_study)?),
     };
+    let of_study = study.as_ref().and_then(|status| status.study.project.as_deref());
+    let wanted = Some(typed.project.trim()).filter(|name| !name.is_empty()).or(of_study);
+    let all = projects::all(view).await?;
+    let project = projects::choose(&all, wanted, question.table(), &[]).map_err(about_project)?;
+    let inquiry = Inquiry::within(project, study.as_ref(), &question, &entries, person, noise);
     inquiry.map_err(|error| about_text(error).into())
 }
 
@@ -143,21 +148,22 @@ pub async fn inquire(store: &Store, typed: &Typed) -> Result<Inquiry, Trouble> {
 /// # Errors
 /// Why it cannot be asked, or from the store.
 pub async fn prepare(
-    store: &Store,
+    view: &View,
     inquiry: &Inquiry,
     is_anew: bool,
     who: &str,
 ) -> Result<Prepared, Trouble> {
-    if !is_anew && let Some(known) = known(store, inquiry).await? {
+    if !is_anew && let Some(known) = known(view, inquiry).await? {
         return Ok(known);
     }
     let there = inquiry.there();
     let spec = inquiry.job(&there).map_err(about_text)?;
     let kinds: Vec<Operation> = Operation::ALL.into_iter().filter(|kind| kind.answers()).collect();
-    studies::check_job(store, &spec, &kinds, who).await.map_err(about_study)?;
+    projects::check_job(view, &spec).await?;
+    studies::check_job(view.store(), &spec, &kinds, who).await.map_err(about_study)?;
     let forecast = inquiry.forecast(&there).map_err(about_text)?;
     let without = inquiry.reasons(&there).collect();
-    let entries = catalogue::find(store, &Wanted::Words(Text::default())).await?;
+    let entries = catalogue::find(view, &Wanted::Words(Text::default())).await?;
     let remarks = inquiry.remarks.iter().cloned();
     let warnings = remarks.chain(mixed_units(&spec, &entries)).collect();
     Ok(Prepared::New(Box::new(New { spec, forecast, without, warnings })))
@@ -174,13 +180,14 @@ pub async fn ask(
     is_anew: bool,
 ) -> Result<String, Trouble> {
     let (store, who) = (&portal.store, member.to_string());
+    let view = &View::of(store, Some(member));
     // Nobody closes it: an error cannot be.
     let _one = ONE.acquire().await;
-    let spec = match prepare(store, inquiry, is_anew, &who).await? {
+    let spec = match prepare(view, inquiry, is_anew, &who).await? {
         Prepared::Known { job, .. } => return Ok(job),
         Prepared::New(new) => new.spec,
     };
-    if let Some(job) = under_way(store, &spec.name, &who).await? {
+    if let Some(job) = under_way(view, &spec.name, &who).await? {
         return Ok(job);
     }
     if own_only(member).is_some() {
@@ -192,10 +199,10 @@ pub async fn ask(
 }
 
 /// The job that has asked the same, if there is one.
-async fn known(store: &Store, inquiry: &Inquiry) -> Result<Option<Prepared>, OperationError> {
-    let jobs = arrange::statuses(store).await?;
+async fn known(view: &View, inquiry: &Inquiry) -> Result<Option<Prepared>, OperationError> {
+    let jobs = arrange::statuses(view).await?;
     let Some(known) = remembered(inquiry, &jobs) else { return Ok(None) };
-    let asked = operations::job(store, &known.job).await?;
+    let asked = operations::job(view, &known.job).await?;
     let asked = JobSpec::from_toml(&asked.specification).ok();
     let wanted = inquiry.job(&known.agencies).ok();
     // A job that is older than the rules for names may be called so and ask something else.
@@ -204,8 +211,8 @@ async fn known(store: &Store, inquiry: &Inquiry) -> Result<Option<Prepared>, Ope
 }
 
 /// This person's job of this name that is not over.
-async fn under_way(store: &Store, name: &str, who: &str) -> Result<Option<String>, OperationError> {
-    let jobs = arrange::statuses(store).await?;
+async fn under_way(view: &View, name: &str, who: &str) -> Result<Option<String>, OperationError> {
+    let jobs = arrange::statuses(view).await?;
     let goes_on = |state| matches!(state, JobState::Waiting | JobState::Training);
     let mut own = jobs.into_iter().filter(|job| job.name == name && job.submitter == who);
     Ok(own.find(|job| goes_on(job.state)).map(|job| job.id))
@@ -226,6 +233,12 @@ fn about_text(error: anyhow::Error) -> Wrong {
             }
         }
     }
+}
+
+/// Which project is meant.
+fn about_project(error: OperationError) -> Wrong {
+    let text = error.to_string();
+    Wrong::new("project", text.trim_start_matches("project: ").trim_end_matches(" (--project)"))
 }
 
 /// What is wrong with the study.

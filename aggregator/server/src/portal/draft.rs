@@ -27,6 +27,8 @@ pub struct Draft {
     pub operations: Vec<String>,
     pub epsilon: String,
     pub until: String,
+    /// A project, or `none`; empty for the one that fits.
+    pub project: String,
 }
 
 /// The file, in the order of its sample.
@@ -75,6 +77,7 @@ impl Draft {
                 "ethics" => &mut draft.ethics,
                 "epsilon" => &mut draft.epsilon,
                 "until" => &mut draft.until,
+                "project" => &mut draft.project,
                 "operations" => {
                     draft.operations.push(text);
                     continue;

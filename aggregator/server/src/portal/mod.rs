@@ -42,6 +42,7 @@ use tributary_transport::{Member, RevocationList};
 use crate::audit::Actor;
 use crate::config::{Config, PortalConfig};
 use crate::data_dir::DataDir;
+use crate::view::View;
 use access::Rule;
 use gate::{Guest, Visitor};
 
@@ -149,6 +150,11 @@ impl Portal {
         Rule::of(path).is_some_and(|rule| rule.admits(caller, self.public_catalogue))
     }
 
+    /// The state as a visitor sees it: pages find jobs, studies and datasets by this alone.
+    fn view(&self, visitor: &Visitor) -> View {
+        View::of(&self.store, visitor.member())
+    }
+
     /// A person who does something here, for the aggregator's own record.
     fn actor(&self, member: &Member) -> Actor {
         Actor::new(self.identity.clone(), member.to_string())
@@ -177,6 +183,8 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/answers/{job}", get(pages::answer::page))
         .route("/answers/{job}/again", get(pages::repeated::page).post(pages::repeated::ask))
         .route("/answers/{job}/{file}", get(pages::answer::file))
+        .route("/projects", get(pages::projects::list))
+        .route("/projects/{project}", get(pages::projects::page))
         .route("/studies", get(pages::studies::page))
         .route("/studies/new", get(pages::request::page).post(pages::request::send))
         .route("/studies/{study}", get(pages::study::page))

@@ -15,6 +15,7 @@ use crate::job_list::{self, Found, JobFilter};
 use crate::operations::{self, OperationError};
 use crate::status::JobStatus;
 use crate::studies::{self, StudyStatus};
+use crate::view::View;
 
 /// Most jobs of one state.
 const SHOWN: usize = 6;
@@ -47,7 +48,7 @@ impl Overview {
     ///
     /// # Errors
     /// From the store.
-    pub async fn of(store: &Store, visitor: &Visitor) -> Result<Self, OperationError> {
+    pub async fn of(view: &View, visitor: &Visitor) -> Result<Self, OperationError> {
         let has = |role| matches!(visitor.member(), Some(Member::Person(own, _)) if *own == role);
         let of = visitor.member().filter(|_| has(Role::Researcher)).map(Member::to_string);
         let is_meant = |submitter: &str| of.is_none() || visitor.owns(submitter);
@@ -57,25 +58,25 @@ impl Overview {
             by: by.to_owned(),
             ..JobFilter::default()
         };
-        let running = job_list::find(store, &filter("running", &by), 0, SHOWN).await?;
-        let waiting = job_list::find(store, &filter("waiting", &by), 0, SHOWN).await?;
-        let open = job_list::find(store, &filter("open", ""), 0, 0).await?.fit;
-        let mut ended = job_list::find(store, &filter("done", &by), 0, SHOWN).await?.jobs;
-        ended.extend(job_list::find(store, &filter("failed", &by), 0, SHOWN).await?.jobs);
+        let running = job_list::find(view, &filter("running", &by), 0, SHOWN).await?;
+        let waiting = job_list::find(view, &filter("waiting", &by), 0, SHOWN).await?;
+        let open = job_list::find(view, &filter("open", ""), 0, 0).await?.fit;
+        let mut ended = job_list::find(view, &filter("done", &by), 0, SHOWN).await?.jobs;
+        ended.extend(job_list::find(view, &filter("failed", &by), 0, SHOWN).await?.jobs);
         // Not those of somebody who had this name before.
         ended.retain(|job| is_meant(&job.submitter));
         ended.sort_by(|a, b| b.submitted_at.cmp(&a.submitted_at));
         let mut over = Vec::new();
         for status in ended.into_iter().take(SHOWN) {
-            let job = operations::job(store, &status.id).await?;
+            let job = operations::job(view, &status.id).await?;
             let spec = JobSpec::from_toml(&job.specification);
             over.push((status, spec.is_ok_and(|spec| spec.query.is_some())));
         }
-        let mut studies = studies::all(store).await?;
+        let mut studies = studies::all(view).await?;
         studies.retain(|study| is_meant(&study.submitter));
-        let datasets = catalogue::find(store, &Wanted::Words(Text::default())).await?;
+        let datasets = catalogue::find(view, &Wanted::Words(Text::default())).await?;
         let (agencies, withdrawals) = match has(Role::Operator) {
-            true => (Some(agencies(store).await?), store.withdrawals().await?),
+            true => (Some(agencies(view.store()).await?), view.withdrawals().await?),
             false => (None, Vec::new()),
         };
         let others = open.saturating_sub(running.fit + waiting.fit);

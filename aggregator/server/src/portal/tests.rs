@@ -3,6 +3,7 @@
 mod drawings;
 mod groups;
 mod overview;
+mod projects;
 mod questions;
 mod releases;
 mod scene;
@@ -132,6 +133,7 @@ fn header<'a>(answer: &'a str, name: &str) -> &'a str {
 async fn each_page_is_for_those_whom_the_table_names() {
     for public in [false, true] {
         let site = Site::start(&format!("public_catalogue = {public}")).await;
+        crate::projects::tests::create(&site.store, "ours", "").await.unwrap();
         let mut visitors = vec![(Caller::Anonymous, String::new())];
         for role in Role::ALL {
             visitors.push((Caller::Person(role), site.enter(&format!("{role}/ada")).await));
@@ -144,6 +146,7 @@ async fn each_page_is_for_those_whom_the_table_names() {
                 .replace("{format}", "card.json")
                 .replace("/answers/{job}", &format!("/answers/{}", site.asked))
                 .replace("{file}", "answer.csv")
+                .replace("{project}", "ours")
                 .replace("{study}", &site.study)
                 .replace("{job}/cancel", "runs/cancel")
                 .replace("{job}", "over")

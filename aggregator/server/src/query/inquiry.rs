@@ -14,6 +14,7 @@ use tributary_sql::{DELTA, Forecast, Options, Question};
 use super::columns::Columns;
 use super::outliers::UsualBounds;
 use crate::catalogue::Entry;
+use crate::projects::ProjectStatus;
 use crate::studies::StudyStatus;
 
 /// Fewest agencies of a question: in a sum over two, one that works with the aggregator would see the other's part.
@@ -103,6 +104,8 @@ pub struct Inquiry {
     pub(super) query: QuerySpec,
     /// Hash of the study under which it is asked.
     pub(super) study: Option<String>,
+    /// The project in which it is asked.
+    pub(super) project: Option<String>,
     /// Whose cards fit, by name.
     pub agencies: Vec<Agency>,
     /// Whose do not.
@@ -122,7 +125,7 @@ impl Inquiry {
         person: Option<Person>,
         noise: Noise,
     ) -> anyhow::Result<Self> {
-        Self::find(question, catalogue, person, noise, None)
+        Self::within(None, None, question, catalogue, person, noise)
     }
 
     /// The same under a study: of those that have the table the agencies are asked that have approved it.
@@ -136,23 +139,33 @@ impl Inquiry {
         person: Option<Person>,
         noise: Noise,
     ) -> anyhow::Result<Self> {
-        let (short, about, table) = (study.short(), &study.study.dataset, question.table());
-        ensure!(!study.is_over, "study {short} is over: {}", study.in_short());
-        ensure!(
-            about.eq_ignore_ascii_case(table),
-            "study {short} is about {about}, and the question about {table}"
-        );
-        Self::find(question, catalogue, person, noise, Some(study))
+        Self::within(None, Some(study), question, catalogue, person, noise)
     }
 
-    fn find(
+    /// The same in a project, under a study, both or neither. In a project the agencies are asked that have joined it.
+    ///
+    /// # Errors
+    /// As [`Inquiry::under`], or because the project is over.
+    pub fn within(
+        project: Option<&ProjectStatus>,
+        study: Option<&StudyStatus>,
         question: &Question,
         catalogue: &[Entry],
         person: Option<Person>,
         noise: Noise,
-        study: Option<&StudyStatus>,
     ) -> anyhow::Result<Self> {
         let table = question.table();
+        if let Some(project) = project {
+            ensure!(!project.is_over, "project {} is over: {}", project.name(), project.in_short());
+        }
+        if let Some(study) = study {
+            let (short, about) = (study.short(), &study.study.dataset);
+            ensure!(!study.is_over, "study {short} is over: {}", study.in_short());
+            ensure!(
+                about.eq_ignore_ascii_case(table),
+                "study {short} is about {about}, and the question about {table}"
+            );
+        }
         let is_wanted = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
         let mut entries: Vec<&Entry> = catalogue.iter().filter(is_wanted).collect();
         entries.sort_by(|a, b| a.report.agency.as_str().cmp(b.report.agency.as_str()));
@@ -161,7 +174,9 @@ impl Inquiry {
         let mut left_out = Vec::new();
         let mut cards: Vec<(&Entry, &DatasetCard)> = Vec::new();
         for entry in entries {
-            let lacks = study.and_then(|study| study.lacks(entry.report.agency.as_str()));
+            let agency = entry.report.agency.as_str();
+            let lacks = project.and_then(|project| project.lacks(agency, &dataset));
+            let lacks = lacks.or_else(|| study.and_then(|study| study.lacks(agency)));
             match (lacks, &entry.card) {
                 (Some(why), _) => left_out.push(LeftOut::new(entry, why)),
                 (None, Some(card)) => cards.push((entry, card)),
@@ -215,7 +230,8 @@ impl Inquiry {
             }
         }
         let study = study.map(|study| study.hash.clone());
-        let inquiry = Self { dataset, query, study, agencies, left_out, remarks };
+        let project = project.map(|project| project.name().to_owned());
+        let inquiry = Self { dataset, query, study, project, agencies, left_out, remarks };
         match noise {
             Noise::Multiplier(_) => Ok(inquiry),
             Noise::Within(rows) => inquiry.exact_to(rows),
@@ -263,6 +279,10 @@ impl Inquiry {
             bail!(too_few(agencies.len(), &self.dataset, self.reasons(agencies)));
         }
         let job = JobSpec::question(self.query.clone(), &self.dataset, agencies, DELTA)?;
+        let job = match &self.project {
+            Some(project) => job.in_project(project)?,
+            None => job,
+        };
         match &self.study {
             Some(study) => Ok(job.under_study(study)?),
             None => Ok(job),

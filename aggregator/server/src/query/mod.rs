@@ -24,7 +24,7 @@ pub use inquiry::{
     Agency, Inquiry, LEAST_AGENCIES, LeftOut, Noise, USUAL_NOISE, agencies_in_words, few,
     protects_persons,
 };
-pub use refusals::Refused;
+pub use refusals::{OUTSIDE_PROJECT, Refused};
 pub use remembered::{Remembered, is_of, remembered};
 pub use units::mixed_units;
 pub use waiting::{Missing, Words};

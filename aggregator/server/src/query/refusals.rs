@@ -10,6 +10,10 @@ const REFUSES: &str = " refuses the job: ";
 /// What an agency says of a question that it had accepted before its node restarted.
 const ENDED: &str = "this job has ended here before";
 
+/// What it means that an agency refuses something of a project.
+pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project is over or has spent its epsilon there; \
+                                   `aggregator project show` says who has joined";
+
 /// The agency whose node restarted while a question waited, if the job has ended for that. It can answer the same question
 /// in another job.
 pub(super) fn restarted(reason: &str) -> Option<&str> {
@@ -36,9 +40,14 @@ impl Refused {
         Some(Self { agency: agency.to_owned(), reason: reason.to_owned() })
     }
 
-    /// Whether it is about the study that a job has named: another job may be accepted.
+    /// Whether it is about the study or the project that a job has named: another job may be accepted.
     pub fn is_about_study(&self) -> bool {
-        matches!(self.code(), Some(RefusalCode::PolicyTerms | RefusalCode::UnknownStudy))
+        matches!(
+            self.code(),
+            Some(
+                RefusalCode::PolicyTerms | RefusalCode::UnknownStudy | RefusalCode::OutsideProject
+            )
+        )
     }
 
     fn code(&self) -> Option<RefusalCode> {
@@ -51,6 +60,9 @@ impl Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "it refuses ({})", self.reason)?;
+        if self.reason.ends_with(RefusalCode::NEEDS_PROJECT) {
+            return f.write_str(": its policy demands a project that it has joined (--project)");
+        }
         match self.code().map(advice) {
             Some(advice) => write!(f, ": {advice}"),
             None => Ok(()),
@@ -90,6 +102,7 @@ fn advice(code: RefusalCode) -> &'static str {
             "it does not know the study, or all questions of the study would cost more than the study allows there; \
              `aggregator access status` shows how it stands"
         }
+        RefusalCode::OutsideProject => OUTSIDE_PROJECT,
         RefusalCode::ApprovalRefused => "a data steward there has decided against it",
         RefusalCode::Unsupported => "the software there cannot answer it, and needs an update",
         RefusalCode::BookLocked | RefusalCode::DiskError => "its operator has to look at the node",

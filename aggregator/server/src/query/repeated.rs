@@ -32,6 +32,14 @@ impl Inquiry {
         }
         let (query, study) = (spec.query.clone()?, spec.study.clone());
         let (dataset, remarks) = (spec.dataset.clone(), Vec::new());
-        Some(Self { dataset, query, study, agencies, left_out, remarks })
+        Some(Self {
+            dataset,
+            query,
+            study,
+            project: spec.project.clone(),
+            agencies,
+            left_out,
+            remarks,
+        })
     }
 }

@@ -7,8 +7,10 @@ use tributary_round::Event;
 use tributary_store::Store;
 use tributary_wire::session::RefusalCode;
 
+use crate::query::OUTSIDE_PROJECT;
 use crate::studies::{self, is_over};
 use crate::unix_now;
+use crate::view::View;
 
 /// What a dataset that has changed means for the job, and what helps.
 const CHANGED: &str = "the dataset there is not what the job began with, or a database that was read again, and a job whose \
@@ -25,6 +27,8 @@ pub(super) async fn explain(store: &Store, event: Event, spec: &JobSpec) -> Even
         study_is_over(store, spec).await
     } else if is_code(RefusalCode::ApprovalRefused) && !spec.is_question() {
         Some("a data steward there has decided against it".to_owned())
+    } else if is_code(RefusalCode::OutsideProject) && !spec.is_question() {
+        Some(OUTSIDE_PROJECT.to_owned())
     } else if is_code(RefusalCode::DatasetChanged) {
         Some(CHANGED.to_owned())
     } else {
@@ -36,7 +40,7 @@ pub(super) async fn explain(store: &Store, event: Event, spec: &JobSpec) -> Even
 
 /// That the last day of a job's study has passed, if it has.
 async fn study_is_over(store: &Store, spec: &JobSpec) -> Option<String> {
-    let stored = studies::resolve(store, spec.study.as_ref()?).await.ok()?;
+    let stored = studies::resolve(&View::whole(store), spec.study.as_ref()?).await.ok()?;
     let study = Study::from_canonical(&stored.text).ok()?;
     let short: String = hex::encode(stored.hash).chars().take(SHORT).collect();
     is_over(&study, unix_now())

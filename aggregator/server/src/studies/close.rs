@@ -7,6 +7,7 @@ use super::{StudyStatus, may_use_all, status};
 use crate::audit::{Act, Actor};
 use crate::operations::OperationError;
 use crate::unix_now;
+use crate::view::View;
 
 /// Closes a study of `submitter`, or of anybody for whoever runs the aggregator. Returns it with what there is to know.
 ///
@@ -18,7 +19,8 @@ pub async fn close(
     submitter: &str,
     actor: &Actor,
 ) -> Result<(StudyStatus, Vec<String>), OperationError> {
-    let study = status(store, hash).await?;
+    let view = &View::of_submitter(store, submitter);
+    let study = status(view, hash).await?;
     let short = study.short();
     if study.submitter != submitter && !may_use_all(submitter) {
         let problem = format!("study {short} is one of {}, who can close it", study.submitter);
@@ -36,7 +38,7 @@ pub async fn close(
         actor.note(store, Act::AccessClosed { study: study.hash.clone() }).await?;
     }
     let mut notes = Vec::new();
-    let open = open_jobs(store, &study.hash).await?;
+    let open = open_jobs(view, &study.hash).await?;
     if !open.is_empty() {
         let open = open.join(", ");
         notes.push(format!(
@@ -47,8 +49,8 @@ pub async fn close(
 }
 
 /// Jobs of a study that wait or run.
-async fn open_jobs(store: &Store, hash: &str) -> Result<Vec<String>, OperationError> {
-    let mut open = store.jobs_with(hash).await?;
+async fn open_jobs(view: &View, hash: &str) -> Result<Vec<String>, OperationError> {
+    let mut open = view.jobs_with(hash).await?;
     open.retain(|job| {
         let goes_on = matches!(job.state, JobState::Waiting | JobState::Training);
         let spec = goes_on.then(|| JobSpec::from_toml(&job.specification).ok()).flatten();

@@ -8,6 +8,7 @@ use tributary_store::Store;
 
 use super::{StudyStatus, holders, may_use_all, status};
 use crate::operations::OperationError;
+use crate::view::View;
 
 /// Checks that a job may name its study, if it names one; what its submitter should know. `kinds` is what its rounds
 /// compute.
@@ -22,7 +23,8 @@ pub async fn check_job(
     submitter: &str,
 ) -> Result<Vec<String>, OperationError> {
     let Some(hash) = &spec.study else { return Ok(Vec::new()) };
-    let status = status(store, hash).await?;
+    let view = &View::of_submitter(store, submitter);
+    let status = status(view, hash).await?;
     let (short, study) = (status.short(), &status.study);
     if let Some(day) = &status.ended_on {
         let problem = match status.is_closed() {
@@ -48,6 +50,10 @@ pub async fn check_job(
             status.submitter
         )));
     }
+    if let Some(project) = study.project.as_ref().filter(|_| study.project != spec.project) {
+        let problem = format!("study {short} is for jobs of project {project} alone");
+        return Err(OperationError::Invalid(problem));
+    }
     if study.dataset != spec.dataset {
         return Err(OperationError::Invalid(format!(
             "study {short} is about the dataset {}, and the job about {}",
@@ -70,7 +76,7 @@ pub async fn check_job(
     }
     let missing = spec.agencies.iter().filter(|agency| status.lacks(agency).is_some());
     let missing: Vec<&str> = missing.map(String::as_str).collect();
-    let mut notes = about_columns(store, spec, &status).await?;
+    let mut notes = about_columns(view, spec, &status).await?;
     if spec.card.as_ref().is_some_and(|card| card.name_agencies) {
         let why = "the documents of its model name the agencies (`name_agencies`)";
         notes.push(format!("note: {why}: the job waits for a data steward at each of them"));
@@ -86,7 +92,7 @@ pub async fn check_job(
 
 /// Which columns the approval of a study does not cover, so that data stewards have to look at the job itself.
 async fn about_columns(
-    store: &Store,
+    view: &View,
     spec: &JobSpec,
     status: &StudyStatus,
 ) -> Result<Vec<String>, OperationError> {
@@ -101,7 +107,7 @@ async fn about_columns(
         )]);
     }
     let mut by_columns: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for entry in holders(store, study).await? {
+    for entry in holders(view, study).await? {
         let agency = entry.report.agency.as_str();
         if !spec.agencies.iter().any(|named| named == agency) {
             continue;

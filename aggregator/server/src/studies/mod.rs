@@ -26,7 +26,8 @@ use tributary_wire::limits::MAX_STUDY_BYTES;
 use crate::audit::{Act, Actor};
 use crate::catalogue::{self, Entry};
 use crate::operations::{LOCAL, OperationError};
-use crate::unix_now;
+use crate::view::{HiddenDatasets, View};
+use crate::{projects, unix_now};
 
 pub use close::close;
 pub use job::check_job;
@@ -64,6 +65,8 @@ pub async fn request(
     let at = unix_now();
     let asked = Asked { by: submitter.to_owned(), on: utc_day(at) };
     let study = Study::from_toml(study_toml, asked).map_err(invalid)?;
+    let view = &View::of_submitter(store, submitter);
+    let study = projects::check_study(view, study).await?;
     let text = study.to_canonical().map_err(invalid)?;
     if text.len() > MAX_STUDY_BYTES {
         let problem = format!(
@@ -75,7 +78,7 @@ pub async fn request(
     if !may_use_all(submitter) {
         room::check(store, submitter, at).await?;
     }
-    let notes = notes(&study, &concerned(store, &study).await?);
+    let notes = notes(&study, &concerned(view, &study).await?);
     let hash = study_digest(text.as_bytes());
     let by = submitter.to_owned();
     let stored = StoredStudy { hash: hash.0, text, submitter: by, at, ended_at: None };
@@ -96,10 +99,18 @@ pub async fn request(
 ///
 /// # Errors
 /// From the store.
-pub async fn all(store: &Store) -> Result<Vec<StudyStatus>, OperationError> {
-    let (moment, mut all) = (Moment::now(store).await?, Vec::new());
-    for stored in store.studies().await? {
-        all.extend(moment.status(store, stored).await?);
+pub async fn all(view: &View) -> Result<Vec<StudyStatus>, OperationError> {
+    statuses(view, view.studies().await?).await
+}
+
+/// What agencies say to these studies or charters.
+pub(crate) async fn statuses(
+    view: &View,
+    studies: Vec<StoredStudy>,
+) -> Result<Vec<StudyStatus>, OperationError> {
+    let (moment, mut all) = (Moment::now(view).await?, Vec::new());
+    for stored in studies {
+        all.extend(moment.status(view.store(), stored).await?);
     }
     Ok(all)
 }
@@ -108,18 +119,17 @@ pub async fn all(store: &Store) -> Result<Vec<StudyStatus>, OperationError> {
 ///
 /// # Errors
 /// As [`resolve`].
-pub async fn status(store: &Store, hash: &str) -> Result<StudyStatus, OperationError> {
-    let stored = resolve(store, hash).await?;
-    let status = Moment::now(store).await?.status(store, stored).await?;
-    status.ok_or_else(|| unknown(hash))
+pub async fn status(view: &View, hash: &str) -> Result<StudyStatus, OperationError> {
+    let stored = resolve(view, hash).await?;
+    statuses(view, vec![stored]).await?.pop().ok_or_else(|| unknown(hash))
 }
 
 /// The study whose hash begins so.
 ///
 /// # Errors
 /// As [`named`].
-pub async fn resolve(store: &Store, hash: &str) -> Result<StoredStudy, OperationError> {
-    named(store.studies().await?, hash, |study| hex::encode(study.hash))
+pub async fn resolve(view: &View, hash: &str) -> Result<StoredStudy, OperationError> {
+    named(view.studies().await?, hash, |study| hex::encode(study.hash))
 }
 
 /// The one of these studies whose hash begins so.
@@ -185,13 +195,13 @@ async fn check_same(store: &Store, again: &StoredStudy) -> Result<(), OperationE
 }
 
 /// Who has the dataset of a study and is asked, by agency.
-async fn concerned(store: &Store, study: &Study) -> Result<Vec<Entry>, OperationError> {
-    let entries = holders(store, study).await?;
+async fn concerned(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
+    let entries = holders(view, study).await?;
     if !entries.is_empty() {
         return Ok(entries);
     }
     let dataset = study.dataset.as_str();
-    let offered = store.offered().await?;
+    let offered = view.offered().await?;
     let problem = if offered.iter().any(|offer| offer.dataset == dataset) {
         format!(
             "agencies: none of them has a dataset {dataset}; without this line all are asked that have it"
@@ -207,9 +217,9 @@ async fn concerned(store: &Store, study: &Study) -> Result<Vec<Entry>, Operation
 }
 
 /// The same where it may be nobody.
-async fn holders(store: &Store, study: &Study) -> Result<Vec<Entry>, OperationError> {
+async fn holders(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
     let dataset = study.dataset.as_str();
-    let mut entries = catalogue::find(store, &Wanted::Words(Text::clipped(dataset))).await?;
+    let mut entries = catalogue::find(view, &Wanted::Words(Text::clipped(dataset))).await?;
     entries.retain(|entry| {
         entry.report.dataset.as_str() == dataset && asks(study, entry.report.agency.as_str())
     });
@@ -274,14 +284,18 @@ struct Moment {
     offered: BTreeMap<String, BTreeSet<String>>,
     connected: BTreeSet<String>,
     revoked: BTreeSet<String>,
+    /// What an agency says about these is not seen either.
+    hidden: HiddenDatasets,
 }
 
 impl Moment {
-    async fn now(store: &Store) -> Result<Self, StoreError> {
+    async fn now(view: &View) -> Result<Self, StoreError> {
+        let store = view.store();
         let mut offered: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for offer in store.offered().await? {
+        for offer in view.offered().await? {
             offered.entry(offer.dataset).or_default().insert(offer.agency);
         }
+        let hidden = view.hidden_datasets().await?;
         let connected = store.connected().await?.into_iter();
         let agencies = store.agencies().await?.into_iter();
         let revoked = agencies.filter(|agency| agency.revoked_at.is_some());
@@ -290,6 +304,7 @@ impl Moment {
             offered,
             connected: connected.map(|connected| connected.agency).collect(),
             revoked: revoked.map(|agency| agency.name).collect(),
+            hidden,
         })
     }
 
@@ -300,7 +315,8 @@ impl Moment {
         stored: StoredStudy,
     ) -> Result<Option<StudyStatus>, StoreError> {
         let Ok(study) = Study::from_canonical(&stored.text) else { return Ok(None) };
-        let answers = store.answers(&stored.hash).await?;
+        let mut answers = store.answers(&stored.hash).await?;
+        answers.retain(|answer| !self.hidden.has(&answer.agency, &study.dataset));
         let offered = self.offered.get(&study.dataset);
         let has = |agency: &str| offered.is_some_and(|agencies| agencies.contains(agency));
         let concerned = offered.into_iter().flatten().filter(|agency| asks(&study, agency));

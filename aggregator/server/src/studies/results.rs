@@ -7,6 +7,7 @@ use tributary_transport::{Member, Role};
 
 use super::resolve;
 use crate::operations::OperationError;
+use crate::view::View;
 
 /// Checks that somebody may have what a job has found. Operators and auditors may: they see to the federation.
 ///
@@ -23,7 +24,7 @@ pub async fn check_results(
     }
     let study = JobSpec::from_toml(&job.specification).ok().and_then(|spec| spec.study);
     let Some(study) = study else { return Ok(()) };
-    let study = resolve(store, &study).await?;
+    let study = resolve(&View::of(store, Some(member)), &study).await?;
     if study.submitter == who {
         return Ok(());
     }

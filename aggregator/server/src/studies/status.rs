@@ -109,7 +109,8 @@ impl AgencyStanding {
             Standing::Terms => "refused: the dataset's terms exclude it".to_owned(),
             Standing::UnknownDataset => "has no such dataset".to_owned(),
             Standing::Outdated => {
-                "not asked: its software is too old for a study that names its columns".to_owned()
+                "not asked: its software is too old for a study that names its columns or a project"
+                    .to_owned()
             }
         }
     }
@@ -189,6 +190,7 @@ impl StudyStatus {
         let facts = [
             ("hash", self.hash.clone()),
             ("dataset", study.dataset.clone()),
+            ("project", study.project.clone().unwrap_or_default()),
             ("asked by", format!("{} on {}", self.submitter, study.asked.on)),
             ("purpose", study.purpose.clone()),
             ("research", format!("{}, {commercial}{ethics}", study.research)),

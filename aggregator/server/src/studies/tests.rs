@@ -85,7 +85,7 @@ impl Scene {
 
     /// Agencies with their standings.
     async fn standings(&self, study: &Digest) -> Vec<(String, Standing)> {
-        let status = status(&self.store, &study.to_string()).await.unwrap();
+        let status = status(&View::whole(&self.store), &study.to_string()).await.unwrap();
         status.agencies.into_iter().map(|one| (one.agency, one.standing)).collect()
     }
 }
@@ -106,7 +106,7 @@ async fn a_requester_hears_who_gets_it_who_is_away_and_whose_terms_exclude_it() 
     ];
     assert_eq!(other.notes, expected);
     let same = scene.request(FILE, "researcher/ada").await.unwrap();
-    assert_eq!((same.hash, all(&scene.store).await.unwrap().len()), (done.hash, 2));
+    assert_eq!((same.hash, all(&View::whole(&scene.store)).await.unwrap().len()), (done.hash, 2));
     let record = scene.store.own_record().await.unwrap();
     assert!(record.len() == 2 && record[0].contains("access-requested"), "{record:?}");
 }
@@ -204,7 +204,7 @@ async fn each_agency_stands_where_its_newest_answer_says() {
     let expected = [("cdc", Ended), ("nih", Approved), ("va", Refused)];
     assert_eq!(scene.standings(&asked).await, named(&expected));
 
-    let status = status(&scene.store, &asked.to_string()).await.unwrap();
+    let status = status(&View::whole(&scene.store), &asked.to_string()).await.unwrap();
     assert_eq!((status.approved(), status.is_over), (vec!["nih"], false));
     assert_eq!(status.lacks("nih"), None);
     let why = status.lacks("cdc").unwrap();

@@ -17,6 +17,8 @@ fn study(research: &str) -> Study {
         operations: Operation::ALL.to_vec(),
         epsilon: 1.0,
         until: "2027-06-30".into(),
+        project: None,
+        charter: false,
         asked: Asked { by: "researcher/ada".into(), on: "2026-12-21".into() },
     }
 }

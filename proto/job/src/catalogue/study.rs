@@ -2,6 +2,9 @@
 //!
 //! A person writes it; the aggregator adds who asks and when. Its hash is its identity: a job names it, and approvals
 //! are signed for it. Whether it fits a dataset's terms is told by [`super::fit`].
+//!
+//! A project reaches agencies in the same form, as one *charter* for each of its datasets: to approve that is to join the
+//! project with this dataset.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -58,6 +61,13 @@ pub struct Study {
     pub epsilon: f64,
     /// Its last day, `YYYY-MM-DD`.
     pub until: String,
+    /// The project that it belongs to, by its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Whether it is that project's charter, which no job names as its study. No file has it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(skip)]
+    pub charter: bool,
     /// What the aggregator fills in. No file has it.
     #[serde(default, skip_serializing_if = "Asked::is_missing")]
     #[schemars(skip)]
@@ -104,6 +114,7 @@ impl Study {
             "asked",
             "is filled in by the program: leave it out",
         );
+        found.unless(!study.charter, "charter", "is for the program: leave it out");
         let study = Self { asked, ..study };
         study.look(&mut found);
         CardError::end("study", found)?;
@@ -135,6 +146,18 @@ impl Study {
         Ok(study)
     }
 
+    /// The project whose charter it is, if it is one.
+    #[must_use]
+    pub fn charter_of(&self) -> Option<&str> {
+        self.project.as_deref().filter(|_| self.charter)
+    }
+
+    /// What people call it: `study` or `project`.
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        if self.charter { "project" } else { "study" }
+    }
+
     /// Its kind of research; `None` if that is no kind.
     #[must_use]
     pub fn kind(&self) -> Option<Research<'_>> {
@@ -156,6 +179,10 @@ impl Study {
         said(found, "title", &self.title, MAX_TITLE_CHARS);
         said(found, "purpose", &self.purpose, MAX_WORDS_CHARS);
         found.check(check_name("dataset", &self.dataset));
+        match &self.project {
+            Some(project) => _ = found.check(check_name("project", project)),
+            None => found.unless(!self.charter, "project", "a charter names one"),
+        }
         found.unless(self.agencies.len() <= MAX_AGENCIES, "agencies", "at most 1000");
         for agency in self.agencies.iter().take(MAX_AGENCIES) {
             found.check(check_name("agencies", agency));

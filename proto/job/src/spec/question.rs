@@ -40,7 +40,7 @@ impl JobSpec {
         let all = u16::try_from(agencies.len()).unwrap_or(u16::MAX);
         let min_survivors = thresholds.min_survivors.max(USUAL_SURVIVORS.min(all));
         let spec = Self {
-            name: name(&query, dataset, agencies, None)?,
+            name: name(&query, dataset, agencies, (None, None))?,
             description: description(&query),
             agencies: agencies.to_vec(),
             dataset: dataset.to_owned(),
@@ -59,6 +59,7 @@ impl JobSpec {
             },
             query: Some(query),
             study: None,
+            project: None,
             open: OpenSettings::default(),
         };
         spec.validate()?;
@@ -71,11 +72,28 @@ impl JobSpec {
     /// As [`JobSpec::validate`].
     pub fn under_study(mut self, study: &str) -> Result<Self, SpecError> {
         self.study = Some(study.to_owned());
+        self.renamed()
+    }
+
+    /// The same job in a project. A question's answers are the project's own.
+    ///
+    /// # Errors
+    /// As [`JobSpec::validate`].
+    pub fn in_project(mut self, project: &str) -> Result<Self, SpecError> {
+        self.project = Some(project.to_owned());
+        self.renamed()
+    }
+
+    fn renamed(mut self) -> Result<Self, SpecError> {
         if let Some(query) = &self.query {
-            self.name = name(query, &self.dataset, &self.agencies, self.study.as_ref())?;
+            self.name = self.name_for(query)?;
         }
         self.validate()?;
         Ok(self)
+    }
+
+    fn name_for(&self, query: &QuerySpec) -> Result<String, SpecError> {
+        name(query, &self.dataset, &self.agencies, (self.study.as_ref(), self.project.as_ref()))
     }
 
     /// Whether a job is called like a question that it does not ask. Whoever asks the same finds an answer by its name.
@@ -83,9 +101,7 @@ impl JobSpec {
     pub fn has_name_of_another_question(&self) -> bool {
         let hash = self.name.strip_prefix(PREFIX).unwrap_or_default();
         let is_one = hash.len() == DIGITS && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let query = self.query.as_ref();
-        let name = |query| name(query, &self.dataset, &self.agencies, self.study.as_ref()).ok();
-        let own = query.and_then(name);
+        let own = self.query.as_ref().and_then(|query| self.name_for(query).ok());
         is_one && own.as_ref() != Some(&self.name)
     }
 
@@ -154,16 +170,18 @@ impl PrivacySpec {
     }
 }
 
-/// What a question's job is called: the same where the same is asked of the same agencies, under the same study.
+/// What a question's job is called: the same where the same is asked of the same agencies, under the same study and
+/// in the same project.
 fn name(
     query: &QuerySpec,
     dataset: &str,
     agencies: &[String],
-    study: Option<&String>,
+    under: (Option<&String>, Option<&String>),
 ) -> Result<String, SpecError> {
-    let asked = match study {
-        Some(study) => canonical_json(&(query, dataset, agencies, study)),
-        None => canonical_json(&(query, dataset, agencies)),
+    let asked = match under {
+        (study, Some(project)) => canonical_json(&(query, dataset, agencies, study, project)),
+        (Some(study), None) => canonical_json(&(query, dataset, agencies, study)),
+        (None, None) => canonical_json(&(query, dataset, agencies)),
     };
     let asked = asked.map_err(|error| SpecError::new("query", error.to_string()))?;
     let hash = tributary_secagg::hash("tributary/query/v1", &[asked.as_bytes()]).to_string();

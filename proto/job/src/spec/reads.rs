@@ -109,6 +109,7 @@ impl JobSpec {
             card: _,
             secure_aggregation: _,
             study: _,
+            project: _,
             open: _,
         } = self;
         let mut columns = data.columns_read();

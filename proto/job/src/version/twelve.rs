@@ -21,7 +21,13 @@ pub(crate) struct News {
 const INPUTS: usize = 100_000;
 
 /// All of it.
-const ALL: [News; 12] = [
+const ALL: [News; 13] = [
+    News {
+        is_in: |spec| spec.project.is_some(),
+        field: "project",
+        what: "projects",
+        lacks: "the one there knows no projects",
+    },
     News {
         is_in: |spec| spec.model.family().forest().is_some(),
         field: "model.family",
@@ -112,6 +118,23 @@ mod tests {
     use crate::plan::tests::JOB;
     use crate::spec::JobSpec;
     use crate::version::Version;
+
+    #[test]
+    fn a_job_of_a_project_needs_version_12_and_its_model_stays_there() {
+        let plain = crate::plan::tests::job(JOB);
+        let job = crate::plan::tests::job(&format!("project = \"cardio\"\n{JOB}"));
+        assert_eq!(Version::least_for(job.spec()), Version::TWELVE);
+        assert_eq!(Version::if_outdated(job.spec()), "the one there knows no projects");
+        let older = crate::Manifest { version: 11, ..job.manifest().clone() };
+        assert!(older.validate().unwrap_err().to_string().contains("knows no projects"));
+        let other = plain.spec().clone().in_project("other").unwrap();
+        for next in [plain.spec(), &other] {
+            let error = crate::start::fits(job.manifest(), next).unwrap_err().to_string();
+            assert!(error.contains("stays in its project cardio"), "{error}");
+        }
+        crate::start::fits(job.manifest(), job.spec()).unwrap();
+        crate::start::fits(plain.manifest(), job.spec()).unwrap();
+    }
 
     #[test]
     fn only_jobs_with_something_new_have_version_12_and_others_refuse_it() {

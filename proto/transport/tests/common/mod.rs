@@ -27,6 +27,9 @@ use tributary_wire::v1::{
     WaiveModelRequest,
 };
 use tributary_wire::v1::{
+    ChangeProjectReply, ChangeProjectRequest, ListProjectsRequest, ProjectReport,
+};
+use tributary_wire::v1::{
     EnrolReply, EnrolRequest, NodeFrame, RenewReply, RenewRequest, ServerFrame,
 };
 use tributary_wire::{PROTOCOL_VERSION, Text};
@@ -300,9 +303,22 @@ impl Control for NoControl {
     type FetchEvidenceStream = ReceiverStream<Result<FileChunk, Status>>;
     type SearchCatalogueStream = ReceiverStream<Result<CatalogueEntry, Status>>;
     type ListStudiesStream = ReceiverStream<Result<StudyReport, Status>>;
+    type ListProjectsStream = ReceiverStream<Result<ProjectReport, Status>>;
     type FetchReleaseStream = ReceiverStream<Result<FileChunk, Status>>;
 
     async fn request_access(&self, _: Request<AccessRequest>) -> Reached<AccessReply> {
+        reached()
+    }
+    async fn list_projects(
+        &self,
+        _: Request<ListProjectsRequest>,
+    ) -> Reached<Self::ListProjectsStream> {
+        reached()
+    }
+    async fn change_project(
+        &self,
+        _: Request<ChangeProjectRequest>,
+    ) -> Reached<ChangeProjectReply> {
         reached()
     }
     async fn close_study(&self, _: Request<CloseStudyRequest>) -> Reached<AccessReply> {

@@ -53,6 +53,7 @@ code!(
         PolicyTerms,
         UnknownStudy,
         DatasetChanged,
+        OutsideProject,
     ]
 );
 code!(StudyAnswer, StudyAnswer, [Waits, Approved, Refused, Terms, UnknownDataset]);

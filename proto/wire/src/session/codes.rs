@@ -81,6 +81,8 @@ codes! {
         /// The dataset is not what the job began with, and the job cannot go on with another one. Only for jobs of manifest
         /// version 12 or later.
         DatasetChanged = "dataset-changed",
+        /// The agency is not in the job's project, or the project does not cover the job. Only for jobs that name one.
+        OutsideProject = "outside-project",
     }
 }
 
@@ -105,6 +107,10 @@ impl RefusalCode {
     /// [`Self::SchemaMismatch`] if the job goes on without it, and beside [`Self::NotApproved`] if an approved one waits.
     /// Released software has no code for that and says it in these words, so they never change.
     pub const UNREADABLE: &'static str = "the dataset cannot be read now";
+
+    /// What a node says beside [`Self::PolicyOperation`] where its policy demands a project and a job names none: an
+    /// aggregator that knows no projects knows no code for that either.
+    pub const NEEDS_PROJECT: &'static str = "a job without a project";
 
     /// Whether it may pass by itself: somebody at the agency has yet to approve the job, or the hour is to come.
     pub const fn is_temporary(self) -> bool {

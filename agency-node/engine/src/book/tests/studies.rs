@@ -7,7 +7,8 @@ const STUDY: &str = "77ab";
 /// A job of a study that is over: one release of the two that it might have had.
 fn spend(book: &mut Book, (dataset, job): (&str, &str), identity: &Identity) -> Vec<Entry> {
     let cost = cost(20.0, 2);
-    let reserved = book.reserve_for(dataset, (job, Some(STUDY)), &cost, AT, identity).unwrap();
+    let reserved =
+        book.reserve_for(dataset, (job, Some(STUDY), None), &cost, AT, identity).unwrap();
     let paid = book.charge(dataset, charge(job, 0), Some(&gaussian(20.0)), AT, identity).unwrap();
     let closed = book.close(job, AT, identity).unwrap();
     reserved.into_iter().chain([paid]).chain(closed).collect()
@@ -27,14 +28,15 @@ fn jobs_of_a_study_add_up_and_no_others_count() {
     for job in ["a", "b", "c"] {
         let would_be = book.study_with_new("d", STUDY, job, &cost).unwrap();
         assert!(would_be > last, "{job}");
-        let reserved = book.reserve_for("d", (job, Some(STUDY)), &cost, AT, &identity).unwrap();
+        let reserved =
+            book.reserve_for("d", (job, Some(STUDY), None), &cost, AT, &identity).unwrap();
         entries.extend(reserved);
         last = committed(&book, "d");
         assert!((last / would_be - 1.0).abs() < 1e-9, "{last} {would_be}");
         assert_eq!(book.study_with_new("d", STUDY, job, &cost), None, "it has its part");
     }
     for (job, study) in [("e", None), ("f", Some("88cd"))] {
-        entries.extend(book.reserve_for("d", (job, study), &cost, AT, &identity).unwrap());
+        entries.extend(book.reserve_for("d", (job, study, None), &cost, AT, &identity).unwrap());
         assert_eq!(committed(&book, "d"), last, "{job}");
     }
     // What was not released is free again, and what was is not.
@@ -59,7 +61,7 @@ fn a_job_without_a_study_is_written_as_before() {
     assert!(fields.len() == 4 && !fields.contains_key("study"), "{fields:?}");
     let read = BookEntry::from_body(&entry.body).unwrap();
     assert!(matches!(read, BookEntry::Granted { study: None, .. }));
-    let of_study = book.reserve_for("d", ("b", Some(STUDY)), &cost(20.0, 2), AT, &identity);
+    let of_study = book.reserve_for("d", ("b", Some(STUDY), None), &cost(20.0, 2), AT, &identity);
     assert_eq!(of_study.unwrap().unwrap().body["study"], STUDY);
 }
 

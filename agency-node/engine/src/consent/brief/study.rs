@@ -6,14 +6,14 @@
 use serde::Serialize;
 use tributary_job::catalogue::{Fit, Study, Terms, Unshown, Use, fit};
 
-use crate::book::Book;
+use crate::book::{Book, project_key};
 use crate::consent::unseen::CardFound;
 use crate::consent::{Decision, Given};
 
 /// The brief of a study.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct StudyBrief {
-    /// `study`; a job's brief says `job`.
+    /// `study` or `project`; a job's brief says `job`.
     pub kind: &'static str,
     /// The study's hash, hex.
     pub study: String,
@@ -73,16 +73,18 @@ impl StudyBrief {
         decision: Option<Decision>,
         (approvals, people): (Vec<Given>, u32),
     ) -> Self {
+        let key = study.charter_of().map_or_else(|| hash.to_owned(), project_key);
         let budget = book.status(&study.dataset).map(|status| StudyBudget {
-            taken: book.committed_by_study(&study.dataset, hash).unwrap_or(0.0),
+            taken: book.committed_by_study(&study.dataset, &key).unwrap_or(0.0),
             left: status.left,
             limit: status.limit,
         });
-        let known = card.as_ref().ok().and_then(Option::as_ref);
+        // Columns and terms are a matter of what is done in a project.
+        let known = card.as_ref().ok().and_then(Option::as_ref).filter(|_| !study.charter);
         let shown =
             known.iter().flat_map(|card| &card.columns).filter(|(_, column)| !column.hidden);
         Self {
-            kind: "study",
+            kind: study.word(),
             study: hash.to_owned(),
             asks: study.clone(),
             aggregator,
@@ -102,7 +104,7 @@ impl StudyBrief {
 
     /// Whether its jobs may train models, and so bring networks of their own.
     pub fn may_train(&self) -> bool {
-        self.asks.operations.iter().any(|kind| kind.trains())
+        !self.asks.charter && self.asks.operations.iter().any(|kind| kind.trains())
     }
 }
 

@@ -75,7 +75,7 @@ impl Scene {
             now: self.now,
             dataset_version: &version,
             card: &|| self.card.clone().unwrap_or_else(|| Ok(Some(card_for(&self.spec)))),
-            of_study: &|| None,
+            of_study: &|_| None,
         };
         let (approval, graphs) = (self.rules.clone(), self.graphs.clone());
         let policy = Policy { approval, graphs, ..crate::fixtures::policy() };

@@ -100,7 +100,7 @@ impl Scene {
             now: parse_time(self.now),
             dataset_version: &|| Ok(self.version.to_owned()),
             card: &|| self.card(),
-            of_study: &|| self.committed,
+            of_study: &|_| self.committed,
         };
         judge(&self.policy, &self.consent, &case)
     }
@@ -135,6 +135,7 @@ impl Scene {
             Verdict::Refused(why) => ("refused", why),
             Verdict::Excluded(why) => ("excluded", why),
             Verdict::NotCovered(why) => ("not covered", why),
+            Verdict::Outside(why) => ("outside", why),
             Verdict::Concealed(why) => ("concealed", why),
         }
     }

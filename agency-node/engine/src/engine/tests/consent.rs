@@ -40,7 +40,7 @@ impl Scene {
         Policy { approval, ..crate::fixtures::policy() }
     }
 
-    fn with(change: impl FnOnce(&mut Policy)) -> Self {
+    pub(super) fn with(change: impl FnOnce(&mut Policy)) -> Self {
         let mut federation = Federation::new(JOB);
         let mut setup = federation.setup(0);
         let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();

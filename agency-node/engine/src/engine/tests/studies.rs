@@ -18,13 +18,13 @@ use crate::fixtures::studies::{canonical, study};
 const END: &str = "2026-01-31T00:00:00Z";
 
 /// Offers a study to the first agency; what that says.
-fn offer(scene: &mut Scene, study: &Study) -> Vec<FromNode> {
+pub(super) fn offer(scene: &mut Scene, study: &Study) -> Vec<FromNode> {
     let offer = scene.federation.study_offer(study);
     scene.federation.give(0, offer)
 }
 
 /// Everybody hears of a study, and the job of the scene names it, whose columns the card shows. Its hash.
-fn name_in_job(scene: &mut Scene, study: &Study) -> String {
+pub(super) fn name_in_job(scene: &mut Scene, study: &Study) -> String {
     scene.federation.engines[0].set_cards(card(SHOWN));
     for i in 0..5 {
         let offer = scene.federation.study_offer(study);
@@ -36,7 +36,7 @@ fn name_in_job(scene: &mut Scene, study: &Study) -> String {
     hash
 }
 
-fn approve(scene: &mut Scene, hash: &str, version: &str) {
+pub(super) fn approve(scene: &mut Scene, hash: &str, version: &str) {
     approve_until(scene, hash, version, END);
 }
 
@@ -47,14 +47,14 @@ fn approve_until(scene: &mut Scene, hash: &str, version: &str, end: &str) {
     scene.tell();
 }
 
-fn revoke(scene: &mut Scene, hash: &str) {
+pub(super) fn revoke(scene: &mut Scene, hash: &str) {
     let (by, at, reason) = ("jane".to_owned(), now().0, "the study was another one".to_owned());
     scene.consent.decide(hash, Decision::Revoked { by, at, reason });
     scene.tell();
 }
 
 /// The one answer to a study, and until when it holds.
-fn answer(sent: &[FromNode]) -> (StudyAnswer, u64) {
+pub(super) fn answer(sent: &[FromNode]) -> (StudyAnswer, u64) {
     match sent {
         [FromNode::StudyReply(reply)] => (reply.answer, reply.until),
         other => panic!("one answer expected: {other:?}"),
@@ -62,7 +62,7 @@ fn answer(sent: &[FromNode]) -> (StudyAnswer, u64) {
 }
 
 /// The first agency hears that a study is over; what that says.
-fn end(scene: &mut Scene, study: &Study) -> Vec<FromNode> {
+pub(super) fn end(scene: &mut Scene, study: &Study) -> Vec<FromNode> {
     let ToNode::StudyOffer(mut offer) = scene.federation.study_offer(study) else {
         panic!("a study")
     };
@@ -317,7 +317,7 @@ fn three_jobs_take_no_more_than_their_study_may() {
         let mut book = Book::replay(&scene.federation.book(0)).unwrap();
         for job in 0..jobs {
             let job = format!("job {job}");
-            book.reserve_for("d", (&job, Some(study)), &cost, &now().0, &identity).unwrap();
+            book.reserve_for("d", (&job, Some(study), None), &cost, &now().0, &identity).unwrap();
         }
         let taken = book.committed_by_study("d", study).unwrap();
         (book, taken)
@@ -346,7 +346,7 @@ fn a_question_beside_a_job_takes_from_what_their_study_may() {
     let identity = scene.federation.setup(0).identity;
     let mut with = |job: &str, scene: &Scene| {
         let cost = job_cost(&scene.federation.job).unwrap().unwrap();
-        book.reserve_for("d", (job, Some("any")), &cost, &now().0, &identity).unwrap();
+        book.reserve_for("d", (job, Some("any"), None), &cost, &now().0, &identity).unwrap();
         book.committed_by_study("d", "any").unwrap()
     };
     let alone = with("trains", &scene);

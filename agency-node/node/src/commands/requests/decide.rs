@@ -4,9 +4,9 @@
 use anyhow::{Context, bail, ensure};
 use time::Duration;
 use time::format_description::well_known::Rfc3339;
-use tributary_job::Manifest;
+use tributary_job::{JobSpec, Manifest};
 
-use super::studies;
+use super::studies::{self, OfferedStudy};
 use crate::audit::{self, Event};
 use crate::commands::context::CommandContext;
 use crate::consent::statement::parse_time;
@@ -91,6 +91,7 @@ pub(crate) async fn approve(
         | Verdict::Refused(why)
         | Verdict::Excluded(why)
         | Verdict::NotCovered(why)
+        | Verdict::Outside(why)
         | Verdict::Concealed(why) => {
             bail!("this approval would not hold: {}", holds.err().unwrap_or(why))
         }
@@ -150,9 +151,9 @@ pub(crate) async fn refuse_as(
     revoke: bool,
 ) -> anyhow::Result<&'static str> {
     let reason = checked(reason)?;
-    let study = studies::find(context, job).await?.map(|study| study.hash);
-    let (what, job) = match study.clone() {
-        Some(study) => ("study", study),
+    let study = studies::find(context, job).await?;
+    let (what, job) = match &study {
+        Some(offered) => (offered.study.word(), offered.hash.clone()),
         None => ("job", context.request(job).await?.job),
     };
     let at = context.now.0.clone();
@@ -167,15 +168,15 @@ pub(crate) async fn refuse_as(
         ensure!(!approved, "this {what} is approved; `requests revoke` revokes that");
         Decision::Denied { by: by.clone(), at, reason: reason.clone() }
     };
-    let (by_whom, of_study) = (by.clone(), study.clone());
-    let event = match (study, revoke) {
+    let by_whom = by.clone();
+    let event = match (study.as_ref().map(|offered| offered.hash.clone()), revoke) {
         (None, true) => Event::Revoked { job: job.clone(), by, reason },
         (None, false) => Event::Denied { job: job.clone(), by, reason },
         (Some(study), true) => Event::StudyRevoked { study, by, reason },
         (Some(study), false) => Event::StudyDenied { study, by, reason },
     };
     context.record(&event, Change::Decide { job: &job, decision: &decision }).await?;
-    if let Some(study) = of_study {
+    if let Some(study) = study {
         end_jobs_of(context, &study, by_whom).await?;
     }
     Ok(match (revoke, what) {
@@ -234,13 +235,23 @@ pub(crate) async fn take_back(
     Ok(format!("the approval by {steward} is taken back; {rest}"))
 }
 
-/// Ends the jobs of a study that are in progress here, also if the study is approved again before the node looks.
-async fn end_jobs_of(context: &CommandContext, study: &str, by: String) -> anyhow::Result<()> {
+/// Ends the jobs of a study or a project that are in progress here, also if it is approved again before the node looks.
+async fn end_jobs_of(
+    context: &CommandContext,
+    of: &OfferedStudy,
+    by: String,
+) -> anyhow::Result<()> {
+    let (study, hash) = (&of.study, of.hash.as_str());
+    let is_of_it = |spec: JobSpec| match study.charter {
+        true => spec.project == study.project && spec.dataset == study.dataset,
+        false => spec.study.as_deref() == Some(hash),
+    };
     for open in context.storage.open_jobs().await? {
         let spec = Manifest::from_canonical(&open.manifest).map(|manifest| manifest.spec);
-        if spec.is_ok_and(|spec| spec.study.as_deref() == Some(study)) {
+        if spec.is_ok_and(is_of_it) {
             let (job, at) = (hex::encode(open.hash()), context.now.0.clone());
-            let reason = format!("its study {} was refused", study.get(..12).unwrap_or(study));
+            let reason =
+                format!("its {} {} was refused", study.word(), hash.get(..12).unwrap_or(hash));
             let event = Event::Revoked { job: job.clone(), by: by.clone(), reason: reason.clone() };
             let decision = Decision::Revoked { by: by.clone(), at, reason };
             context.record(&event, Change::Decide { job: &job, decision: &decision }).await?;

@@ -106,7 +106,11 @@ impl OfferedStudy {
             Standing::Excluded(why) => ("excluded", why),
             Standing::Over(why) => ("over", why),
         };
-        let (name, dataset) = (self.study.title.clone(), self.study.dataset.clone());
+        let name = match self.study.charter_of() {
+            Some(project) => format!("{project} ({})", self.study.title),
+            None => self.study.title.clone(),
+        };
+        let dataset = self.study.dataset.clone();
         State { name, dataset, state, why, asks: None }
     }
 }
@@ -143,7 +147,12 @@ pub(crate) async fn find(
 pub(super) async fn list(context: &CommandContext, every: bool) -> anyhow::Result<Vec<Listed>> {
     let listed = all(context).await?.into_iter().map(|offered| {
         let state = offered.state(context);
-        Listed { kind: "study", hash: offered.hash, first_seen: offered.first_seen, state }
+        Listed {
+            kind: offered.study.word(),
+            hash: offered.hash,
+            first_seen: offered.first_seen,
+            state,
+        }
     });
     Ok(listed.filter(|row| every || !["denied", "over"].contains(&row.state.state)).collect())
 }
@@ -176,6 +185,12 @@ pub(crate) async fn approve(
 ) -> anyhow::Result<Approved> {
     let (study, hash) = (&offered.study, offered.hash.as_str());
     let dataset = &study.dataset;
+    // An agency is in a project whatever becomes of its table: what runs in it has approvals of its own.
+    let (any_version, seen) = if study.charter { (true, None) } else { (any_version, seen) };
+    ensure!(
+        !(study.charter && own_networks),
+        "--own-networks is for studies, and this is a project"
+    );
     check_withdrawn(context, dataset).await?;
     if let Some(since) = context.storage.retired().await?.get(dataset) {
         bail!(
@@ -215,7 +230,7 @@ pub(crate) async fn approve(
         Standing::Approved { grounds: Grounds::Study { .. }, .. } => None,
         Standing::Approved { grounds, .. } => Some(format!("it needs no approval: {grounds}")),
         Standing::Excluded(why) => bail!("{why}. No approval changes that, but another card does"),
-        Standing::Over(why) => bail!("the study is over: {why}"),
+        Standing::Over(why) => bail!("the {} is over: {why}", study.word()),
         Standing::Waits(why) if holds.is_ok() => {
             lacks_people = true;
             Some(why)
@@ -239,6 +254,15 @@ pub(crate) async fn approve(
     context.record(&event, Change::Decide { job: hash, decision: &decision }).await?;
     if lacks_people {
         context.storage.mark_steward_asked(hash).await?;
+    }
+    if let Some(project) = study.charter_of() {
+        let words = format!(
+            "{} approved the project {project} ({}) with {dataset} until {expires}: its jobs may take epsilon {} together",
+            key.name,
+            offered.short(),
+            study.epsilon
+        );
+        return Ok(Approved { words, note });
     }
     let words = format!(
         "{} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may take epsilon {} together{}",

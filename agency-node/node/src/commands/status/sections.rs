@@ -55,7 +55,8 @@ impl Overview {
 
     fn waiting(&self) -> Section {
         let row = |request: &Request| {
-            let kind = if request.kind == "study" { "study: " } else { "" };
+            let kind =
+                if request.kind == "job" { String::new() } else { format!("{}: ", request.kind) };
             let Request { name, job, dataset, why, .. } = request;
             let name = Text::link(&format!("{kind}{name}"), format!("/requests/{job}"));
             [name, job.get(..12).unwrap_or(job).into(), dataset.into(), why.into()]

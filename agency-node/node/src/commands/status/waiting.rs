@@ -13,7 +13,7 @@ use crate::policy::hours;
 /// A job or a study that waits.
 #[derive(Debug)]
 pub(crate) struct Request {
-    /// `job` or `study`.
+    /// `job`, `study` or `project`.
     pub(crate) kind: &'static str,
     /// Its hash, hex.
     pub(crate) job: String,
@@ -28,7 +28,7 @@ pub(crate) struct Request {
 
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = if self.kind == "study" { "study " } else { "" };
+        let what = if self.kind == "job" { String::new() } else { format!("{} ", self.kind) };
         write!(f, "{what}{} ({})", self.name, self.job.get(..12).unwrap_or(&self.job))
     }
 }
@@ -64,8 +64,8 @@ pub(super) async fn requests(
 fn waiting_study(context: &CommandContext, offered: OfferedStudy) -> Option<Request> {
     let Standing::Waits(why) = offered.standing(context, &context.consent) else { return None };
     let OfferedStudy { hash: job, first_seen, study } = offered;
-    let (name, dataset) = (study.title, study.dataset);
-    Some(Request { kind: "study", job, name, dataset, first_seen, for_steward: true, why })
+    let (kind, name, dataset) = (study.word(), study.title, study.dataset);
+    Some(Request { kind, job, name, dataset, first_seen, for_steward: true, why })
 }
 
 /// What a job waits for; `None` if somebody has said no to it. `asked` are those that wait for a data steward.
@@ -85,6 +85,7 @@ fn waiting(context: &CommandContext, request: RequestRow, asked: &[String]) -> O
             Verdict::Refused(_)
             | Verdict::Excluded(_)
             | Verdict::NotCovered(_)
+            | Verdict::Outside(_)
             | Verdict::Concealed(_) => return None,
         },
     };

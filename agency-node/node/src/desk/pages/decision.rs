@@ -37,6 +37,8 @@ pub struct Subject<'a> {
     pub dataset: &'a str,
     /// The last day of a study; `None` for a job.
     pub last_day: Option<&'a str>,
+    /// Whether it is a project, which has a last day, too.
+    pub is_project: bool,
     /// Where it stands, in a word.
     pub state: &'a str,
     /// Whether it is a study whose jobs may bring networks of their own.
@@ -129,6 +131,7 @@ fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Ma
         Err(error) => return html! { p.problem { (error.to_string()) } },
     };
     let version = match (context.version(subject.dataset), subject.last_day) {
+        _ if subject.is_project => Markup::default(),
         (Ok(version), Some(_)) => either(Some(&version)),
         (Err(_), Some(_)) => either(None),
         (Ok(version), None) => html! {
@@ -175,7 +178,7 @@ fn valid(most: u32, last_day: Option<&str>) -> Markup {
     let choices: Vec<(&str, &str)> =
         choices.iter().map(|(v, w)| (v.as_str(), w.as_str())).collect();
     let hint = match last_day {
-        Some(day) => format!("It ends with the study at the latest, on {day}."),
+        Some(day) => format!("It ends on the last day at the latest, {day}."),
         None => String::new(),
     };
     let value = format!("{usual}d");
@@ -205,6 +208,9 @@ fn networks() -> Markup {
 fn refusal(here: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Markup {
     let hint = match (what, subject.last_day) {
         ("deny" | "take-back", _) => "It stays in this agency's own record.",
+        _ if subject.is_project => {
+            "It stays in this agency's own record. The agency leaves the project, whose jobs end here."
+        }
         (_, None) => "It stays in this agency's own record. The job ends here for good.",
         (_, Some(_)) => "It stays in this agency's own record. All jobs of the study end here.",
     };

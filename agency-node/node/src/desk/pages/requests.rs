@@ -58,7 +58,7 @@ async fn list(context: &CommandContext, all: bool) -> anyhow::Result<Markup> {
 
 fn row(request: &Listed) -> Vec<Markup> {
     let Listed { kind, hash, first_seen, state } = request;
-    let kind = if *kind == "study" { "study: " } else { "" };
+    let kind = if *kind == "job" { String::new() } else { format!("{kind}: ") };
     vec![
         html! {
             a href={ "/requests/" (hash) } { (kind) (state.name) }

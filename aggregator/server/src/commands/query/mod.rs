@@ -57,6 +57,9 @@ pub struct Query {
     /// access`.
     #[arg(long)]
     study: Option<String>,
+    /// Ask in this project, or `none`: the agencies that have joined it. Without it: your one project that has the dataset.
+    #[arg(long)]
+    project: Option<String>,
     /// Only show what leaves an agency, what it costs, and how exact the answer will be.
     #[arg(long)]
     plan: bool,
@@ -65,7 +68,7 @@ pub struct Query {
     again: bool,
     /// Show the answer of an earlier question, or wait for it. JOB is the identifier that came with it.
     #[arg(long, value_name = "JOB",
-        conflicts_with_all = ["sql", "noise", "within", "person", "study", "plan", "again"])]
+        conflicts_with_all = ["sql", "noise", "within", "person", "study", "project", "plan", "again"])]
     job: Option<String>,
 }
 
@@ -132,13 +135,15 @@ impl Query {
         }
         let records = self.records_per_person;
         let person = self.person.clone().map(|column| Person { column, records });
-        let inquiry = match &self.study {
-            Some(study) => {
-                let study = client.study(study).await?;
-                Inquiry::under(&study, &question, &entries, person, noise)?
-            }
-            None => Inquiry::new(&question, &entries, person, noise)?,
+        let study = match &self.study {
+            Some(study) => Some(client.study(study).await?),
+            None => None,
         };
+        let of_study = study.as_ref().and_then(|status| status.study.project.as_deref());
+        let wanted = self.project.as_deref().or(of_study);
+        let project = client.choose_project(wanted, question.table(), &[]).await?;
+        let (project, study) = (project.as_ref(), study.as_ref());
+        let inquiry = Inquiry::within(project, study, &question, &entries, person, noise)?;
         Ok((inquiry, entries))
     }
 

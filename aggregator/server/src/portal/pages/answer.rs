@@ -32,8 +32,8 @@ pub async fn page(
     Path(id): Path<String>,
     Query(choice): Query<Choice>,
 ) -> Result<PageContent, Problem> {
-    let job = operations::job(&portal.store, &id).await?;
-    let (spec, status) = (question(&job)?, arrange::status(&portal.store, &id).await?);
+    let job = operations::job(&portal.view(&visitor), &id).await?;
+    let (spec, status) = (question(&job)?, arrange::status(&portal.view(&visitor), &id).await?);
     let age = u64::try_from(unix_now().saturating_sub(job.submitted_at)).unwrap_or(0);
     let since = Duration::from_secs(age);
     let ended = Ended::of(&status, since >= PATIENCE);
@@ -71,7 +71,7 @@ pub async fn file(
 ) -> Result<Response, Problem> {
     let none =
         || Problem::unknown("The question's page has links to its answer once that is there.");
-    let job = operations::job(&portal.store, &id).await?;
+    let job = operations::job(&portal.view(&visitor), &id).await?;
     question(&job)?;
     let wanted = drawn::File::named(&name).filter(|_| job.state == JobState::Done);
     let wanted = wanted.ok_or_else(none)?;

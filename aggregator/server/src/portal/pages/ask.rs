@@ -13,13 +13,14 @@ use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 
 use super::fields::{checked, hint, marked};
-use super::{Here, answer, offer, question};
+use super::{Here, answer, offer, projects, question};
 use crate::portal::Portal;
 use crate::portal::asking::{self, ANY, New, Prepared, Typed};
 use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::trouble::{Trouble, Wrong};
 use crate::portal::turns::in_turn;
+use crate::projects::file::NONE;
 use crate::query::{USUAL_NOISE, agencies_in_words};
 use crate::studies::StudyStatus;
 use crate::{catalogue, operations, studies};
@@ -44,14 +45,14 @@ pub async fn page(
         return sheet(&portal, &visitor, &typed, None, &start()).await;
     }
     let (member, token) = visitor.person()?;
-    let (store, asked, who) = (portal.store.clone(), typed.clone(), member.to_string());
+    let (view, asked, who) = (portal.view(&visitor), typed.clone(), member.to_string());
     let prepared = in_turn(async move {
-        let inquiry = asking::inquire(&store, &asked).await?;
-        asking::prepare(&store, &inquiry, false, &who).await
+        let inquiry = asking::inquire(&view, &asked).await?;
+        asking::prepare(&view, &inquiry, false, &who).await
     });
     let below = match prepared.await? {
         Ok(Prepared::Known { job, is_done: true }) => {
-            let job = operations::job(&portal.store, &job).await?;
+            let job = operations::job(&portal.view(&visitor), &job).await?;
             let again = answer::again(&portal, &visitor, &job.id, answer::AGAIN);
             let known = answer::shown(&portal, &visitor, job).await?;
             html! {
@@ -88,8 +89,9 @@ pub async fn ask(
 ) -> Result<Response, Problem> {
     let (member, _) = visitor.person()?;
     let (here, member, asked) = (portal.clone(), member.clone(), typed.clone());
+    let view = portal.view(&visitor);
     let done = in_turn(async move {
-        let inquiry = asking::inquire(&here.store, &asked).await?;
+        let inquiry = asking::inquire(&view, &asked).await?;
         asking::ask(&here, &member, &inquiry, false).await
     });
     match done.await? {
@@ -115,7 +117,7 @@ pub fn address(sql: &str) -> String {
 
 /// The visitor's own studies that some agency has approved.
 async fn approved(portal: &Portal, visitor: &Visitor) -> Result<Vec<StudyStatus>, Problem> {
-    let mut own = studies::all(&portal.store).await?;
+    let mut own = studies::all(&portal.view(visitor)).await?;
     own.retain(|study| {
         !study.is_over && visitor.owns(&study.submitter) && !study.approved().is_empty()
     });
@@ -138,7 +140,8 @@ async fn with_study(
     } else if typed.sql.trim().is_empty() {
         ANY.to_owned()
     } else {
-        let entries = catalogue::find(&portal.store, &Wanted::Words(Text::default())).await?;
+        let entries =
+            catalogue::find(&portal.view(visitor), &Wanted::Words(Text::default())).await?;
         let covering = asking::covering(&own, &typed, &entries);
         covering.map(|study| study.hash.clone()).unwrap_or_default()
     };
@@ -153,7 +156,10 @@ async fn sheet(
     below: &Markup,
 ) -> Result<PageContent, Problem> {
     let own = approved(portal, visitor).await?;
-    Ok(PageContent::new("Ask a question", html! { (form(typed, wrong, &own)) (below) }))
+    let problem =
+        wrong.filter(|wrong| wrong.field == "project").map(|wrong| wrong.problem.as_str());
+    let project = projects::field(&portal.view(visitor), &typed.project, problem).await?;
+    Ok(PageContent::new("Ask a question", html! { (form(typed, wrong, &own, &project)) (below) }))
 }
 
 fn start() -> Markup {
@@ -165,7 +171,7 @@ fn start() -> Markup {
     }
 }
 
-fn form(typed: &Typed, wrong: Option<&Wrong>, own: &[StudyStatus]) -> Markup {
+fn form(typed: &Typed, wrong: Option<&Wrong>, own: &[StudyStatus], project: &Markup) -> Markup {
     let problem = |field: &str| {
         let wrong = wrong.filter(|wrong| wrong.field == field);
         wrong.map(|wrong| wrong.problem.as_str())
@@ -203,6 +209,7 @@ fn form(typed: &Typed, wrong: Option<&Wrong>, own: &[StudyStatus]) -> Markup {
             @if !typed.person.is_empty() || problem("person").is_some() {
                 (checked(person, problem("person"), |field| field.line()))
             }
+            (project)
             @if !own.is_empty() || !typed.study.is_empty() {
                 (study(&typed.study, problem("study"), own))
             }
@@ -250,17 +257,20 @@ fn place(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
 
 /// What a question costs, with the button that asks it.
 fn costs(new: &New, typed: &Typed, token: &str) -> Markup {
-    let Typed { sql, within, noise, person, study } = typed;
+    let Typed { sql, within, noise, person, study, .. } = typed;
     let fields =
         [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("study", study)];
     let hidden = html! {
         @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+        // As it was shown.
+        input type="hidden" name="project" value=(new.spec.project.as_deref().unwrap_or(NONE));
     };
     let button = format!("Ask {}", agencies_in_words(new.spec.agencies.len()));
     html! {
         section {
             h2 { "What it costs" }
             (question::costs(new))
+            @if let Some(project) = &new.spec.project { p { "It is asked in project " (project) ", whose members see the answer." } }
             (forms::post("/ask", token, &hidden, &button))
         }
     }

@@ -35,7 +35,7 @@ pub async fn page(
     Path(id): Path<String>,
 ) -> Result<PageContent, Problem> {
     let (_, token) = visitor.person()?;
-    let job = operations::job(&portal.store, &id).await?;
+    let job = operations::job(&portal.view(&visitor), &id).await?;
     if !may_cancel(&portal, &visitor, &job) {
         let text = format!(
             "Job {id} was submitted by {} and is {}. As long as a job waits or runs its submitter can end it, and any \

@@ -45,7 +45,8 @@ pub async fn page(
     Query(search): Query<Search>,
 ) -> Result<PageContent, Problem> {
     let words = search.words.trim();
-    let found = catalogue::find(&portal.store, &Wanted::Words(Text::clipped(words))).await?;
+    let found =
+        catalogue::find(&portal.view(&visitor), &Wanted::Words(Text::clipped(words))).await?;
     let field = Field {
         name: "words",
         label: "Look for",
@@ -72,8 +73,11 @@ pub async fn page(
 ///
 /// # Errors
 /// From the store.
-pub async fn export(State(portal): Here) -> Result<Response, Problem> {
-    let found = catalogue::find(&portal.store, &Wanted::Words(Text::default())).await?;
+pub async fn export(
+    State(portal): Here,
+    Extension(visitor): Extension<Visitor>,
+) -> Result<Response, Problem> {
+    let found = catalogue::find(&portal.view(&visitor), &Wanted::Words(Text::default())).await?;
     let service = portal.service.clone();
     let catalog = in_turn(async move { dcat::catalog(&found, &service).to_string() }).await?;
     Ok(page_content::file("application/json", catalog))

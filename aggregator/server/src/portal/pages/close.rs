@@ -32,7 +32,7 @@ pub async fn page(
     Path(hash): Path<String>,
 ) -> Result<PageContent, Problem> {
     let (_, token) = visitor.person()?;
-    let study = studies::status(&portal.store, &hash).await?;
+    let study = studies::status(&portal.view(&visitor), &hash).await?;
     if !may_close(&portal, &visitor, &study) {
         let text = format!("It is one of {} and {}.", study.submitter, study.in_short());
         return Err(Problem::new(StatusCode::CONFLICT, "This study cannot be closed", &text));

@@ -12,6 +12,7 @@ use crate::catalogue::{self, Entry, croissant, dcat, text};
 use crate::portal::Portal;
 use crate::portal::gate::Visitor;
 use crate::portal::page_content::{self, PageContent, Problem};
+use crate::view::View;
 use crate::{query, studies};
 
 /// Forms for programs: the last part of the address, and what it is called.
@@ -30,7 +31,7 @@ pub async fn page(
     Extension(visitor): Extension<Visitor>,
     Path((agency, dataset)): Path<(String, String)>,
 ) -> Result<PageContent, Problem> {
-    let entry = entry(&portal, &agency, &dataset).await?;
+    let entry = entry(&portal.view(&visitor), &agency, &dataset).await?;
     let (name, access) = (entry.name(), access(&portal, &visitor, &entry).await?);
     let main = html! {
         (text::card(&entry))
@@ -56,9 +57,10 @@ pub async fn page(
 /// For a dataset or a format that there is not.
 pub async fn file(
     State(portal): Here,
+    Extension(visitor): Extension<Visitor>,
     Path((agency, dataset, format)): Path<(String, String, String)>,
 ) -> Result<Response, Problem> {
-    let entry = entry(&portal, &agency, &dataset).await?;
+    let entry = entry(&portal.view(&visitor), &agency, &dataset).await?;
     let none = || Problem::unknown("The dataset's page has links to what there is.");
     let card = || entry.card.as_ref().ok_or_else(none);
     let (kind, value) = match format.as_str() {
@@ -70,11 +72,11 @@ pub async fn file(
     Ok(page_content::file(kind, value.to_string()))
 }
 
-async fn entry(portal: &Portal, agency: &str, dataset: &str) -> Result<Entry, Problem> {
+async fn entry(view: &View, agency: &str, dataset: &str) -> Result<Entry, Problem> {
     let none =
         || Problem::unknown("No agency has such a dataset on offer: look into the catalogue.");
     let wanted = Wanted::dataset(&format!("{agency}/{dataset}")).map_err(|_| none())?;
-    let found = catalogue::find(&portal.store, &wanted).await?;
+    let found = catalogue::find(view, &wanted).await?;
     found.into_iter().next().ok_or_else(none)
 }
 
@@ -84,7 +86,7 @@ async fn access(portal: &Portal, visitor: &Visitor, entry: &Entry) -> Result<Mar
     if !portal.admits(visitor, "/studies/new") {
         return Ok(Markup::default());
     }
-    let mut own = studies::all(&portal.store).await?;
+    let mut own = studies::all(&portal.view(visitor)).await?;
     own.retain(|study| !study.is_over && visitor.owns(&study.submitter));
     let standing = text::standing(entry, &own);
     let example = entry.card.as_ref().and_then(query::example);

@@ -35,8 +35,8 @@ pub async fn page(
         let main = html! { (parts(&portal, &visitor)) (how_to_sign_in()) };
         return Ok(PageContent::new("What you can do here", main));
     }
-    let (store, who) = (portal.store.clone(), visitor.clone());
-    let overview = in_turn(async move { Overview::of(&store, &who).await }).await??;
+    let (view, who) = (portal.view(&visitor), visitor.clone());
+    let overview = in_turn(async move { Overview::of(&view, &who).await }).await??;
     let now = unix_now();
     let attention = news::attention(&overview, now, |submitter| visitor.owns(submitter));
     let (undecided, new) = (news::undecided(&overview), news::new(&overview, now));

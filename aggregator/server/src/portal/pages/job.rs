@@ -50,10 +50,10 @@ pub async fn page(
     Query(choice): Query<Choice>,
 ) -> Result<PageContent, Problem> {
     let (store, who) = (portal.store.clone(), visitor.member().cloned());
-    let records = portal.records.clone();
+    let (view, records) = (portal.view(&visitor), portal.records.clone());
     let looked = in_turn(async move {
-        let job = operations::job(&store, &id).await?;
-        let status = arrange::status(&store, &id).await?;
+        let job = operations::job(&view, &id).await?;
+        let status = arrange::status(&view, &id).await?;
         let figures = Figures::of(&store, &records, &job).await;
         let groups = fairness::known_to(&store, &job, who.as_ref()).await?;
         Ok::<_, OperationError>((job, status, figures, groups))

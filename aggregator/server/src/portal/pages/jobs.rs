@@ -45,7 +45,7 @@ pub async fn page(
     Extension(visitor): Extension<Visitor>,
     Query(choice): Query<Choice>,
 ) -> Result<PageContent, Problem> {
-    let store = portal.store.clone();
+    let view = portal.view(&visitor);
     let after = choice.after.parse().unwrap_or(0);
     let filter = JobFilter {
         words: choice.words,
@@ -56,8 +56,8 @@ pub async fn page(
     };
     let wanted = filter.clone();
     let looked = in_turn(async move {
-        let found = job_list::find(&store, &wanted, after, SHOWN).await?;
-        let listed = job_list::listed(&store).await?.into_iter();
+        let found = job_list::find(&view, &wanted, after, SHOWN).await?;
+        let listed = job_list::listed(&view).await?.into_iter();
         let (mut datasets, mut away) = (BTreeSet::new(), false);
         for job in listed {
             away |= job.retired;

@@ -16,6 +16,7 @@ pub mod model;
 mod news;
 mod offer;
 mod progress;
+pub mod projects;
 mod question;
 pub mod repeated;
 pub mod request;

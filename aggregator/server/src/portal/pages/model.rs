@@ -33,10 +33,10 @@ pub async fn page(
     Extension(visitor): Extension<Visitor>,
     Path(id): Path<String>,
 ) -> Result<PageContent, Problem> {
-    let (member, _) = visitor.person()?;
+    let ((member, _), view) = (visitor.person()?, portal.view(&visitor));
     let (store, of, who) = (portal.store.clone(), id.clone(), member.clone());
     let looked = in_turn(async move {
-        let job = operations::job(&store, &of).await?;
+        let job = operations::job(&view, &of).await?;
         studies::check_results(&store, &job, &who).await?;
         let card = export::card(&store, &job).await;
         let origin = match crate::lineage::shown(&store, &job).await {
@@ -81,11 +81,11 @@ pub async fn file(
     Extension(visitor): Extension<Visitor>,
     Path((id, name)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
-    let (member, _) = visitor.person()?;
+    let ((member, _), view) = (visitor.person()?, portal.view(&visitor));
     let (store, who) = (portal.store.clone(), member.clone());
     if name != MODEL {
         let known = in_turn(async move {
-            let job = operations::job(&store, &id).await?;
+            let job = operations::job(&view, &id).await?;
             studies::check_results(&store, &job, &who).await?;
             Ok::<_, OperationError>(export::card(&store, &job).await)
         });
@@ -93,7 +93,7 @@ pub async fn file(
     }
     let of = id.clone();
     let files = in_turn(async move {
-        let job = operations::job(&store, &of).await?;
+        let job = operations::job(&view, &of).await?;
         studies::check_results(&store, &job, &who).await?;
         Ok::<_, OperationError>(export::model(&store, &job, &who.to_string()).await)
     });
@@ -115,14 +115,14 @@ pub async fn release(
     Extension(visitor): Extension<Visitor>,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
-    let (member, _) = visitor.person()?;
+    let ((member, _), view) = (visitor.person()?, portal.view(&visitor));
     let Ok(place) = portal.releases.clone().try_acquire_owned() else {
         let text = "Others download signed releases just now, and there is room for a few: try again in a minute.";
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Not now", text));
     };
     let (here, of, who) = (portal.clone(), id.clone(), member.clone());
     let files = in_turn(async move {
-        let job = operations::job(&here.store, &of).await?;
+        let job = operations::job(&view, &of).await?;
         studies::check_results(&here.store, &job, &who).await?;
         let (key, identity) = (&here.release_key, here.identity.clone());
         Ok::<_, OperationError>(

@@ -28,17 +28,17 @@ pub async fn before_asking(
         return Ok(Markup::default());
     }
     let (approved, open) = own(portal, visitor, spec).await?;
-    let entries = catalogue::find(&portal.store, &Wanted::Words(Text::default())).await?;
+    let entries = catalogue::find(&portal.view(visitor), &Wanted::Words(Text::default())).await?;
     let asked = entries.iter().filter(|entry| entry.report.dataset.as_str() == spec.dataset);
     let strict = asked.filter(|entry| text::needs_study(entry));
     let strict = strict.map(|entry| entry.report.agency.to_string());
     let strict: Vec<String> = strict.filter(|agency| spec.agencies.contains(agency)).collect();
-    let Typed { sql, within, noise, person, .. } = typed;
+    let Typed { sql, within, noise, person, project, .. } = typed;
     let said = if let Some(study) = asking::covering(&approved, typed, &entries) {
         html! {
             p { "Your study " (link(study)) " covers this question (" (study.in_short()) "). Under it no data steward is asked again." }
             form action="/ask#costs" {
-                @for (name, value) in [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("study", &study.hash)] {
+                @for (name, value) in [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("project", project), ("study", &study.hash)] {
                     input type="hidden" name=(name) value=(value);
                 }
                 button type="submit" { "Use this study" }
@@ -97,7 +97,7 @@ async fn own(
     visitor: &Visitor,
     spec: &JobSpec,
 ) -> Result<(Vec<StudyStatus>, Vec<StudyStatus>), Problem> {
-    let mut own = studies::all(&portal.store).await?;
+    let mut own = studies::all(&portal.view(visitor)).await?;
     own.retain(|status| {
         let is_open = status.agencies.iter().any(|one| {
             use Standing::{Approved, Away, Unanswered, Waits};

@@ -6,7 +6,6 @@ use axum::extract::{Path, State};
 use axum::response::Redirect;
 use maud::{Markup, html};
 use tributary_pages::forms;
-use tributary_store::Store;
 use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 
@@ -20,6 +19,7 @@ use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::trouble::Trouble;
 use crate::portal::turns::in_turn;
 use crate::query::{Ended, Inquiry, agencies_in_words};
+use crate::view::View;
 use crate::{arrange, catalogue, operations, studies};
 
 /// An earlier question, as it can be asked once more.
@@ -32,17 +32,17 @@ struct Again {
 }
 
 impl Again {
-    async fn of(store: &Store, id: &str) -> Result<Self, Trouble> {
-        let job = operations::job(store, id).await?;
+    async fn of(view: &View, id: &str) -> Result<Self, Trouble> {
+        let job = operations::job(view, id).await?;
         let spec = answers::question(&job).map_err(Trouble::Other)?;
-        let entries = catalogue::find(store, &Wanted::Words(Text::default())).await?;
+        let entries = catalogue::find(view, &Wanted::Words(Text::default())).await?;
         let study = match &spec.study {
-            Some(hash) => Some(studies::status(store, hash).await?),
+            Some(hash) => Some(studies::status(view, hash).await?),
             None => None,
         };
         let none = || Trouble::Other(Problem::unknown("This job asks nothing."));
         let mut inquiry = Inquiry::again(&spec, &entries, study.as_ref()).ok_or_else(none)?;
-        let status = arrange::status(store, id).await?;
+        let status = arrange::status(view, id).await?;
         let ended = Ended::of(&status, true).unwrap_or_default();
         if let Some((agencies, why)) = ended.as_ref().and_then(Ended::without) {
             inquiry.leave_out(&agencies, &why);
@@ -62,10 +62,10 @@ pub async fn page(
     Path(id): Path<String>,
 ) -> Result<PageContent, Problem> {
     let (member, token) = visitor.person()?;
-    let (store, asked, who) = (portal.store.clone(), id.clone(), member.to_string());
+    let (view, asked, who) = (portal.view(&visitor), id.clone(), member.to_string());
     let prepared = in_turn(async move {
-        let Again { inquiry, is_anew, .. } = Again::of(&store, &asked).await?;
-        asking::prepare(&store, &inquiry, is_anew, &who).await
+        let Again { inquiry, is_anew, .. } = Again::of(&view, &asked).await?;
+        asking::prepare(&view, &inquiry, is_anew, &who).await
     });
     let main = match prepared.await?? {
         Prepared::Known { job, .. } => html! {
@@ -88,7 +88,7 @@ pub async fn ask(
 ) -> Result<Redirect, Problem> {
     let member = visitor.person()?.0.clone();
     let asked = in_turn(async move {
-        let Again { inquiry, is_anew, waits } = Again::of(&portal.store, &id).await?;
+        let Again { inquiry, is_anew, waits } = Again::of(&portal.view(&visitor), &id).await?;
         let job = asking::ask(&portal, &member, &inquiry, is_anew).await?;
         if waits && job != id {
             let (who, actor) = (member.to_string(), portal.actor(&member));

@@ -12,14 +12,15 @@ use tributary_pages::forms::{self, Field};
 use tributary_pages::{boxes, one_of};
 use tributary_value::calendar::utc_day;
 
-use super::Here;
 use super::fields::{checked, hint, marked};
+use super::{Here, projects};
 use crate::operations::OperationError;
 use crate::portal::draft::Draft;
 use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::studies::{self, Requested};
 use crate::unix_now;
+use crate::view::View;
 
 /// Where the form is, and where it goes.
 const HERE: &str = "/studies/new";
@@ -44,13 +45,14 @@ pub struct About {
 /// The form.
 ///
 /// # Errors
-/// None, but for a visitor who is not signed in.
+/// From the store.
 pub async fn page(
+    State(portal): Here,
     Extension(visitor): Extension<Visitor>,
     Query(about): Query<About>,
 ) -> Result<PageContent, Problem> {
     let (_, token) = visitor.person()?;
-    Ok(sheet(&Draft::about(about.dataset), &[], token))
+    sheet(&portal.view(&visitor), &Draft::about(about.dataset), &[], token).await
 }
 
 /// Sends the study to the agencies that have its dataset, or says all that is wrong with it.
@@ -64,11 +66,16 @@ pub async fn send(
 ) -> Result<PageContent, Problem> {
     let (member, token) = visitor.person()?;
     let (draft, who) = (Draft::of(typed), member.to_string());
-    let file = match draft.file(Asked { by: who.clone(), on: utc_day(unix_now()) }) {
+    let (view, asked) = (portal.view(&visitor), Asked { by: who.clone(), on: utc_day(unix_now()) });
+    let file = match draft.file(asked.clone()) {
         Ok(file) => file,
-        Err(mistakes) => return Ok(sheet(&draft, &mistakes, token)),
+        Err(mistakes) => return sheet(&view, &draft, &mistakes, token).await,
     };
-    match studies::request(&portal.store, &file, &who, &portal.actor(member)).await {
+    let requested = async {
+        let file = projects::study_in(&view, &draft.project, &file, asked).await?;
+        studies::request(&portal.store, &file, &who, &portal.actor(member)).await
+    };
+    match requested.await {
         Ok(done) => {
             portal.submitted.notify_one();
             Ok(sent(&done))
@@ -77,7 +84,7 @@ pub async fn send(
         Err(OperationError::Invalid(said)) => {
             let (field, problem) = said.split_once(": ").unwrap_or(("agencies", said.as_str()));
             let mistake = Mistake { field: field.to_owned(), problem: problem.to_owned() };
-            Ok(sheet(&draft, &[mistake], token))
+            sheet(&view, &draft, &[mistake], token).await
         }
         Err(error) => Err(error.into()),
     }
@@ -94,7 +101,15 @@ fn sent(Requested { hash, notes }: &Requested) -> PageContent {
     PageContent::new("The study is on its way", main)
 }
 
-fn sheet(draft: &Draft, mistakes: &[Mistake], token: &str) -> PageContent {
+async fn sheet(
+    view: &View,
+    draft: &Draft,
+    mistakes: &[Mistake],
+    token: &str,
+) -> Result<PageContent, Problem> {
+    let problem = mistakes.iter().find(|mistake| mistake.field == "project");
+    let problem = problem.map(|mistake| mistake.problem.trim_end_matches(" (--project)"));
+    let project = projects::field(view, &draft.project, problem).await?;
     let main = html! {
         @if !mistakes.is_empty() {
             div.problem {
@@ -106,10 +121,10 @@ fn sheet(draft: &Draft, mistakes: &[Mistake], token: &str) -> PageContent {
                 }
             }
         }
-        (forms::post(HERE, token, &fields(draft, mistakes), "Send to the agencies"))
+        (forms::post(HERE, token, &html! { (fields(draft, mistakes)) (project) }, "Send to the agencies"))
     };
     let status = if mistakes.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
-    PageContent { status, ..PageContent::new("Ask for access to a dataset", main) }
+    Ok(PageContent { status, ..PageContent::new("Ask for access to a dataset", main) })
 }
 
 fn fields(draft: &Draft, mistakes: &[Mistake]) -> Markup {

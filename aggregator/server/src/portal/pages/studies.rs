@@ -18,7 +18,7 @@ pub async fn page(
     State(portal): Here,
     Extension(visitor): Extension<Visitor>,
 ) -> Result<PageContent, Problem> {
-    let all = studies::all(&portal.store).await?.into_iter();
+    let all = studies::all(&portal.view(&visitor)).await?.into_iter();
     let (own, others): (Vec<_>, Vec<_>) = all.partition(|study| visitor.owns(&study.submitter));
     let main = html! {
         @if portal.admits(&visitor, "/studies/new") {

@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use maud::html;
 use tributary_job::JobSpec;
 use tributary_pages::{Table, Text};
-use tributary_store::{Job, Store};
+use tributary_store::Job;
 
 use super::Here;
 use super::close::may_close;
@@ -16,6 +16,7 @@ use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
 use crate::status::JobStatus;
 use crate::studies;
+use crate::view::View;
 
 /// The page.
 ///
@@ -26,10 +27,10 @@ pub async fn page(
     Extension(visitor): Extension<Visitor>,
     Path(hash): Path<String>,
 ) -> Result<PageContent, Problem> {
-    let store = portal.store.clone();
+    let view = portal.view(&visitor);
     let looked = in_turn(async move {
-        let study = studies::status(&store, &hash).await?;
-        let jobs = jobs(&store, &study.hash).await?;
+        let study = studies::status(&view, &hash).await?;
+        let jobs = jobs(&view, &study.hash).await?;
         Ok::<_, OperationError>((study, jobs))
     });
     let (study, jobs) = looked.await??;
@@ -57,14 +58,14 @@ pub async fn page(
 }
 
 /// The jobs that name a study, the newest first, and whether each asks a question.
-async fn jobs(store: &Store, hash: &str) -> Result<Vec<(JobStatus, bool)>, OperationError> {
-    let positions = QueuePositions::now(store).await?;
+async fn jobs(view: &View, hash: &str) -> Result<Vec<(JobStatus, bool)>, OperationError> {
+    let (jobs, positions) = (view.jobs_with(hash).await?, QueuePositions::now(view).await?);
     let of = |job: &Job| {
         let spec = JobSpec::from_toml(&job.specification);
         let spec = spec.ok().filter(|spec| spec.study.as_deref() == Some(hash))?;
         Some((positions.status(job), spec.query.is_some()))
     };
-    Ok(store.jobs_with(hash).await?.iter().rev().filter_map(of).collect())
+    Ok(jobs.iter().rev().filter_map(of).collect())
 }
 
 fn list(jobs: &[(JobStatus, bool)]) -> Table {

@@ -69,7 +69,8 @@ pub(super) async fn answered(store: &Store, aggregator: &Identity) -> String {
 /// The same for this question.
 pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str) -> String {
     let question = Question::parse(sql).unwrap();
-    let entries = crate::catalogue::find(store, &Wanted::Words(Text::default())).await.unwrap();
+    let entries =
+        crate::catalogue::find(&View::whole(store), &Wanted::Words(Text::default())).await.unwrap();
     let inquiry = Inquiry::new(&question, &entries, None, Noise::Multiplier(20.0)).unwrap();
     let spec = inquiry.job(&inquiry.there()).unwrap();
     let id = format!("{}-1f2e3d4c", spec.name);

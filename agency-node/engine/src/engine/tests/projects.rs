@@ -1,0 +1,171 @@
+//! Projects at a node: nothing of one runs before the agency has joined, after it has left, or beyond its bounds.
+
+use tributary_job::catalogue::Study;
+use tributary_wire::session::{JobAnswer, RefusalCode, StudyAnswer};
+
+use super::consent::{Scene, charges, code, up_to_the_charge};
+use super::studies::{answer, approve, end, name_in_job, offer, revoke};
+use crate::book::{Book, project_key};
+use crate::consent::ANY_VERSION;
+use crate::engine::{Engine, job_cost};
+use crate::fixtures::now;
+use crate::fixtures::questions::{SHOWN, ask, card};
+use crate::fixtures::studies::{canonical, study};
+
+fn of_cardio(title: &str) -> Study {
+    Study { project: Some("cardio".into()), ..study(title) }
+}
+
+fn charter() -> Study {
+    Study { charter: true, ..of_cardio("Hearts") }
+}
+
+/// Everybody hears of a charter, and the job of the scene names its project. Its hash.
+fn in_project(scene: &mut Scene, charter: &Study) -> String {
+    let hash = name_in_job(scene, charter);
+    let project = Some("cardio".to_owned());
+    scene.federation.change(|m| (m.version, m.spec.study, m.spec.project) = (12, None, project));
+    hash
+}
+
+/// The same where the first agency has joined, and a data steward has approved that very job.
+fn joined(scene: &mut Scene, charter: &Study) -> String {
+    let hash = in_project(scene, charter);
+    approve(scene, &hash, ANY_VERSION);
+    scene.approve("2026-01-31T00:00:00Z");
+    hash
+}
+
+#[test]
+fn a_job_needs_the_project_and_its_own_approval() {
+    let mut scene = Scene::new();
+    let hash = in_project(&mut scene, &charter());
+    scene.approve("2026-01-31T00:00:00Z");
+    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved, "the agency has not joined");
+    approve(&mut scene, &hash, ANY_VERSION);
+    assert_eq!(scene.answer(), JobAnswer::Accepted);
+
+    let mut scene = Scene::new();
+    let hash = in_project(&mut scene, &charter());
+    approve(&mut scene, &hash, ANY_VERSION);
+    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved, "joining approves no job");
+    scene.federation.change(|m| m.spec.study = Some(hash));
+    assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy, "a charter is no study");
+}
+
+#[test]
+fn what_a_project_does_not_cover_is_refused_whoever_approves_it() {
+    let agencies = ["a", "b", "c"].map(str::to_owned).into();
+    for other in [
+        Study { project: Some("other".into()), ..charter() },
+        Study { agencies, ..charter() },
+        Study { epsilon: 1e-6, ..charter() },
+    ] {
+        let mut scene = Scene::new();
+        joined(&mut scene, &other);
+        assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject, "{other:?}");
+    }
+    let short = Study { until: "2026-01-02".into(), ..charter() };
+    for (day, is_over) in [("2026-01-02T23:59:59Z", false), ("2026-01-03T00:00:00Z", true)] {
+        let mut scene = Scene::new();
+        joined(&mut scene, &short);
+        scene.federation.time.0 = day.into();
+        match is_over {
+            true => assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject),
+            false => assert_eq!(scene.answer(), JobAnswer::Accepted),
+        }
+    }
+    let mut scene = Scene::new();
+    joined(&mut scene, &charter());
+    end(&mut scene, &charter());
+    assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject, "it is closed");
+}
+
+#[test]
+fn an_agency_that_leaves_is_not_charged_again_and_answers_no_question() {
+    let mut scene = Scene::new();
+    let hash = joined(&mut scene, &charter());
+    scene.everybody_accepts();
+    assert_eq!(up_to_the_charge(&mut scene, |scene| revoke(scene, &hash)), 0, "it uploaded");
+    assert!(charges(&scene) == 0 && scene.federation.engines[0].job().is_none());
+    scene.federation.change(|m| {
+        ask(m);
+        (m.version, m.spec.project) = (12, Some("cardio".into()));
+    });
+    assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject);
+}
+
+#[test]
+fn jobs_of_all_studies_take_no_more_than_their_project_may() {
+    let mut scene = Scene::new();
+    in_project(&mut scene, &charter());
+    let cost = job_cost(&scene.federation.job).unwrap().unwrap();
+    let identity = scene.federation.setup(0).identity;
+    let with = |jobs: usize| {
+        let mut entries = scene.federation.book(0);
+        let mut book = Book::replay(&entries).unwrap();
+        for job in (0..jobs).map(|job| job.to_string()) {
+            let under = (job.as_str(), Some(job.as_str()), Some("cardio"));
+            entries.extend(book.reserve_for("d", under, &cost, &now().0, &identity).unwrap());
+        }
+        // As after a restart.
+        Book::replay(&entries).unwrap()
+    };
+    let taken = |jobs| with(jobs).committed_by_study("d", &project_key("cardio")).unwrap();
+    let epsilon = f64::midpoint(taken(2), taken(3));
+    for (before, accepted) in [(1, true), (2, false)] {
+        let mut scene = Scene::new();
+        let mut setup = scene.federation.setup(0);
+        setup.policy = scene.policy();
+        scene.federation.engines[0] = Engine::new(setup, with(before));
+        joined(&mut scene, &Study { epsilon, ..charter() });
+        match accepted {
+            true => assert_eq!(scene.answer(), JobAnswer::Accepted),
+            false => assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject),
+        }
+        let book = scene.federation.engines[0].book();
+        assert_eq!(book.committed_by_study("d", &project_key("cardio")), Some(taken(2)));
+    }
+}
+
+#[test]
+fn a_study_stands_no_better_than_its_project_and_covers_no_job_outside() {
+    let (mut scene, own) = (Scene::new(), of_cardio("Delays"));
+    let hash = name_in_job(&mut scene, &own);
+    approve(&mut scene, &hash, "v1");
+    assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Waits, "no such project is known");
+    let (project, _) = canonical(&charter());
+    scene.consent.studies.insert(project.clone(), charter());
+    scene.tell();
+    assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Waits);
+    approve(&mut scene, &project, ANY_VERSION);
+    assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Approved);
+    assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy, "the job names no project");
+    scene.federation.change(|m| (m.version, m.spec.project) = (12, Some("cardio".into())));
+    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    revoke(&mut scene, &project);
+    assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Refused);
+}
+
+#[test]
+fn a_policy_demands_a_project_that_a_steward_has_joined() {
+    let demanding = |demands| {
+        let mut scene = Scene::with(|policy| {
+            (policy.approval.required, policy.approval.project_required) = (false, demands);
+        });
+        scene.federation.engines[0].set_cards(card(SHOWN));
+        scene
+    };
+    let mut scene = demanding(true);
+    let JobAnswer::Refused { code: said, text } = scene.answer() else { panic!("accepted") };
+    assert_eq!((said, text.as_str()), (RefusalCode::PolicyOperation, RefusalCode::NEEDS_PROJECT));
+    assert_eq!(answer(&offer(&mut scene, &study("Delays"))).0, StudyAnswer::Refused);
+    let hash = in_project(&mut scene, &charter());
+    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
+    approve(&mut scene, &hash, ANY_VERSION);
+    assert_eq!(scene.answer(), JobAnswer::Accepted, "nobody is asked about the job");
+
+    let mut scene = demanding(false);
+    in_project(&mut scene, &charter());
+    assert_eq!(scene.answer(), JobAnswer::Accepted, "a policy that asks nobody joins");
+}

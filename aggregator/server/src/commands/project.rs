@@ -1,0 +1,163 @@
+//! `aggregator project`: makes projects, changes their members, closes them, and shows which agencies have joined.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, anyhow};
+use clap::Subcommand;
+use tributary_job::catalogue::Asked;
+use tributary_pages::in_lines;
+use tributary_value::calendar::utc_day;
+use tributary_wire::Text;
+use tributary_wire::control::ProjectChange;
+
+use super::target::TargetArgs;
+use crate::operations::LOCAL;
+use crate::projects::{self, file::Project};
+use crate::studies::usual_end;
+use crate::unix_now;
+
+/// What `--new` prints.
+const EXAMPLE: &str = include_str!("../../../../deploy/config/project.toml");
+
+/// The last day in it, in whose place comes one that is half a year away.
+const EXAMPLE_DAY: &str = "2027-06-30";
+
+/// Make projects and follow them.
+#[derive(Debug, Subcommand)]
+pub enum ProjectCommand {
+    /// Make a project, and ask its agencies to join. For operators.
+    Create {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// The project, TOML; `--new` prints one to fill in.
+        #[arg(value_name = "PROJECT.toml", required_unless_present = "new")]
+        file: Option<PathBuf>,
+        /// Print a file to fill in. Nothing is sent.
+        #[arg(long, conflicts_with = "file")]
+        new: bool,
+    },
+    /// List your projects, a line each; operators and auditors see all.
+    List {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// As JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Show a project, its members, and what each agency says to it.
+    Show {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Its name.
+        project: String,
+        /// As JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Add members, who see all that the project has done so far. For operators.
+    Add(Members),
+    /// Remove members, who see nothing of the project from then on. Their jobs go on. For operators.
+    Remove(Members),
+    /// Close a project for good: its jobs and studies end. Members still see what it has found. For operators.
+    Close {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Its name.
+        project: String,
+    },
+}
+
+/// Members of a project.
+#[derive(Debug, clap::Args)]
+pub struct Members {
+    #[command(flatten)]
+    target: TargetArgs,
+    /// The project's name.
+    project: String,
+    /// People, as in researcher/ada, and groups of the organisation's sign-in, as in group:cardiology.
+    #[arg(required = true, value_name = "MEMBER")]
+    members: Vec<String>,
+}
+
+impl ProjectCommand {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        match self {
+            Self::Create { file: None, .. } => print!("{}", example()),
+            Self::Create { target, file: Some(file), .. } => {
+                let text = tributary_files::read_text(&file).context("reading the project")?;
+                // All mistakes are named here: what comes back from elsewhere has room for one line.
+                let asked = Asked { by: LOCAL.to_owned(), on: utc_day(unix_now()) };
+                let project = Project::from_toml(&text, &asked).map_err(|problem| {
+                    let file = file.display();
+                    anyhow!("{file}: {problem}\n`aggregator project create --new` prints a project to fill in")
+                })?;
+                change(&target, ProjectChange::Create(text)).await?;
+                let name = project.name;
+                println!(
+                    "project {name} is made; `aggregator project show {name}` says who has joined"
+                );
+            }
+            Self::List { target, json } => {
+                let all = target.open().await?.projects().await?;
+                if json {
+                    println!("{}", serde_json::to_string_pretty(&all)?);
+                } else if all.is_empty() {
+                    eprintln!("no project: an operator makes one, and adds its members");
+                } else {
+                    all.iter().for_each(|project| println!("{}", project.to_line()));
+                }
+            }
+            Self::Show { target, project, json } => {
+                let all = target.open().await?.projects().await?;
+                let status = projects::named(&all, &project)?;
+                if json {
+                    println!("{}", serde_json::to_string(status)?);
+                } else {
+                    print!("{}", in_lines(&status.sections()));
+                }
+            }
+            Self::Add(members) => members.change(true).await?,
+            Self::Remove(members) => members.change(false).await?,
+            Self::Close { target, project } => {
+                change(&target, ProjectChange::Close(Text::clipped(&project))).await?;
+                println!("project {project} is closed");
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Members {
+    async fn change(self, adds: bool) -> anyhow::Result<()> {
+        let named: Vec<Text> = self.members.iter().map(Text::clipped).collect();
+        let (add, remove) = if adds { (named, Vec::new()) } else { (Vec::new(), named) };
+        let project = Text::clipped(&self.project);
+        change(&self.target, ProjectChange::Members { project, add, remove }).await?;
+        let word = if adds { "added to" } else { "removed from" };
+        println!("{word} project {}: {}", self.project, self.members.join(", "));
+        Ok(())
+    }
+}
+
+async fn change(target: &TargetArgs, change: ProjectChange) -> anyhow::Result<()> {
+    let notes = target.open().await?.change_project(change).await?;
+    notes.iter().for_each(|note| eprintln!("{note}"));
+    Ok(())
+}
+
+fn example() -> String {
+    EXAMPLE.replace(EXAMPLE_DAY, &usual_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_to_fill_in_is_a_project_that_is_not_over() {
+        let asked = Asked { by: LOCAL.to_owned(), on: utc_day(unix_now()) };
+        let whole = example().replace("# agencies =", "agencies =").replace("# hide", "hide");
+        let project = Project::from_toml(&whole, &asked).unwrap();
+        assert!(EXAMPLE.contains(EXAMPLE_DAY) && project.until > asked.on && project.hide_datasets);
+    }
+}

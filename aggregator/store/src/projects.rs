@@ -1,0 +1,119 @@
+//! Projects, who is in them, and which jobs are theirs.
+//!
+//! Must not know: what a project says, and who may see what.
+
+use std::collections::{BTreeMap, HashMap};
+
+use crate::Store;
+use crate::model::StoreError;
+use crate::sql::{Transaction, query, query_as, query_scalar};
+
+const ADD: &str =
+    "INSERT INTO project_member (project, member) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+
+/// A project.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredProject {
+    /// Its name.
+    pub name: String,
+    /// The text, which never changes.
+    pub text: String,
+    /// People and groups, in order.
+    pub members: Vec<String>,
+    /// When it was closed, Unix seconds, if it was.
+    pub closed_at: Option<i64>,
+}
+
+impl Store {
+    /// Keeps a project with its first members; false, and nothing is changed, if the name is taken.
+    pub async fn put_project(
+        &self,
+        name: &str,
+        text: &str,
+        members: &[String],
+    ) -> Result<bool, StoreError> {
+        let mut tx = self.pool.begin().await?;
+        let insert = "INSERT INTO project (name, text) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+        let is_new =
+            query(insert).bind(name).bind(text).execute(&mut tx).await?.rows_affected() > 0;
+        for member in members.iter().filter(|_| is_new) {
+            query(ADD).bind(name).bind(member).execute(&mut tx).await?;
+        }
+        tx.commit().await?;
+        Ok(is_new)
+    }
+
+    /// Lets these members in, and those out.
+    pub async fn change_members(
+        &self,
+        project: &str,
+        add: &[String],
+        remove: &[String],
+    ) -> Result<(), StoreError> {
+        let mut tx = self.pool.begin().await?;
+        let delete = "DELETE FROM project_member WHERE project = $1 AND member = $2";
+        for (statement, members) in [(ADD, add), (delete, remove)] {
+            for member in members {
+                query(statement).bind(project).bind(member).execute(&mut tx).await?;
+            }
+        }
+        tx.commit().await?;
+        Ok(())
+    }
+
+    /// Closes a project; false if there is none, or if it is closed.
+    pub async fn close_project(&self, name: &str, at: i64) -> Result<bool, StoreError> {
+        let update = "UPDATE project SET closed_at = $1 WHERE name = $2 AND closed_at IS NULL";
+        Ok(query(update).bind(at).bind(name).execute(&self.pool).await?.rows_affected() > 0)
+    }
+
+    /// All projects, by name.
+    pub async fn projects(&self) -> Result<Vec<StoredProject>, StoreError> {
+        let select = "SELECT name, text, closed_at FROM project";
+        let rows: Vec<(String, String, Option<i64>)> =
+            query_as(select).fetch_all(&self.pool).await?;
+        if rows.is_empty() {
+            return Ok(Vec::new());
+        }
+        let project = |(name, text, closed_at): (String, String, Option<i64>)| {
+            (name.clone(), StoredProject { name, text, members: Vec::new(), closed_at })
+        };
+        let mut all: BTreeMap<String, StoredProject> = rows.into_iter().map(project).collect();
+        let select = "SELECT project, member FROM project_member";
+        let mut members: Vec<(String, String)> = query_as(select).fetch_all(&self.pool).await?;
+        members.sort();
+        for (project, member) in members {
+            if let Some(project) = all.get_mut(&project) {
+                project.members.push(member);
+            }
+        }
+        Ok(all.into_values().collect())
+    }
+
+    /// Says whose a job is, before it is submitted.
+    pub async fn put_in_project(&self, job: &str, project: &str) -> Result<(), StoreError> {
+        let insert = "INSERT INTO project_job (job, project) VALUES ($1, $2)";
+        query(insert).bind(job).bind(project).execute(&self.pool).await?;
+        Ok(())
+    }
+
+    /// The project of a job, if it has one.
+    pub async fn project_of(&self, job: &str) -> Result<Option<String>, StoreError> {
+        let select = query_scalar("SELECT project FROM project_job WHERE job = $1").bind(job);
+        let project: Option<String> = select.fetch_optional(&self.pool).await?;
+        Ok(project)
+    }
+
+    /// The same of all jobs that have one.
+    pub async fn project_jobs(&self) -> Result<HashMap<String, String>, StoreError> {
+        let select = query_as("SELECT job, project FROM project_job");
+        let rows: Vec<(String, String)> = select.fetch_all(&self.pool).await?;
+        Ok(rows.into_iter().collect())
+    }
+}
+
+/// Takes a member out of all projects: whoever gets the name later is in none.
+pub(crate) async fn leave_all(tx: &mut Transaction, member: &str) -> Result<(), StoreError> {
+    query("DELETE FROM project_member WHERE member = $1").bind(member).execute(tx).await?;
+    Ok(())
+}
