@@ -17,6 +17,7 @@ import subprocess
 import tarfile
 import tempfile
 import time
+from xml.etree import ElementTree
 
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Locator, Page, Route, sync_playwright
@@ -39,6 +40,26 @@ SECTIONS = {
 FOR_SOME = ["/ask", "/studies/new", "/models/{job}/model-card.json", "/models/{job}/release.tar"]
 EVERYWHERE = ["/catalogue", "/catalogue/b6/flights", "/studies", "/jobs", "/jobs/{job}", "/models/{job}"]
 
+# Questions beyond the first, each with what its chart has: bars or lines, and words in it.
+DRAWN = {
+    "SELECT origin, month, AVG(late) FROM flights GROUP BY origin, month": ("path.line.c2", "JFK"),
+    f'SELECT origin, late, AVG(humid) - 60 AS "{SCRIPT} {"W" * 60}" FROM flights GROUP BY 1, 2': ("rect.bar.c1", "-"),
+    "SELECT month, hour, COUNT(*) AS n FROM flights GROUP BY 1, 2 ORDER BY n DESC": ("rect.bar", "The first 40 of"),
+}
+
+# Texts of the charts in sight that are too small to read, leave their drawing or lie on each other.
+CHART_PROBLEMS = """() => [...document.querySelectorAll('.fit svg, svg:root')].flatMap(svg => {
+    const frame = svg.getBoundingClientRect(), found = [];
+    const texts = [...svg.querySelectorAll('text')].map(text => [text.textContent, text.getBoundingClientRect()]);
+    texts.filter(() => frame.width).forEach(([words, a], i) => {
+        if (a.height < 11) found.push(`too small: ${words}`);
+        if (a.left < frame.left - 2 || a.right > frame.right + 2) found.push(`outside its chart: ${words}`);
+        const over = ([, b]) => a.left < b.right && b.left < a.right && a.top + 2 < b.bottom && b.top + 2 < a.bottom;
+        if (texts.slice(0, i).some(over)) found.push(`on another text: ${words}`);
+    });
+    return found;
+})"""
+
 
 class Inspector:
     """Looks at pages in a window of its own, which has scripts: axe is one."""
@@ -49,19 +70,30 @@ class Inspector:
         self.page.route("**/*", self.answer)
         self.html = ""
         self.axe = Axe()
-        self.seen: set[tuple[str, str]] = set()
+        self.seen: set[tuple[str, ...]] = set()
         self.wrong: list[str] = []
         # It has to see what is wrong with this page, which comes from here and asks nobody for anything.
-        found = " ".join(self.problems(site + "/bad", "<title>Bad</title><script></script><input><pre>" + "a" * 99))
-        assert all(word in found for word in ["script", "label", "pixels wide"]), found
+        chart = "<div class=fit><svg><text x=-9 y=20>a</text><text x=-9 y=20>b</text></svg></div>"
+        bad = f"<title>Bad</title><script></script><input>{chart}<pre>" + "a" * 99
+        found = " ".join(self.problems(site + "/bad", bad))
+        assert all(word in found for word in ["script", "label", "pixels wide", "outside", "on another"]), found
 
     def look(self, page: Page) -> None:
         """Notes what is wrong with a page that was not seen before."""
         address, title = page.url.split("?")[0], page.title()
-        if (address, title) in self.seen:
+        # One with other parts is another page: a question before and after its answer, an overview for each role.
+        kind = (address, title, *page.locator("h2").all_inner_texts())
+        if kind in self.seen:
             return
-        self.seen.add((address, title))
+        self.seen.add(kind)
         self.wrong += [f"{title}, {address}: {problem}" for problem in self.problems(page.url, page.content())]
+
+    def look_at_picture(self, file: pathlib.Path) -> None:
+        """Notes what is wrong with a chart that is opened as a file."""
+        page = self.page.context.new_page()
+        page.goto(file.as_uri())
+        self.wrong += [f"{file.name}: {problem}" for problem in page.evaluate(CHART_PROBLEMS)]
+        page.close()
 
     def answer(self, route: Route) -> None:
         """Gives this window the page as the other one has it. Only the style comes from the site."""
@@ -83,7 +115,9 @@ class Inspector:
             response = self.axe.run(self.page, options={"resultTypes": ["violations"], **rules}).response
             for rule in response["violations"]:
                 found += [f"{rule['id']} in the {scheme}: {node['html'][:120]}" for node in rule["nodes"]]
+        found += self.page.evaluate(CHART_PROBLEMS)
         self.page.set_viewport_size(NARROW)
+        found += [f"in a narrow window {problem}" for problem in self.page.evaluate(CHART_PROBLEMS)]
         width = self.page.evaluate("document.documentElement.scrollWidth")
         if width > NARROW["width"]:
             found.append(f"it is {width} pixels wide in a window of {NARROW['width']}")
@@ -187,10 +221,13 @@ class Walk:
 
     def finds_data(self) -> None:
         """A researcher searches, reads a card and asks for access; what they type stays text."""
+        self.ada.waits_for("Waits for b6;")
+        self.ada.reads("1\nstudy of yours waiting", "Latest results of yours")
+        self.picture("portal-overview", self.ada, self.ada.part("Latest results of yours"))
         self.ada.follow("Catalogue")
         self.ada.fill({"Look for": "weather"})
         self.ada.press("Search")
-        self.ada.reads("Flights of UA from New York, 2013", "no commercial use")
+        self.ada.reads("5 agencies, ", "Flights of UA from New York, 2013", "no commercial use")
         self.picture("portal-catalogue", self.ada)
         self.ada.follow("b6/flights")
         self.ada.reads("GRU NCU", "Whether it arrived more than 15 minutes late", "waits for a data steward")
@@ -207,6 +244,8 @@ class Walk:
 
     def decides(self) -> None:
         """A data steward reads the request, approves both studies and changes a card."""
+        attention = self.steward.part("What needs attention").inner_text()
+        assert "Delays by hour of day" in attention and "Nothing" not in attention, attention
         for title in ["Weather and delays", "Delays by hour of day"]:
             self.steward.follow("Requests")
             self.steward.waits_for(title)
@@ -250,13 +289,36 @@ class Walk:
         self.ada.press("Ask 5 agencies")
         self.ada.waits_for("95 % interval of AVG(late)", reload=False)
         self.ada.reads("5 agencies, on ")
+        assert self.ada.page.get_by_role("img", name="AVG(late) by hour").locator("path.band").count() > 0
+        self.picture("portal-answer", self.ada, self.ada.page.locator(".fit.wide").first)
         with tempfile.TemporaryDirectory() as folder:
             lines = self.ada.download("CSV", pathlib.Path(folder)).read_text().splitlines()
+            rows = json.loads(self.ada.download("JSON", pathlib.Path(folder)).read_text())
+        assert len(rows) == len(lines) - 1, rows
         assert lines[0].startswith("hour,") and any(line.startswith("17,") for line in lines), lines
         self.ada.press("Ask again, at the full cost")
         self.ada.follow("Back to the question")
         self.ada.follow("Its job")
         self.ada.reads("What it asks")
+
+    def draws(self) -> None:
+        """Charts of two groupings, of figures below zero under a hostile name and of many groups; each as a file."""
+        for sql, (shape, words) in DRAWN.items():
+            self.ada.follow("Ask")
+            self.ada.fill({"Question": sql})
+            self.ada.page.get_by_label("None", exact=True).check()
+            self.ada.press("See what it costs")
+            self.ada.reads("covers this question")
+            self.ada.press("Use this study")
+            self.ada.press("Ask 5 agencies")
+            self.ada.waits_for("Download:", reload=False)
+            chart = self.ada.page.get_by_role("img")
+            assert chart.locator(shape).count() > 0 and chart.locator("text", has_text=words).count() > 0, sql
+            link = self.ada.page.get_by_role("link", name="Picture of").inner_text()
+            with tempfile.TemporaryDirectory() as folder:
+                picture = self.ada.download(link, pathlib.Path(folder))
+                assert not list(ElementTree.parse(picture).iterfind(".//{*}script")), sql
+                self.inspector.look_at_picture(picture)
 
     def reads_a_model(self) -> None:
         """A model with where it comes from, and its release, which whoever gets it can verify."""
@@ -276,15 +338,20 @@ class Walk:
     def watches_a_job(self) -> None:
         """A long job as it runs, and its end by a button."""
         text = SHORT_JOB.read_text().replace('name = "delays"', 'name = "long"')
+        # A data steward would have to read what its card says.
+        text = re.sub(r"^\[card\]\n(.+\n)+", "", text, flags=re.M)
         text = text.replace("rounds = 20\n", "rounds = 900\n").replace("every = 5\n", "every = 900\n")
         with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
             file.write(text)
             file.flush()
             job = self.aggregator("job", "submit", file.name)
         operator = self.enter("operator/bob")
-        operator.follow("Jobs")
-        operator.follow(job)
         operator.waits_for("training, round")
+        operator.reads("5 of 5\nagencies connected")
+        operator.follow("Jobs")
+        operator.page.get_by_role("row").filter(has_text=job).get_by_role("link").click()
+        operator.waits_for("at the pace of the last ones")
+        assert 0 <= float(operator.page.get_by_role("progressbar").get_attribute("value") or 0) < 1
         operator.reads("This page is read again every 10 seconds", "of every agency's budget")
         operator.follow("Its model")
         operator.reads("This model does not leave the aggregator")
@@ -316,7 +383,7 @@ class Walk:
         self.ada.reads("These pages are for people with a role")
 
         link = self.aggregator("role", "link", "auditor/eve")
-        for words in ["What you can do here", "This link was used before"]:
+        for words in ["What runs and waits", "This link was used before"]:
             Person(self.browser, self.inspector, link, "Sign in").reads(words)
         for site in [self.ada.site, self.steward.site]:
             stranger = self.browser.new_context(java_script_enabled=False).new_page()
@@ -335,7 +402,8 @@ def main() -> None:
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=options.browser, args=arguments)
         walk = Walk(browser, json.loads(options.federation.read_text()), options.pictures)
-        for step in [walk.finds_data, walk.decides, walk.asks, walk.reads_a_model, walk.watches_a_job, walk.keeps_out]:
+        steps = [walk.finds_data, walk.decides, walk.asks, walk.draws, walk.reads_a_model, walk.watches_a_job]
+        for step in [*steps, walk.keeps_out]:
             start = time.monotonic()
             step()
             print(f"{step.__name__}: {time.monotonic() - start:.1f} s", flush=True)

@@ -172,11 +172,13 @@ impl Svg {
     /// The drawing as a file of its own, with its style sheet.
     pub fn standalone(self, title: &str, description: &str, style: &str) -> String {
         let corner = 0.0 - self.margin;
+        let (width, height) = (self.width + 2.0 * self.margin, self.height + 2.0 * self.margin);
+        // A sheet has a size: else browsers shrink a long one until it fits their window.
+        let size = (self.margin > 0.0).then(|| format!(r#" width="{width}" height="{height}""#));
+        let size = size.unwrap_or_default();
         format!(
-            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="{corner} {corner} {} {}" role="img"><title>{}</title><desc>{}</desc><style>{style}</style>{}</svg>
+            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="{corner} {corner} {width} {height}"{size} role="img"><title>{}</title><desc>{}</desc><style>{style}</style>{}</svg>
 "#,
-            self.width + 2.0 * self.margin,
-            self.height + 2.0 * self.margin,
             escape(title),
             escape(description),
             self.body.replace("><", ">\n<")

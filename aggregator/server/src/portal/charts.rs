@@ -7,6 +7,7 @@ use tributary_job::query::{Answer, AnswerValue, Figure, Formula, Key, Label, Que
 use tributary_pages::chart::{Chart, Mark, Place};
 use tributary_sql::show;
 use tributary_value::calendar::Moment;
+use tributary_value::terminal::printable;
 
 /// Fewest groups along an axis that make a line.
 const FEWEST: usize = 4;
@@ -27,8 +28,7 @@ pub fn of(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let groupings = groupings(query);
     let axis = axis(query, answer, &groupings);
     let groups = groups(answer, &groupings, axis.as_ref());
-    let names: Vec<&str> = groupings.iter().map(|grouping| grouping.name).collect();
-    let by = if names.is_empty() { String::new() } else { format!(" by {}", names.join(" and ")) };
+    let by = by(&groupings);
     let figures = |at: usize| answer.rows.iter().filter_map(move |row| figure(row, at));
     // What has no interval beside figures that have some follows from the names of groups.
     let has_interval = |at: usize| figures(at).any(|figure| figure.within.is_some());
@@ -41,6 +41,21 @@ pub fn of(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let columns = answer.columns.iter().enumerate();
     let charts = columns.filter(|(at, _)| !is_noisy || has_interval(*at)).map(chart);
     charts.filter(|(_, chart)| !chart.is_empty()).collect()
+}
+
+/// What a question asks in a few words, by the names of its columns: `n, AVG(late) by port`.
+pub fn title(query: &QuerySpec) -> String {
+    let figures =
+        query.answer.columns.iter().filter(|one| !matches!(one.formula, Formula::Group(_)));
+    let figures: Vec<&str> = figures.map(|output| output.name.as_str()).collect();
+    let figures = if figures.is_empty() { "Groups".to_owned() } else { figures.join(", ") };
+    let some = if query.filter.is_some() { ", of some rows" } else { "" };
+    printable(&format!("{figures}{}{some}", by(&groupings(query))))
+}
+
+fn by(groupings: &[Grouping<'_>]) -> String {
+    let names: Vec<&str> = groupings.iter().map(|grouping| grouping.name).collect();
+    if names.is_empty() { String::new() } else { format!(" by {}", names.join(" and ")) }
 }
 
 fn mark(group: &Mark, figure: Figure) -> Mark {
@@ -64,6 +79,13 @@ fn words(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
         Some(AnswerValue::Group(label)) => show::label_in_words(label),
         _ => String::new(),
     }
+}
+
+/// The same among those of other groupings, where a number alone says nothing.
+fn named(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
+    let words = words(row, grouping);
+    let is_bare = words.parse::<f64>().is_ok() || ["true", "false", "(missing)"].contains(&&*words);
+    if is_bare { format!("{} {words}", grouping.name) } else { words }
 }
 
 /// Each key that the answer shows, once.
@@ -135,10 +157,11 @@ fn groups(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) 
         return (1..=answer.rows.len()).map(mark).collect();
     };
     let mark = |row: &Vec<AnswerValue>| {
-        let group = words(row, first);
+        let is_alone = axis.is_some() || groupings.len() == 1;
+        let group = if is_alone { words(row, first) } else { named(row, first) };
         let is_others = row.get(first.at) == Some(&AnswerValue::Group(Label::Others));
         let rest = groupings.iter().filter(|grouping| grouping.at != first.at && !is_others);
-        let series = rest.map(|grouping| words(row, grouping)).collect::<Vec<_>>().join(", ");
+        let series = rest.map(|grouping| named(row, grouping)).collect::<Vec<_>>().join(", ");
         let place = axis.and_then(|(_, places)| places.get(&group).copied());
         Mark { group, series, place, ..Mark::default() }
     };

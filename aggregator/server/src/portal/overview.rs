@@ -9,6 +9,7 @@ use tributary_transport::{Member, Role};
 use tributary_wire::Text;
 use tributary_wire::control::{AgencyReport, Wanted};
 
+use super::charts;
 use super::gate::Visitor;
 use crate::catalogue::{self, Entry};
 use crate::job_list::{self, Found, JobFilter};
@@ -31,8 +32,8 @@ pub struct Overview {
     pub waiting: Found,
     /// Jobs of others that run or wait, where they are not among those.
     pub others: usize,
-    /// The newest jobs that are over, and whether each has asked a question.
-    pub over: Vec<(JobStatus, bool)>,
+    /// The newest jobs that are over, each with its question in short if it has asked one.
+    pub over: Vec<(JobStatus, Option<String>)>,
     /// Studies, the newest first.
     pub studies: Vec<StudyStatus>,
     /// Datasets on offer.
@@ -70,7 +71,7 @@ impl Overview {
         for status in ended.into_iter().take(SHOWN) {
             let job = operations::job(view, &status.id).await?;
             let spec = JobSpec::from_toml(&job.specification);
-            over.push((status, spec.is_ok_and(|spec| spec.query.is_some())));
+            over.push((status, spec.ok().and_then(|spec| spec.query).as_ref().map(charts::title)));
         }
         let mut studies = studies::all(view).await?;
         studies.retain(|study| is_meant(&study.submitter));

@@ -27,4 +27,4 @@ pub use inquiry::{
 pub use refusals::{OUTSIDE_PROJECT, Refused};
 pub use remembered::{Remembered, is_of, remembered};
 pub use units::mixed_units;
-pub use waiting::{Missing, Words};
+pub use waiting::{Missing, Words, not_yet};

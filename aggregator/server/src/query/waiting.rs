@@ -76,10 +76,15 @@ impl Words {
     }
 }
 
-/// Agencies that wait for a person or for the hour.
-fn people(status: &JobStatus) -> Vec<String> {
+/// Agencies that take no part yet, each with the code of its reason.
+pub fn not_yet(status: &JobStatus) -> Vec<(&str, &str)> {
     let Some((_, waits)) = status.step.split_once(NOT_YET) else { return Vec::new() };
     let each = waits.trim_end_matches(')').split("), ").filter_map(|one| one.split_once(" ("));
+    each.collect()
+}
+
+/// Agencies that wait for a person or for the hour.
+fn people(status: &JobStatus) -> Vec<String> {
     let words = |(agency, why): (&str, &str)| match why.split(':').next() {
         Some("not-approved") => {
             format!("{agency} waits for a person: a data steward there decides about the question")
@@ -87,7 +92,7 @@ fn people(status: &JobStatus) -> Vec<String> {
         Some("outside-hours") => format!("{agency} answers at certain hours only ({why})"),
         _ => format!("{agency} waits: {why}"),
     };
-    each.map(words).collect()
+    not_yet(status).into_iter().map(words).collect()
 }
 
 /// What else keeps it.

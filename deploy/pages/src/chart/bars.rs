@@ -33,7 +33,7 @@ pub(super) fn draw(canvas: &mut Canvas, all: &[Mark]) {
     };
     let (low, high) = range(marks.iter()).unwrap_or_default();
     let x = Scale::new((low.min(0.0), high.max(0.0)), (left, right));
-    let ticks = ticks(&x, if is_beside { 6 } else { 3 });
+    let ticks = ticks(&x, if is_beside { 6 } else { 5 });
 
     let mut heading = None;
     for mark in marks {

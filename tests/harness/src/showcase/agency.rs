@@ -13,7 +13,8 @@ const CARD: &str = include_str!("../../../../deploy/demo/portal/card.toml");
 const NOT_COMMERCIAL: &str = "b6";
 
 /// What becomes of the example policy. Small jobs and questions pass by themselves, also where a card has terms, since
-/// whoever clicks through has not asked for access yet. Studies wait for the data steward.
+/// whoever clicks through has not asked for access yet. Studies, and jobs that name agencies, wait for the data
+/// steward.
 const POLICY: [(&str, &str); 4] = [
     ("min_survivors = 5", "min_survivors = 4"),
     (

@@ -68,6 +68,12 @@ impl Showcase {
         // Answered before the job runs, it waits for none of its rounds.
         ada.call(&["query", QUESTION])?;
         let job = ada.made(&["job", "submit", &written(&root, "job.toml", JOB)?])?;
+        // Its model's documents name the agencies, which no policy lets pass by itself.
+        let hash = wait_for_hash(&federation, &job)?;
+        for node in &federation.nodes {
+            wait_for_request(node, &hash)?;
+            node.approve(&hash)?;
+        }
         let study = written(&root, "study.toml", &until_next_year(STUDY))?;
         let study = ada.made(&["access", "request", &study])?;
         for node in federation.nodes.iter().filter(|node| node.agency() != UNDECIDED) {
@@ -130,10 +136,24 @@ fn wait_for_cards(federation: &mut Federation) -> Result<()> {
     }
 }
 
-fn wait_for_request(node: &Node, study: &str) -> Result<()> {
+/// The hash by which agencies know a job, once it is offered to them.
+fn wait_for_hash(federation: &Federation, job: &str) -> Result<String> {
     let start = Instant::now();
-    while !node.call(&["requests", "list", "--json"])?.contains(study) {
-        ensure!(start.elapsed() < SOON, "{} has not heard of the study {study}", node.agency());
+    loop {
+        if let Some(hash) = federation.aggregator.status(job)?["hash"].as_str() {
+            return Ok(hash.to_owned());
+        }
+        if start.elapsed() > SOON {
+            return Err(federation.failure("does not offer the job"));
+        }
+        interrupt::sleep(Duration::from_millis(100))?;
+    }
+}
+
+fn wait_for_request(node: &Node, hash: &str) -> Result<()> {
+    let start = Instant::now();
+    while !node.call(&["requests", "list", "--json"])?.contains(hash) {
+        ensure!(start.elapsed() < SOON, "{} has not heard of the request {hash}", node.agency());
         interrupt::sleep(Duration::from_millis(100))?;
     }
     Ok(())

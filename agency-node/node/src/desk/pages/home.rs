@@ -30,7 +30,7 @@ pub async fn page(Extension(here): Here) -> Answer {
         let main = html! {
             @if let Ok(overview) = &overview { (numbers(overview)) }
             (attention(&daemon, &overview, overdue(dir, &config)))
-            @for section in overview.iter().flat_map(Overview::sections) { (section) }
+            @for [_, running, spent] in overview.iter().map(Overview::sections) { (running) (spent) }
             (this_node(dir, &config, &daemon))
         };
         Ok(PageContent::new("Overview", main))
@@ -46,7 +46,8 @@ async fn look(dir: &DataDir) -> anyhow::Result<Overview> {
     Ok(overview)
 }
 
-/// Everything that waits for somebody here or keeps the node from its work, decisions first.
+/// Everything that waits here or keeps the node from its work, decisions first: in the place of the command's list of
+/// requests.
 fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<String>) -> Markup {
     let requests = || overview.iter().flat_map(|found| &found.requests);
     let mut broken: Vec<String> = daemon.verdict().err().iter().map(|e| format!("{e:#}")).collect();
@@ -71,8 +72,11 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
         requests().filter(move |request| request.for_steward == for_steward).map(move |request| {
             html! {
                 (badge(if for_steward { Tone::Waits } else { Tone::Plain }, word))
-                a href={ "/requests/" (request.job) } { (request) }
-                p.note { (request.why) }
+                a href={ "/requests/" (request.job) } {
+                    @if request.kind != "job" { (request.kind) ": " }
+                    (request.name)
+                }
+                p.note { @if !request.dataset.is_empty() { "On " (request.dataset) ": " } (request.why) }
             }
         })
     };
@@ -135,4 +139,61 @@ fn numbers(overview: &Overview) -> Markup {
         tile(format!("{:.0} %", (share * 100.0).ceil()), &words, "/budget")
     }));
     tiles(&all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::context::CommandContext;
+    use crate::commands::requests::decide::{approve, record_refusal};
+    use crate::fixtures::steward::{offer, register, waiting};
+    use crate::status_file::DaemonStatus;
+
+    fn daemon(waits: &str) -> Daemon {
+        let waits = Some(waits.to_owned());
+        Daemon::Runs(DaemonStatus { connected: true, waits, ..DaemonStatus::default() })
+    }
+
+    /// Beside a daemon that has nothing to say.
+    async fn said(dir: &DataDir) -> String {
+        attention(&daemon(NOTHING_TO_DO), &look(dir).await, None).into_string()
+    }
+
+    #[tokio::test]
+    async fn nothing_is_said_only_while_nothing_waits() {
+        let (root, dir, job) = waiting().await;
+        let context = async || CommandContext::of(dir.clone()).await.unwrap();
+        let link = |word: &str, hash: &str| format!("{word}</span><a href=\"/requests/{hash}\"");
+        assert!(said(&dir).await.contains(&link("to decide", &job)));
+        let jane = register(&context().await, "jane").await;
+        approve(&context().await, &job, &jane, time::Duration::days(30), None).await.unwrap();
+        assert!(said(&dir).await.contains(&link("waits", &job)), "for its next offer");
+        record_refusal(&context().await, &job, "another purpose", true).await.unwrap();
+        assert!(said(&dir).await.contains("<p>Nothing.</p>"), "{}", said(&dir).await);
+
+        let quiet = daemon(NOTHING_TO_DO);
+        let changed = async |change: fn(&mut Overview)| {
+            let mut overview = look(&dir).await.unwrap();
+            change(&mut overview);
+            attention(&quiet, &Ok(overview), None)
+        };
+        let mut pages = vec![
+            (attention(&Daemon::Down(None), &look(&dir).await, None), "does not run"),
+            (attention(&daemon("<others>"), &look(&dir).await, None), "&lt;others&gt;"),
+            (attention(&quiet, &look(&dir).await, Some("overdue".into())), "overdue"),
+            (attention(&quiet, &Err(anyhow::anyhow!("disk full")), None), "disk full"),
+            (changed(|all| all.datasets.clear()).await, "no dataset is registered"),
+            (changed(|all| all.datasets[0].budget.as_mut().unwrap().left = 0.0).await, "used up"),
+            (changed(|all| all.clock_problem = Some("the clock".into())).await, "the clock"),
+            (changed(|all| all.no_policy = Some("none".into())).await, "no job can run here"),
+        ];
+        let study = offer(&dir, |_| {}).await;
+        assert!(said(&dir).await.contains(&link("to decide", &study)));
+        std::fs::remove_file(root.path().join("t.csv")).unwrap();
+        pages.push((changed(|_| {}).await, "dataset d: "));
+        for (page, words) in pages {
+            let page = page.into_string();
+            assert!(page.contains(words) && !page.contains("Nothing."), "{words}: {page}");
+        }
+    }
 }

@@ -86,16 +86,17 @@ fn a_second_grouping_makes_series_and_a_ranking_stays_one() {
     let mut both = asked(vec![listed("port"), listed("hour")]);
     let lines = drawn(&both);
     assert_eq!((&*lines.title, &*lines.axis), ("n by port and hour", "hour"));
+    assert_eq!(title(&both.0), lines.title);
     assert_eq!(names(&lines), ("11".into(), "EWR".into()));
     let bars = drawn(&asked(vec![listed("port"), listed("ward")]));
-    assert_eq!(names(&bars), ("EWR".into(), "2".into()));
+    assert_eq!(names(&bars), ("EWR".into(), "ward 2".into()));
 
     let formula = Formula::Rows { table: 0 };
     both.0.answer.order = vec![Order { formula, descending: true, missing_first: false }];
     both.1.rows.swap(0, 20);
     let ranking = drawn(&both);
     assert!(ranking.marks.iter().all(|mark| mark.place.is_none()));
-    assert_eq!(names(&ranking), ("EWR, 11".into(), String::new()));
+    assert_eq!(names(&ranking), ("EWR, hour 11".into(), String::new()));
 }
 
 #[test]

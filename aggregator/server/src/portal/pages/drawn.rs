@@ -67,7 +67,7 @@ impl File {
     }
 }
 
-/// The figures of an answer, and the links to its files.
+/// The figures of an answer, and what ends it: links to its files, and the table of what was drawn.
 pub fn answer(answered: &Answered) -> (Markup, Markup) {
     let (answer, charts) = (&answered.answer, charts(answered));
     let address = |file: File| format!("/answers/{}/{}", answered.job, file.name());
@@ -87,7 +87,6 @@ pub fn answer(answered: &Answered) -> (Markup, Markup) {
                 (PreEscaped(chart.html(&format!("column-{at}"))))
             }
             @if charts.iter().any(|(_, chart)| has_intervals(chart)) { p.note { (INTERVALS) } }
-            details open[answer.rows.len() <= OPEN] { summary { "All figures as a table" } (table) }
         }
     };
     let files = html! {
@@ -98,6 +97,9 @@ pub fn answer(answered: &Answered) -> (Markup, Markup) {
             @for (at, _) in &charts {
                 a href=(address(File::Picture(at + 1))) { "Picture of " (answer.columns.get(*at).map_or("", String::as_str)) }
             }
+        }
+        @if has_groups && !charts.is_empty() {
+            details open[answer.rows.len() <= OPEN] { summary { "All figures as a table" } (table) }
         }
     };
     (figures, files)

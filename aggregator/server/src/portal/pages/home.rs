@@ -41,7 +41,7 @@ pub async fn page(
     let attention = news::attention(&overview, now, |submitter| visitor.owns(submitter));
     let (undecided, new) = (news::undecided(&overview), news::new(&overview, now));
     let Overview { running, waiting, over, others, .. } = &overview;
-    let over: Vec<Item> = over.iter().map(|(job, asks)| Item::job(job, *asks)).collect();
+    let over: Vec<Item> = over.iter().map(|(job, asks)| Item::job(job, asks.as_deref())).collect();
     let whose = if overview.of.is_some() { " of yours" } else { "" };
     let main = html! {
         (numbers(&overview, undecided.len()))
@@ -112,8 +112,8 @@ fn jobs(found: &Found, all: &str) -> Markup {
             ul.items {
                 @for job in &found.jobs {
                     li {
-                        (Item::job(job, false))
-                        @if job.state == JobState::Training && job.rounds > 1 { (progress::in_short(job)) }
+                        (Item::job(job, None))
+                        @if job.state == JobState::Training && job.round > 0 { (progress::in_short(job)) }
                     }
                 }
                 (more(found.fit.saturating_sub(found.jobs.len()), all))

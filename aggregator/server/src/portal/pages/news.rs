@@ -9,6 +9,7 @@ use tributary_value::calendar::{DAY, utc_day};
 
 use super::progress;
 use crate::portal::overview::Overview;
+use crate::query::not_yet;
 use crate::status::JobStatus;
 use crate::studies::{Standing, StudyStatus};
 
@@ -41,14 +42,15 @@ impl Render for Item {
 }
 
 impl Item {
-    /// A job; of one that is done it leads to what came out.
-    pub fn job(job: &JobStatus, is_question: bool) -> Self {
+    /// A job, with its question in short if that is known. Of one that is done it leads to what came out.
+    pub fn job(job: &JobStatus, question: Option<&str>) -> Self {
         let (word, section) = match job.state {
-            JobState::Done if is_question => ("answer", "answers"),
+            JobState::Done if question.is_some() => ("answer", "answers"),
             JobState::Done => ("model", "models"),
             JobState::Failed => ("failed", "jobs"),
             JobState::Waiting if job.held => ("held back", "jobs"),
             JobState::Waiting => ("waits", "jobs"),
+            JobState::Training if !not_yet(job).is_empty() => ("waits", "jobs"),
             JobState::Training => ("runs", "jobs"),
         };
         let why = match job.state {
@@ -60,9 +62,10 @@ impl Item {
             _ => job.reason.clone(),
         };
         let why = if why.is_empty() { why } else { format!(": {why}") };
+        let purpose = if job.purpose.is_empty() { &job.name } else { &job.purpose };
         Self {
             kind: (progress::tone(job), word),
-            title: if job.purpose.is_empty() { &job.name } else { &job.purpose }.clone(),
+            title: question.unwrap_or(purpose).to_owned(),
             address: format!("/{section}/{}", job.id),
             note: format!("{}, by {}{why}", job.dataset, job.submitted()).into(),
         }
@@ -81,8 +84,13 @@ impl Item {
 
 /// What keeps a job that has begun, beyond the usual.
 fn keeps(job: &JobStatus) -> Option<String> {
-    if job.step.starts_with("stands still") || job.step.contains("not yet: ") {
+    if job.step.starts_with("stands still") {
         return Some(job.step.clone());
+    }
+    let waits = not_yet(job);
+    if let Some((_, why)) = waits.first() {
+        let alike = waits.iter().filter(|(_, other)| other == why).map(|(agency, _)| *agency);
+        return Some(format!("{} at {}", progress::waits_for(why), names(alike)?));
     }
     let without = names(job.missing.iter().chain(job.sits_out.keys()).map(String::as_str))?;
     Some(format!("without {without}"))
@@ -126,7 +134,7 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
         }
         let still = overview.running.jobs.iter().filter(|job| job.step.starts_with("stands still"));
         all.extend(
-            still.map(|job| Item { kind: (Tone::Bad, "stands still"), ..Item::job(job, false) }),
+            still.map(|job| Item { kind: (Tone::Bad, "stands still"), ..Item::job(job, None) }),
         );
     }
     let soon = now + DAYS * DAY;

@@ -5,6 +5,7 @@ use tributary_pages::{Column, Step, Tone, badge, progress, steps, table, whole};
 use tributary_store::JobState;
 
 use crate::portal::figures::Figures;
+use crate::query::not_yet;
 use crate::status::JobStatus;
 
 /// Most agencies of a table that is open from the beginning.
@@ -14,9 +15,19 @@ const OPEN: usize = 20;
 pub fn tone(job: &JobStatus) -> Tone {
     match job.state {
         JobState::Waiting => Tone::Waits,
+        JobState::Training if !not_yet(job).is_empty() => Tone::Waits,
         JobState::Training => Tone::Busy,
         JobState::Done => Tone::Good,
         JobState::Failed => Tone::Bad,
+    }
+}
+
+/// Why an agency takes no part yet, by the code that it has given.
+pub fn waits_for(why: &str) -> String {
+    match why.split(':').next() {
+        Some("not-approved") => "waits for a data steward".to_owned(),
+        Some("outside-hours") => "waits for the hours of the policy".to_owned(),
+        _ => format!("waits ({why})"),
     }
 }
 
@@ -37,7 +48,7 @@ pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) ->
     let reached = match job.state {
         JobState::Done => 4,
         _ if job.hash.is_none() => 0,
-        _ if done == 0 && (!job.asked.is_empty() || job.step.contains("not yet: ")) => 1,
+        _ if done == 0 && (!job.asked.is_empty() || !not_yet(job).is_empty()) => 1,
         JobState::Failed if done == 0 => 1,
         _ => 2,
     };
@@ -54,7 +65,8 @@ pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) ->
     let way: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
     let mut words = format!("{done} of {all} rounds are certified");
     // Nothing can be said of one that lacks somebody.
-    let goes_on = job.state == JobState::Training && job.missing.is_empty();
+    let goes_on =
+        job.state == JobState::Training && job.missing.is_empty() && not_yet(job).is_empty();
     let pace = figures.and_then(|figures| figures.pace).filter(|pace| goes_on && *pace > 0);
     if let Some(pace) = pace {
         let left = pace.saturating_mul(u64::from(all.saturating_sub(done))) / 1000;
@@ -88,17 +100,20 @@ pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&Figures>) ->
     let rounds = figures.map_or(0, |figures| figures.spent.len()).max(job.round as usize);
     let row = |(name, stands): &(&String, Option<(Tone, String)>)| {
         let own = figures.map(|figures| figures.took_part.get(*name).copied().unwrap_or(0));
-        let own = own.filter(|_| rounds > 0).map(|own| format!("{own} of {rounds}"));
-        let stands = stands.as_ref().map(|(tone, words)| badge(*tone, words));
-        vec![whole(name), html! { (own.unwrap_or_default()) }, stands.unwrap_or_default()]
+        let own = own.map(|own| format!("{own} of {rounds}")).unwrap_or_default();
+        let mut cells = vec![whole(name)];
+        cells.extend((rounds > 0).then(|| html! { (own) }));
+        cells.push(stands.as_ref().map(|(tone, words)| badge(*tone, words)).unwrap_or_default());
+        cells
     };
-    let mut columns = vec![Column::Name("agency"), Column::Words("in the sums of rounds")];
+    let mut columns = vec![Column::Name("agency")];
+    columns.extend((rounds > 0).then_some(Column::Words("in the sums of rounds")));
     columns.extend(all.iter().any(|(_, stands)| stands.is_some()).then_some(Column::Words("now")));
     let each = table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>());
     html! {
         section {
             h2 { "Agencies" }
-            @if rounds == 0 && columns.len() == 2 {
+            @if columns.len() == 1 {
                 p { (names.join(", ")) }
             } @else if names.len() > OPEN {
                 details { summary { "All " (names.len()) " agencies" } (each) }
@@ -112,6 +127,10 @@ pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&Figures>) ->
 fn standing(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
     if let Some(why) = job.sits_out.get(name) {
         return Some((Tone::Bad, format!("sits out: {why}")));
+    }
+    let waits = not_yet(job).into_iter().find(|(agency, _)| agency == name);
+    if let Some((_, why)) = waits.filter(|_| job.state == JobState::Training) {
+        return Some((Tone::Waits, waits_for(why)));
     }
     let lists = [
         (&job.missing, Tone::Bad, "not connected"),
@@ -166,5 +185,9 @@ mod tests {
         let parts = [">va<", ">0 of 25<", "sits out: &lt;refused&gt;", ">24 of 25<", "takes part"];
         assert!(parts.map(|part| page.find(part).unwrap()).is_sorted(), "{page}");
         assert!(!page.contains("not connected"), "{page}");
+        let step = "agencies look at the offer; not yet: nih (not-approved)".to_owned();
+        let offered = JobStatus { step, ..job(JobState::Training, 0) };
+        let page = agencies(&["nih".into()], &offered, None).into_string();
+        assert!(page.contains("waits for a data steward") && !page.contains("sums"), "{page}");
     }
 }
