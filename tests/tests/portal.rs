@@ -76,7 +76,8 @@ fn people_find_their_way_in_a_browser() {
     assert_eq!(running_below(&below), Vec::<String>::new(), "left running");
 }
 
-fn browser() -> Option<PathBuf> {
+/// Chromium, if there is one.
+pub fn browser() -> Option<PathBuf> {
     let named = env::var_os(BROWSER).map(PathBuf::from);
     let path = env::var_os("PATH").unwrap_or_default();
     let mut known =

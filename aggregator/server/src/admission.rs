@@ -14,6 +14,7 @@ use tributary_wire::control::{Revoke, Revoked};
 
 use crate::audit::{Act, Actor};
 use crate::operations::OperationError;
+use crate::sign_in::people;
 use crate::unix_now;
 
 /// Names in one note: all of them are in the lists, and in the aggregator's own record.
@@ -46,6 +47,7 @@ pub async fn issue_token(
     actor: &Actor,
 ) -> Result<EnrolmentToken, OperationError> {
     check_hours(valid_hours)?;
+    people::check_free(store, member).await?;
     let seconds = u64::from(valid_hours) * 3600;
     let expires = SystemTime::now() + Duration::from_secs(seconds);
     let token = EnrolmentToken::new(member.clone(), authority, expires);
@@ -103,11 +105,29 @@ pub async fn earlier_holder(store: &Store, member: &Member) -> Result<Vec<Text>,
 }
 
 /// Refuses a member or a certificate from now on. With a person's access their studies end, and their jobs unless those
-/// are to go on.
+/// are to go on. Somebody who signs in by the organisation is one person in all roles, and is refused in all.
 ///
 /// # Errors
 /// [`OperationError::Unknown`].
 pub async fn revoke(
+    store: &Store,
+    what: &Revoke,
+    actor: &Actor,
+) -> Result<Revoked, OperationError> {
+    let mut revoked = revoke_one(store, what, actor).await?;
+    let Revoke::Member { member, keep_jobs } = what else { return Ok(revoked) };
+    for other in store.roles_in_use(&member.to_string()).await? {
+        let Ok(member) = other.parse() else { continue };
+        let more =
+            revoke_one(store, &Revoke::Member { member, keep_jobs: *keep_jobs }, actor).await?;
+        revoked.certificates = revoked.certificates.saturating_add(more.certificates);
+        revoked.notes.push(Text::clipped(format!("{other} is the same person, and revoked, too")));
+        revoked.notes.extend(more.notes);
+    }
+    Ok(revoked)
+}
+
+async fn revoke_one(
     store: &Store,
     what: &Revoke,
     actor: &Actor,

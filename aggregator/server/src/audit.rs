@@ -50,6 +50,48 @@ pub enum Act {
         /// Who is in now.
         member: String,
     },
+    /// The organisation's provider has vouched for somebody.
+    SignedInByProvider {
+        /// Who is in now.
+        member: String,
+        /// The provider.
+        issuer: String,
+        /// Who it is there.
+        subject: String,
+        /// Those of their groups that give a role.
+        groups: Vec<String>,
+    },
+    /// Somebody whom the provider knows was not let in.
+    SignInRefused {
+        /// The provider.
+        issuer: String,
+        /// Who it is there.
+        subject: String,
+        /// What they were told.
+        reason: String,
+    },
+    /// The provider gives somebody a role no more: their certificates and sessions in it have ended.
+    RoleEnded {
+        /// Role and name.
+        member: String,
+    },
+    /// Somebody has typed a command's code, and lets it have a certificate in their name.
+    CommandAllowed {
+        /// Where it says that it runs.
+        machine: String,
+        /// When the certificate ends.
+        until: String,
+    },
+    /// Somebody has typed a command's code, and turned it away.
+    CommandDenied {
+        /// Where it says that it runs.
+        machine: String,
+    },
+    /// Somebody who was revoked may sign in by the provider again.
+    Admitted {
+        /// Role and name.
+        member: String,
+    },
     /// A token was used up.
     Enrolled {
         /// Who is in now.

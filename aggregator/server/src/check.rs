@@ -10,6 +10,7 @@ use tributary_daemon::file_modes::{self, FoundFile};
 
 use crate::config::Config;
 use crate::data_dir::{DataDir, unwritable};
+use crate::sign_in::SignIn;
 use crate::{release, running};
 
 /// Checks a data directory; returns warnings. Nothing is changed, and no database is migrated.
@@ -32,6 +33,10 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
         crate::portal::tls(dir, portal)?;
     }
     let mut warnings = modes(dir)?;
+    // The service starts while the provider is away.
+    if let Some(Err(why)) = SignIn::of(config, dir.path())?.map(|own| own.try_provider()) {
+        warnings.push(format!("nobody can sign in by [sign_in] now: {why}"));
+    }
     if let Err(error) = release::key::fingerprint(dir) {
         warnings.push(format!("no model can be released with a signature: {error:#}"));
     }

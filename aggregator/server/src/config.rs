@@ -1,6 +1,7 @@
 //! `aggregator.toml`. Unknown fields are refused.
 
 mod portal;
+mod sign_in;
 mod store;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use tributary_transport::{AgencyName, ForeignName};
 use crate::lifetime::Lifetime;
 
 pub use portal::PortalConfig;
+pub use sign_in::SignInConfig;
 pub use store::StoreConfig;
 
 /// File name inside the data directory.
@@ -58,6 +60,9 @@ pub struct Config {
     /// Web pages for people with a role; there are none if it is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub portal: Option<PortalConfig>,
+    /// Sign-in by the organisation's OpenID Connect provider; left out, people come in by tokens and links alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sign_in: Option<SignInConfig>,
 }
 
 /// An agency with an authority of its own. Paths are relative to the data directory.
@@ -173,6 +178,9 @@ impl Config {
         }
         if let Some(portal) = &config.portal {
             portal.check(&config)?;
+        }
+        if let Some(sign_in) = &config.sign_in {
+            sign_in.check(config.portal.is_some())?;
         }
         let t = config.timeouts;
         let all = [t.gather_seconds, t.step_seconds, t.train_seconds, t.rejoin_seconds];

@@ -43,6 +43,7 @@ mod runner;
 mod running;
 pub mod serve;
 mod service;
+pub mod sign_in;
 pub mod status;
 pub mod studies;
 mod trust;

@@ -18,6 +18,7 @@ use tributary_wire::v1::{EnrolReply, EnrolRequest, RenewReply, RenewRequest};
 
 use crate::audit::{Act, Actor};
 use crate::service::check_version;
+use crate::sign_in::codes;
 use crate::trust::Trust;
 use crate::unix_now;
 
@@ -62,12 +63,13 @@ impl Enrolment for MembershipService {
             _ => {}
         }
         let authorities = self.trust.authorities();
+        let until = codes::allowed_until(&self.store, &token).await.map_err(|e| unavailable(&e))?;
         // Before the certificate is made: one from before the last enrolment counts as replaced.
         let now = unix_now();
         // The request is checked before the token is used up: a mistake costs no token.
         let (chain, certificate) = match &ask.certificate_request {
             Some(request) => {
-                let (pem, new) = self.issue(authorities.issuing(), request, member, None)?;
+                let (pem, new) = self.issue(authorities.issuing(), request, member, None, until)?;
                 (Some(pem), new)
             }
             None => (None, foreign(member, peer.as_ref())?),
@@ -78,9 +80,15 @@ impl Enrolment for MembershipService {
             Some(_) => self.store.agencies().await.map_err(|e| unavailable(&e))?,
             None => Vec::new(),
         };
-        let enrolled = self.store.enrol(&hash, key, &certificate, now).await;
-        let enrolled = enrolled.map_err(|e| unavailable(&e))?;
-        let enrolled = enrolled.map_err(|e| Status::permission_denied(e.to_string()))?;
+        let enrolled = if until.is_some() {
+            let added = self.store.enrol_by_code(&hash, &certificate, now).await;
+            added.map_err(|e| unavailable(&e))?.map_err(refused)?;
+            member.to_string()
+        } else {
+            let enrolled = self.store.enrol(&hash, key, &certificate, now).await;
+            let enrolled = enrolled.map_err(|e| unavailable(&e))?;
+            enrolled.map_err(|e| Status::permission_denied(e.to_string()))?
+        };
         if enrolled != member.to_string() {
             return Err(Status::permission_denied("the token is for another member"));
         }
@@ -133,12 +141,14 @@ impl Membership for MembershipService {
             }
             Some(request) => {
                 let parent = Some(shown.serial.clone());
-                let (pem, new) = self.issue(authorities.issuing(), request, &member, parent)?;
+                // Only the provider gives more time. A new key or authority needs none.
+                let is_vouched =
+                    self.store.has_account(&name).await.map_err(|e| unavailable(&e))?;
+                let until = is_vouched.then_some(shown.not_after);
+                let (pem, new) =
+                    self.issue(authorities.issuing(), request, &member, parent, until)?;
                 let renewed = self.store.renewed(&new, now).await.map_err(|e| unavailable(&e))?;
-                renewed.map_err(|refusal| match refusal {
-                    CertificateRefusal::TooMany => Status::resource_exhausted(refusal.to_string()),
-                    _ => Status::permission_denied(refusal.to_string()),
-                })?;
+                renewed.map_err(refused)?;
                 let (from, serial) = (&shown.serial, &new.serial);
                 tracing::info!(%member, %from, %serial, "certificate renewed");
                 let (from, serial) = (from.clone(), serial.clone());
@@ -164,15 +174,19 @@ impl MembershipService {
         actor.note(&self.store, act).await.map_err(|e| unavailable(&e))
     }
 
+    /// A certificate that ends at `until`, or after the usual lifetime.
     fn issue(
         &self,
         ca: &CertificateAuthority,
         request: &[u8],
         member: &Member,
         renewed_from: Option<String>,
+        until: Option<SystemTime>,
     ) -> Result<(String, NewCertificate), Status> {
+        let now = SystemTime::now();
+        let left = until.map(|until| until.duration_since(now).unwrap_or_default());
         let pem = ca
-            .issue_member(request, member, self.trust.lifetime(), SystemTime::now())
+            .issue_member(request, member, left.unwrap_or_else(|| self.trust.lifetime()), now)
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let read = certificate::leaf_from_pem(&pem)
             .and_then(|leaf| PeerCertificate::read(&leaf, false))
@@ -219,6 +233,13 @@ fn remembered(
         issuer: issuer.to_owned(),
         renewed_from,
         ends_at: i64::try_from(ends.as_secs()).unwrap_or(i64::MAX),
+    }
+}
+
+fn refused(refusal: CertificateRefusal) -> Status {
+    match refusal {
+        CertificateRefusal::TooMany => Status::resource_exhausted(refusal.to_string()),
+        _ => Status::permission_denied(refusal.to_string()),
     }
 }
 

@@ -53,6 +53,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         Some(settings) => Some((Listening::begin(&dir, settings).await?, settings)),
         None => None,
     };
+    let sign_in = crate::sign_in::SignIn::of(&config, dir.path())?;
     let (trust, watch) = Trust::start(&dir, &config, &store, metrics.clone()).await?;
     let (to_hub, from_sessions) = mpsc::channel(HUB_QUEUE);
     let signing_key = identity.verifying_key().0;
@@ -86,7 +87,9 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let pages = pages.map(|(listening, settings)| {
         let (own, revocations) = (identity.clone(), trust.revocations());
         let key = dir.release_key();
+        let trust = trust.clone();
         let portal = Portal::new(store.clone(), own, revocations, &config, settings, key)
+            .with_sign_in(sign_in, move || trust.authorities().serving().fingerprint())
             .with_submissions(submitted.clone());
         tracing::info!(address = %settings.address(&config.hosts), "web pages");
         tokio::spawn(listening.serve(portal))

@@ -3,8 +3,10 @@
 //! Each call of [`Store`] is one transaction: durable when it returns `Ok`, without effect when it returns `Err`. The store
 //! keeps opaque bytes and text: it never sees what a round, a manifest or a record means. Nobody else knows where state lies.
 
+pub mod accounts;
 pub mod books;
 pub mod catalogue;
+pub mod codes;
 mod commit;
 mod excerpts;
 mod failure_cause;
@@ -22,6 +24,7 @@ pub mod projects;
 pub mod queue;
 mod records;
 mod schema;
+pub mod sessions;
 mod sql;
 mod store;
 pub mod studies;
@@ -49,5 +52,7 @@ pub use topics::{ListedJob, Topic};
 
 #[cfg(test)]
 mod conformance;
+#[cfg(test)]
+mod sign_in_tests;
 #[cfg(test)]
 mod testing;

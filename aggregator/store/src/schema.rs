@@ -26,6 +26,7 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (95, "former people", include_str!("../migrations/0095_former_people.sql")),
     (96, "topics", include_str!("../migrations/0096_topics.sql")),
     (98, "away", include_str!("../migrations/0098_away.sql")),
+    (100, "sign in", include_str!("../migrations/0100_sign_in.sql")),
     (110, "projects", include_str!("../migrations/0110_projects.sql")),
     (140, "federation", include_str!("../migrations/0140_federation.sql")),
 ];

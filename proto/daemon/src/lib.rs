@@ -11,6 +11,7 @@ pub mod disk;
 pub mod file_modes;
 pub mod fips;
 pub mod follow;
+pub mod https;
 pub mod lock;
 pub mod logs;
 pub mod metrics;

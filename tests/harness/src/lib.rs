@@ -19,7 +19,7 @@ pub mod showcase;
 mod status;
 pub mod table;
 
-pub use aggregator::Aggregator;
+pub use aggregator::{Aggregator, free_address};
 pub use daemon::{Daemon, edit};
 pub use federation::{Federation, Who};
 pub use job::{Job, least_survivors};

@@ -5,7 +5,9 @@
 //! certificate is renewed, and a new authority learnt, whenever a command finds it time. The way there may lead through the
 //! proxy that the environment names.
 
+mod by_portal;
 mod catalogue;
+mod identity;
 mod jobs;
 mod members;
 mod projects;
@@ -14,16 +16,14 @@ mod results;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anyhow::{Context, bail};
-use serde::{Deserialize, Serialize};
+use anyhow::Context;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use tributary_secagg::VerifyingKey;
 use tributary_transport::v1::control_client::ControlClient;
 use tributary_transport::{
-    ClientOptions, EnrolmentToken, Member, NodeCredentials, TransportError, address,
-    control_client, renew,
+    ClientOptions, NodeCredentials, TransportError, address, control_client, renew,
 };
 use tributary_wire::v1;
 use tributary_wire::{Text, control::JobName};
@@ -33,48 +33,9 @@ use crate::caller::Named;
 use crate::data_dir::DataDir;
 use crate::operations::LOCAL;
 use crate::{local, running};
+use identity::{FILE, Settings};
 
-/// File in the folder that makes it one.
-const FILE: &str = "identity.toml";
-
-/// `identity.toml`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Settings {
-    /// `https://host:port`.
-    aggregator: String,
-    /// Role and name.
-    member: String,
-    /// The aggregator's signing key, hex: evidence is signed with it.
-    aggregator_key: String,
-}
-
-/// Enrols a person, and makes the folder.
-///
-/// # Errors
-/// If the folder is in use, or the aggregator refuses.
-pub async fn connect(folder: &Path, aggregator: String, token: &str) -> anyhow::Result<()> {
-    let file = folder.join(FILE);
-    if file.exists() {
-        bail!("{} holds an identity already; nothing was changed", folder.display());
-    }
-    let token = EnrolmentToken::parse(token)?;
-    if let Member::Agency(agency) = token.member() {
-        bail!("this token is for the node of agency {agency}: use it with `agency-node enrol`");
-    }
-    let version = env!("CARGO_PKG_VERSION");
-    let options = ClientOptions::towards(&aggregator, None)?;
-    let done = tributary_transport::enrol(&aggregator, &token, None, version, &options).await?;
-    done.credentials.save(folder)?;
-    let key = VerifyingKey(done.aggregator_signing_key);
-    let settings =
-        Settings { aggregator, member: done.member.to_string(), aggregator_key: key.to_string() };
-    tributary_files::save(&file, toml::to_string(&settings)?.as_bytes(), false)?;
-    println!("connected as {}", settings.member);
-    println!("compare with the central team, through another channel than this connection:");
-    println!("  the aggregator's signing key {}", key.fingerprint());
-    Ok(())
-}
+pub use identity::{connect, connect_by_portal};
 
 /// A connection, and who has it.
 pub struct Client {
@@ -126,22 +87,17 @@ impl Client {
     /// With what to do about it.
     pub async fn open(folder: &Path) -> anyhow::Result<Self> {
         tributary_transport::install_provider();
-        let file = folder.join(FILE);
-        let text = std::fs::read_to_string(&file).with_context(|| {
-            format!("{}: make an identity with `aggregator connect`", file.display())
-        })?;
-        let settings: Settings =
-            toml::from_str(&text).with_context(|| format!("{}", file.display()))?;
+        let (file, settings) = (folder.join(FILE), Settings::load(folder)?);
         let credentials = NodeCredentials::load(folder)?;
         let options = ClientOptions::towards(&settings.aggregator, None)?;
         let open = tributary_transport::connect(&settings.aggregator, &credentials, &options).await;
         let channel = open.map_err(|error| match error {
             TransportError::OwnCertificateExpired { .. } | TransportError::Revoked { .. } => {
-                anyhow::anyhow!("{error}. With the token: `aggregator connect` into a new folder")
+                anyhow::anyhow!("{}", settings.way_back(folder, &error))
             }
             error => error.into(),
         })?;
-        keep_fresh(folder, &channel, credentials, &options).await;
+        keep_fresh(folder, &channel, credentials, &options, settings.portal.is_none()).await;
         let signing_key = VerifyingKey::from_hex(&settings.aggregator_key)
             .with_context(|| format!("{}: aggregator_key", file.display()))?;
         let Settings { aggregator, member, .. } = settings;
@@ -156,16 +112,18 @@ impl Client {
     }
 }
 
-/// Renews if it is time, and takes over other authorities. A failure costs nothing today.
+/// Renews if it is time, and takes over other authorities. A failure costs nothing today. `gains_time`: whether a new
+/// certificate would end later.
 async fn keep_fresh(
     folder: &Path,
     channel: &Channel,
     credentials: NodeCredentials,
     options: &ClientOptions,
+    gains_time: bool,
 ) {
     let fresh = async {
         let refreshed = renew::refresh(channel.clone(), &credentials).await?;
-        if refreshed.renew_now || SystemTime::now() >= credentials.renewal_due()? {
+        if refreshed.renew_now || (gains_time && SystemTime::now() >= credentials.renewal_due()?) {
             let fresh = renew::renew(channel.clone(), &credentials, options).await?;
             return anyhow::Ok(Some(fresh));
         }

@@ -69,6 +69,7 @@ impl Init {
             timeouts: TimeoutConfig::default(),
             pki: Vec::new(),
             portal: None,
+            sign_in: None,
         };
         let text = toml::to_string(&config)?;
         Config::parse(&text)

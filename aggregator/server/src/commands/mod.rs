@@ -88,7 +88,7 @@ enum Command {
     /// Give people a role, or take it away.
     #[command(subcommand)]
     Role(role::RoleCommand),
-    /// Turn a one-time token into a role's certificate, on your own machine.
+    /// Get a role's certificate, on your own machine: by your organisation's sign-in, or for a one-time token.
     Connect(role::Connect),
     /// List certificates, or revoke a single one.
     #[command(subcommand)]

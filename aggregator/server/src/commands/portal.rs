@@ -12,6 +12,7 @@ use crate::audit::Actor;
 use crate::data_dir::DataDir;
 use crate::operations::LOCAL;
 use crate::portal::links;
+use crate::sign_in::people;
 use crate::{running, unix_now};
 
 /// Open the web pages in your browser, signed in with your role.
@@ -58,6 +59,7 @@ pub(super) async fn link(
     valid: Duration,
 ) -> anyhow::Result<Zeroizing<String>> {
     let (config, store, actor) = (dir.config()?, dir.store().await?, Actor::local(dir)?);
+    people::check_free(&store, member).await?;
     let address = config.portal.as_ref().map(|portal| portal.address(&config.hosts));
     let link = links::make(&store, address.as_deref(), member, valid, &actor).await?.link;
     let name = member.to_string();

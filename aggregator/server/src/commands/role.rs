@@ -1,17 +1,21 @@
 //! `aggregator role` and `connect`: people with a role, who need no account on this machine.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Subcommand;
 use tributary_daemon::shell::quoted;
+use tributary_store::accounts::Account;
 use tributary_transport::{Member, PersonName, Role};
+use tributary_value::calendar::utc_day;
 use tributary_wire::control::Revoke;
 
 use super::Dir;
 use super::node::{revoke, token};
 use super::target::TargetArgs;
-use crate::client;
+use crate::audit::{Act, Actor};
 use crate::portal::links;
+use crate::{client, unix_now};
 
 /// Give people a role, or take it away.
 #[derive(Debug, Subcommand)]
@@ -56,17 +60,35 @@ pub enum RoleCommand {
         #[arg(long)]
         keep_jobs: bool,
     },
+    /// Let somebody sign in by the organisation again who was revoked, without the studies and jobs of before. Only on the
+    /// aggregator's own machine.
+    Admit {
+        #[command(flatten)]
+        dir: Dir,
+        /// Role and name, as in researcher/ada-3f9c2a71.
+        member: String,
+    },
 }
 
-/// Turn a one-time token into a role's certificate, on your own machine. The key never leaves it.
+/// Get a role's certificate, on your own machine: by your organisation's sign-in, or for a one-time token. The key never
+/// leaves the machine.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("way").required(true).args(["portal", "token_file"]))]
 pub struct Connect {
-    /// The aggregator, https://HOST:PORT. Several addresses of it have commas between them.
+    /// The aggregator's web pages, https://HOST: shows a code that you type there after signing in. The certificate holds
+    /// for some hours; then run the same command again.
     #[arg(long, value_name = "URL")]
-    aggregator: String,
+    portal: Option<String>,
+    /// Authorities that are trusted for the web pages beside the system's, PEM.
+    #[arg(long, value_name = "FILE", conflicts_with = "token_file")]
+    ca_file: Option<PathBuf>,
+    /// The aggregator, https://HOST:PORT. Several addresses of it have commas between them. With --portal the web pages
+    /// say where it is, unless this does.
+    #[arg(long, value_name = "URL", required_unless_present = "portal")]
+    aggregator: Option<String>,
     /// File with the one-time token from the central team; `-` reads standard input.
     #[arg(long, value_name = "FILE")]
-    token_file: PathBuf,
+    token_file: Option<PathBuf>,
     /// The folder to create; later commands take it with --identity.
     #[arg(long, value_name = "DIR")]
     identity: PathBuf,
@@ -90,10 +112,31 @@ impl RoleCommand {
             }
             Self::List { dir } => {
                 let store = dir.open()?.store().await?;
+                let accounts = store.accounts().await?;
+                let accounts: BTreeMap<&str, _> =
+                    accounts.iter().map(|account| (account.name.as_str(), account)).collect();
                 for person in store.persons().await? {
                     let state = if person.revoked_at.is_some() { "revoked" } else { "enrolled" };
-                    println!("{:<32} {state}", person.member);
+                    let name = person.member.split_once('/').map_or("", |(_, name)| name);
+                    let known = accounts.get(name).map(|account| {
+                        let Account { shown, subject, issuer, signed_in_at, .. } = account;
+                        let day = utc_day(*signed_in_at);
+                        format!("  {shown:?}, subject {subject} of {issuer}, last seen {day}")
+                    });
+                    println!("{:<32} {state}{}", person.member, known.unwrap_or_default());
                 }
+                Ok(())
+            }
+            Self::Admit { dir, member } => {
+                let (member, dir) = (person(&member)?.to_string(), dir.open()?);
+                let (store, actor) = (dir.store().await?, Actor::local(&dir)?);
+                anyhow::ensure!(
+                    store.admit(&member, unix_now()).await?,
+                    "{member} is nobody who signs in by the organisation and is revoked; `aggregator role list` shows \
+                     them. Others get a new token or link"
+                );
+                actor.note(&store, Act::Admitted { member: member.clone() }).await?;
+                println!("{member} may sign in again, in the roles that their groups give");
                 Ok(())
             }
             Self::Revoke { target, member, keep_jobs } => {
@@ -118,8 +161,16 @@ fn person(text: &str) -> anyhow::Result<Member> {
 impl Connect {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         tributary_transport::install_provider();
-        let token = client::read_token(&self.token_file)?;
-        client::connect(&self.identity, self.aggregator, &token).await?;
+        match (self.portal, self.token_file, self.aggregator) {
+            (Some(portal), _, aggregator) => {
+                let authorities = self.ca_file.as_deref();
+                client::connect_by_portal(&self.identity, &portal, authorities, aggregator).await?;
+            }
+            (None, Some(file), Some(aggregator)) => {
+                client::connect(&self.identity, aggregator, &client::read_token(&file)?).await?;
+            }
+            _ => anyhow::bail!("give --portal URL, or --aggregator URL and --token-file FILE"),
+        }
         println!("next: aggregator job list --identity {}", quoted(&self.identity));
         Ok(())
     }

@@ -102,6 +102,15 @@ pub const PAGES: &[Rule] = &[
     led_to("/models/{job}/{*file}", Audience::Of(MODEL)),
 ];
 
+/// The pages that are there with the organisation's sign-in alone. Who may give a command a certificate, that page decides.
+const OF_ORGANISATION: &[Rule] = &[
+    led_to("/sign-in", Audience::Everybody),
+    led_to("/sign-in/back", Audience::Everybody),
+    led_to("/connect", Audience::Everybody),
+    led_to("/connect/begin", Audience::Everybody),
+    led_to("/connect/answer", Audience::Everybody),
+];
+
 const fn led_to(path: &'static str, audience: Audience) -> Rule {
     Rule { path, audience, section: None }
 }
@@ -118,7 +127,7 @@ const fn section(
 impl Rule {
     /// That of a page by its address in the table.
     pub fn of(path: &str) -> Option<&'static Self> {
-        PAGES.iter().find(|rule| rule.path == path)
+        PAGES.iter().chain(OF_ORGANISATION).find(|rule| rule.path == path)
     }
 
     /// Whether it is for this kind of people.

@@ -2,10 +2,10 @@
 //! around what the page says.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use anyhow::ensure;
 use axum::extract::{MatchedPath, Request, State};
+use axum::http::header::{REFRESH, SET_COOKIE};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -19,20 +19,13 @@ use tributary_transport::{Member, PeerIdentity, RevocationList};
 
 use super::access::{PAGES, Rule};
 use super::page_content::{PageContent, Problem};
-use super::{ENTER, LEAVE, Portal};
+use super::sessions::Guest;
+use super::{ENTER, LEAVE, Portal, organisation};
 use crate::operations::LOCAL;
+use crate::sign_in::codes;
 
 /// What the site is called.
 const SITE: &str = "Tributary";
-
-/// Who is signed in, and since when.
-#[derive(Debug, Clone)]
-pub struct Guest {
-    /// The person.
-    pub member: Member,
-    /// When the session began.
-    pub since: SystemTime,
-}
 
 /// Whoever looks at a page; nobody known without a session.
 #[derive(Clone)]
@@ -89,8 +82,13 @@ impl Visitor {
 
 /// Lets a request through to its page, or says why not.
 pub async fn gate(State(portal): State<Arc<Portal>>, request: Request, next: Next) -> Response {
-    let visitor = portal.visitor(request.headers());
-    let address = request.uri().path().to_owned();
+    let (address, headers) = (request.uri().path().to_owned(), request.headers().clone());
+    let visitor = match portal.visitor(&headers).await {
+        Ok(visitor) => visitor,
+        Err(error) => {
+            return framed(&portal, &Visitor(None), &address, Problem::from(error).into_response());
+        }
+    };
     let response = match admit(&portal, &visitor, request).await {
         Ok(mut request) => {
             request.extensions_mut().insert(visitor.clone());
@@ -119,8 +117,9 @@ async fn admit(portal: &Portal, visitor: &Visitor, request: Request) -> Result<R
             ),
         });
     }
-    // A link that signs in is a secret itself, and nobody who follows it has a session yet.
-    if matches!(*request.method(), Method::GET | Method::HEAD) || path.as_deref() == Some(ENTER) {
+    // A link that signs in is a secret itself, and nobody who follows it has a session yet. Nor has a command.
+    let needs_no_session = matches!(path.as_deref(), Some(ENTER | codes::BEGIN | codes::ANSWER));
+    if matches!(*request.method(), Method::GET | Method::HEAD) || needs_no_session {
         return Ok(request);
     }
     let old = |status| {
@@ -135,7 +134,13 @@ async fn admit(portal: &Portal, visitor: &Visitor, request: Request) -> Result<R
 
 /// Puts the frame around a sheet; leaves files and redirections as they are.
 fn framed(portal: &Portal, visitor: &Visitor, address: &str, mut response: Response) -> Response {
-    let Some(sheet) = response.extensions_mut().remove::<PageContent>() else { return response };
+    let Some(mut sheet) = response.extensions_mut().remove::<PageContent>() else {
+        return response;
+    };
+    let tells_the_way_in = address == "/" || sheet.status == StatusCode::UNAUTHORIZED;
+    if portal.organisation.is_some() && visitor.0.is_none() && tells_the_way_in {
+        sheet.main = html! { (organisation::invitation(address)) (sheet.main) };
+    }
     let sections = sections(portal, visitor);
     let name = visitor.member().map(Member::to_string).unwrap_or_default();
     let page = Page {
@@ -151,7 +156,14 @@ fn framed(portal: &Portal, visitor: &Visitor, address: &str, mut response: Respo
         reload: sheet.reload.map(|seconds| Reload { seconds, still: "?reload=no" }),
         main: &sheet.main,
     };
-    web::page(sheet.status, page.render(), sheet.reload)
+    let mut whole = web::page(sheet.status, page.render(), sheet.reload);
+    // Its cookies, and where it leads on to.
+    for name in [SET_COOKIE, REFRESH] {
+        for value in response.headers().get_all(&name) {
+            whole.headers_mut().append(&name, value.clone());
+        }
+    }
+    whole
 }
 
 /// Names and addresses of the sections that are for this visitor.
@@ -181,6 +193,7 @@ pub fn how_to_sign_in() -> Markup {
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
+    use std::time::SystemTime;
 
     use tributary_transport::{RevocationSet, Revocations};
 
@@ -189,7 +202,7 @@ mod tests {
     #[tokio::test]
     async fn a_download_ends_with_the_role_of_its_reader() {
         let member: Member = "researcher/ada".parse().unwrap();
-        let who = Guest { member: member.clone(), since: SystemTime::now() };
+        let who = Guest { member: member.clone(), since: SystemTime::now(), is_vouched: false };
         let visitor = Visitor(Some(Session { who, form_token: String::new() }));
         let refused = Revocations::new(RevocationSet::default());
         let pieces = tokio_stream::iter([1_u8, 2].map(|byte| Ok(Bytes::from(vec![byte]))));

@@ -8,14 +8,17 @@ pub mod access;
 mod answers;
 mod asking;
 mod charts;
+mod cookie;
 mod draft;
 mod figures;
 mod gate;
 pub mod links;
+mod organisation;
 mod overview;
 mod page_content;
 mod pages;
 mod records;
+mod sessions;
 #[cfg(test)]
 mod tests;
 mod trouble;
@@ -34,17 +37,20 @@ use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore};
-use tributary_daemon::web::{self, Sessions};
+use tributary_daemon::web;
 use tributary_secagg::Identity;
-use tributary_store::Store;
-use tributary_transport::{Member, RevocationList};
+use tributary_store::{Store, StoreError};
+use tributary_transport::{Fingerprint, Member, RevocationList};
 
 use crate::audit::Actor;
 use crate::config::{Config, PortalConfig};
 use crate::data_dir::DataDir;
+use crate::sign_in::SignIn;
 use crate::view::View;
 use access::Rule;
-use gate::{Guest, Visitor};
+use gate::Visitor;
+use organisation::Organisation;
+use sessions::{Guest, Sessions};
 
 /// The page to which links lead.
 const ENTER: &str = "/enter/{secret}";
@@ -60,7 +66,11 @@ pub struct Portal {
     /// Signs the aggregator's own record.
     identity: Arc<Identity>,
     revocations: RevocationList,
-    sessions: Sessions<Guest>,
+    sessions: Sessions,
+    /// Whether browsers reach the pages by TLS alone.
+    is_secure: bool,
+    /// The organisation's sign-in, if there is one.
+    organisation: Option<Arc<Organisation>>,
     public_catalogue: bool,
     /// Where the aggregator's service is, for other catalogues.
     service: String,
@@ -125,10 +135,12 @@ impl Portal {
     ) -> Self {
         let is_secure = settings.address(&config.hosts).starts_with("https://");
         Self {
+            sessions: Sessions::new(store.clone(), is_secure),
+            is_secure,
+            organisation: None,
             store,
             identity,
             revocations,
-            sessions: Sessions::new("tributary-portal", is_secure),
             public_catalogue: settings.public_catalogue,
             service: config.address(),
             release_key,
@@ -142,6 +154,17 @@ impl Portal {
     #[must_use]
     pub fn with_submissions(self, submitted: Arc<Notify>) -> Self {
         Self { submitted, ..self }
+    }
+
+    /// Lets people sign in by their organisation. `authority` gives the one under which the service shows itself.
+    #[must_use]
+    pub fn with_sign_in(
+        self,
+        sign_in: Option<SignIn>,
+        authority: impl Fn() -> Fingerprint + Send + Sync + 'static,
+    ) -> Self {
+        let organisation = sign_in.map(|own| Organisation::new(own, self.is_secure, authority));
+        Self { organisation: organisation.map(Arc::new), ..self }
     }
 
     /// Whether a page of the table is for this visitor.
@@ -161,16 +184,16 @@ impl Portal {
     }
 
     /// Whose request this is. A session ends with its member's revocation.
-    fn visitor(&self, headers: &HeaderMap) -> Visitor {
-        let session = self.sessions.find(headers);
+    async fn visitor(&self, headers: &HeaderMap) -> Result<Visitor, StoreError> {
+        let session = self.sessions.find(headers).await?;
         let live = |guest: &Guest| !self.revocations.ends_session(&guest.member, guest.since);
-        Visitor(session.filter(|session| live(&session.who)))
+        Ok(Visitor(session.filter(|session| live(&session.who))))
     }
 }
 
 /// Every page. The gate refuses those that its table does not name.
 fn router(portal: Arc<Portal>) -> Router {
-    Router::new()
+    organisation::routes(portal.organisation.clone())
         .route(tributary_pages::STYLE_PATH, get(style))
         .route("/", get(pages::home::page))
         .route(ENTER, get(pages::enter::ask).post(pages::enter::enter))

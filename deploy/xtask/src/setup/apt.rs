@@ -15,10 +15,13 @@ use crate::support::repo::Repo;
 /// Names a browser, as the test has it.
 const NAMED: &str = "TRIBUTARY_CHROMIUM";
 
-/// What only `--all` needs: Chromium, for the test of the web pages, promtool and Helm.
+/// What only `--all` needs: Chromium, for the test of the web pages, Node.js, promtool and Helm.
 pub fn bring_for_long_tests() {
     if std::env::var_os(NAMED).is_none() && !runs("chromium", &["--version"]) {
         bring("Chromium, for the test of the web pages", &["chromium"]);
+    }
+    if !runs("npm", &["--version"]) {
+        bring("Node.js, for the provider in the tests of sign-in", &["nodejs", "npm"]);
     }
     if let Ok(repo) = Repo::locate() {
         bring_tools(repo.root());

@@ -10,9 +10,9 @@ use maud::html;
 
 use super::Here;
 use crate::audit::{Act, Actor};
-use crate::portal::gate::Guest;
 use crate::portal::links;
 use crate::portal::page_content::{PageContent, Problem};
+use crate::portal::sessions::{Entrance, to_first_page};
 
 /// Asks whether to sign in.
 pub async fn ask() -> PageContent {
@@ -38,18 +38,19 @@ pub async fn enter(
             "This link was used before, or is too old: each works once. Get another one.",
         ));
     };
-    let since = SystemTime::now();
-    if portal.revocations.ends_session(&member, since) {
+    if portal.revocations.ends_session(&member, SystemTime::now()) {
         return Err(over("Your role was taken away: talk to the people who run the aggregator."));
     }
     let name = member.to_string();
     let actor = Actor::new(portal.identity.clone(), name.clone());
     actor.note(&portal.store, Act::SignedIn { member: name }).await?;
-    let entered = portal.sessions.enter(&headers, Guest { member, since });
-    entered.map_err(|problem| Problem::broken(&problem))
+    portal.sessions.enter(&headers, &member, Entrance::Link, to_first_page()).await
 }
 
 /// Signs out.
-pub async fn leave(State(portal): Here, headers: HeaderMap) -> Response {
-    portal.sessions.leave(&headers)
+///
+/// # Errors
+/// If the store cannot be written: then the session goes on.
+pub async fn leave(State(portal): Here, headers: HeaderMap) -> Result<Response, Problem> {
+    portal.sessions.leave(&headers).await
 }

@@ -1,0 +1,140 @@
+//! The folder of a person's identity, and the two ways to one: a token from the central team, or a code at the portal.
+
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use serde::{Deserialize, Serialize};
+use tributary_daemon::shell::quoted;
+use tributary_secagg::VerifyingKey;
+use tributary_transport::{
+    ClientOptions, Enrolment, EnrolmentToken, Member, TransportError, certificate,
+};
+
+use super::by_portal::Portal;
+
+/// File in the folder that makes it one.
+pub const FILE: &str = "identity.toml";
+
+/// `identity.toml`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Settings {
+    /// `https://host:port`.
+    pub aggregator: String,
+    /// Role and name.
+    pub member: String,
+    /// The aggregator's signing key, hex: evidence is signed with it.
+    pub aggregator_key: String,
+    /// The web pages at which the certificate was allowed, if it was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub portal: Option<String>,
+}
+
+impl Settings {
+    /// Those of a folder.
+    pub fn load(folder: &Path) -> anyhow::Result<Self> {
+        let file = folder.join(FILE);
+        let text = std::fs::read_to_string(&file).with_context(|| {
+            format!("{}: make an identity with `aggregator connect`", file.display())
+        })?;
+        toml::from_str(&text).with_context(|| format!("{}", file.display()))
+    }
+
+    /// What to say when the aggregator takes the folder's certificate no more.
+    pub fn way_back(&self, folder: &Path, error: &TransportError) -> String {
+        let Some(portal) = &self.portal else {
+            return format!("{error}. With the token: `aggregator connect` into a new folder");
+        };
+        let is_revoked = matches!(error, TransportError::Revoked { .. });
+        let what = if is_revoked { "is revoked" } else { "has ended" };
+        format!(
+            "the certificate of {} {what}. Sign in again: aggregator connect --portal {portal} --identity {}",
+            self.member,
+            quoted(folder)
+        )
+    }
+}
+
+/// Enrols a person by a token, and makes the folder.
+///
+/// # Errors
+/// If the folder is in use, or the aggregator refuses.
+pub async fn connect(folder: &Path, aggregator: String, token: &str) -> anyhow::Result<()> {
+    if folder.join(FILE).exists() {
+        bail!("{} holds an identity already; nothing was changed", folder.display());
+    }
+    let done = enrol(&aggregator, token).await?;
+    save(folder, &done, aggregator, None)?;
+    println!("connected as {}", done.member);
+    ask_to_compare(&done);
+    Ok(())
+}
+
+/// The same by a code that is typed at the portal. The folder may be one that was made in this way before, for the same
+/// aggregator. `authorities` is a file with those that are trusted for the portal beside the system's.
+///
+/// # Errors
+/// If the folder has another identity, nobody allows it, or the aggregator refuses.
+pub async fn connect_by_portal(
+    folder: &Path,
+    portal: &str,
+    authorities: Option<&Path>,
+    aggregator: Option<String>,
+) -> anyhow::Result<()> {
+    let before = folder.join(FILE).exists().then(|| Settings::load(folder)).transpose()?;
+    ensure!(
+        before.as_ref().is_none_or(|before| before.portal.is_some()),
+        "{} holds an identity from a token: choose another folder; nothing was changed",
+        folder.display()
+    );
+    let portal = Portal::at(portal, authorities)?;
+    let address = portal.address.clone();
+    let allowed = tokio::task::spawn_blocking(move || portal.wait_until_allowed()).await??;
+    let aggregator = aggregator.unwrap_or(allowed.aggregator);
+    let done = enrol(&aggregator, &allowed.token).await?;
+    let key = VerifyingKey(done.aggregator_signing_key).to_string();
+    ensure!(
+        before.as_ref().is_none_or(|before| before.aggregator_key == key),
+        "{aggregator} has another signing key than the aggregator of {}: ask the central team why, and choose another \
+         folder; nothing was changed",
+        folder.display()
+    );
+    save(folder, &done, aggregator, Some(address))?;
+    println!(
+        "connected as {} until {}",
+        done.member,
+        certificate::utc(done.credentials.not_after()?)
+    );
+    if before.is_none() {
+        ask_to_compare(&done);
+    }
+    Ok(())
+}
+
+async fn enrol(aggregator: &str, token: &str) -> anyhow::Result<Enrolment> {
+    let token = EnrolmentToken::parse(token)?;
+    if let Member::Agency(agency) = token.member() {
+        bail!("this token is for the node of agency {agency}: use it with `agency-node enrol`");
+    }
+    let version = env!("CARGO_PKG_VERSION");
+    let options = ClientOptions::towards(aggregator, None)?;
+    Ok(tributary_transport::enrol(aggregator, &token, None, version, &options).await?)
+}
+
+fn save(
+    folder: &Path,
+    done: &Enrolment,
+    aggregator: String,
+    portal: Option<String>,
+) -> anyhow::Result<()> {
+    done.credentials.save(folder)?;
+    let aggregator_key = VerifyingKey(done.aggregator_signing_key).to_string();
+    let settings = Settings { aggregator, member: done.member.to_string(), aggregator_key, portal };
+    Ok(tributary_files::save(&folder.join(FILE), toml::to_string(&settings)?.as_bytes(), false)?)
+}
+
+fn ask_to_compare(done: &Enrolment) {
+    let key = VerifyingKey(done.aggregator_signing_key);
+    println!("compare with the central team, through another channel than this connection:");
+    println!("  the aggregator's signing key {}", key.fingerprint());
+}

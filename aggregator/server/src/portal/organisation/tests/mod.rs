@@ -1,0 +1,18 @@
+//! The organisation's sign-in over connections, against a provider that says whatever a test wants.
+
+mod commands;
+mod people;
+mod refusals;
+mod scene;
+
+use super::{BEGIN, own_page};
+
+#[test]
+fn a_sign_in_leads_to_no_other_site() {
+    assert_eq!(own_page("/jobs/toy-1f2e"), "/jobs/toy-1f2e");
+    for other in
+        ["", "//a.example", "/\\a.example", "https://a.example", "/a;b", "/./sign-in", BEGIN]
+    {
+        assert_eq!(own_page(other), "/", "{other}");
+    }
+}

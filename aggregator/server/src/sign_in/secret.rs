@@ -1,0 +1,84 @@
+//! A random text that one browser or one command has, and what follows from it. None of that leads back to it, so
+//! the store, addresses and forms may have what they need.
+
+use std::fmt;
+
+use aws_lc_rs::{constant_time, digest};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use zeroize::Zeroizing;
+
+/// The text.
+pub struct Secret(Zeroizing<String>);
+
+impl Secret {
+    /// 256 random bits, in hexadecimal.
+    ///
+    /// # Errors
+    /// If there is no randomness.
+    pub fn draw() -> Result<Self, String> {
+        let mut bytes = Zeroizing::new([0; 32]);
+        aws_lc_rs::rand::fill(bytes.as_mut_slice()).map_err(|_| "there is no randomness")?;
+        Ok(Self::of(hex::encode(bytes.as_slice())))
+    }
+
+    /// As somebody shows it.
+    pub fn of(text: impl Into<String>) -> Self {
+        Self(Zeroizing::new(text.into()))
+    }
+
+    /// For whoever is to have it.
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+
+    /// A hash of it, another one for each purpose.
+    pub fn hash(&self, purpose: &str) -> [u8; 32] {
+        tributary_secagg::hash("tributary/sign-in/v1", &[purpose.as_bytes(), self.0.as_bytes()]).0
+    }
+
+    /// Ties the provider's answer to the browser that began.
+    pub(super) fn state(&self) -> String {
+        hex::encode(self.hash("state"))
+    }
+
+    /// Whether an answer of the provider is for this browser.
+    pub fn has_state(&self, state: &str) -> bool {
+        constant_time::verify_slices_are_equal(self.state().as_bytes(), state.as_bytes()).is_ok()
+    }
+
+    /// Ties the ID token to it.
+    pub(super) fn nonce(&self) -> String {
+        hex::encode(self.hash("nonce"))
+    }
+
+    /// Ties the code to it (RFC 7636).
+    pub(super) fn verifier(&self) -> Zeroizing<String> {
+        Zeroizing::new(hex::encode(self.hash("verifier")))
+    }
+}
+
+/// The challenge of a verifier by the method `S256` (RFC 7636, 4.2).
+pub(super) fn challenge(verifier: &str) -> String {
+    URL_SAFE_NO_PAD.encode(digest::digest(&digest::SHA256, verifier.as_bytes()))
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(<redacted>)")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_challenge_is_that_of_rfc_7636_and_no_address_shows_the_verifier() {
+        let known = challenge("dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk");
+        assert_eq!(known, "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM");
+        let (one, other) = (Secret::draw().unwrap(), Secret::draw().unwrap());
+        assert!(one.has_state(&one.state()) && !other.has_state(&one.state()));
+        assert!(![one.state(), one.nonce()].contains(&one.verifier()));
+    }
+}

@@ -1,0 +1,206 @@
+//! People whom the organisation's provider vouches for: each is an issuer and a subject, and has one name in all roles.
+//!
+//! Must not know: how a provider is asked, and which group gives which role.
+
+use crate::Store;
+use crate::model::StoreError;
+use crate::sql::{Transaction, each, query, query_scalar};
+
+/// Somebody who has signed in by the organisation's provider.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Account {
+    /// The name after the role, as `ada-3f9c2a71` in `researcher/ada-3f9c2a71`. It never changes.
+    pub name: String,
+    /// The provider.
+    pub issuer: String,
+    /// Who it is there.
+    pub subject: String,
+    /// What the provider called them last.
+    pub shown: String,
+    /// When that was, Unix seconds.
+    pub signed_in_at: i64,
+}
+
+/// What a provider has just said about somebody, and what follows from it.
+#[derive(Debug, Clone, Copy)]
+pub struct Vouched<'a> {
+    /// The provider.
+    pub issuer: &'a str,
+    /// Who it is there.
+    pub subject: &'a str,
+    /// What it calls them.
+    pub shown: &'a str,
+    /// Their groups.
+    pub groups: &'a [String],
+    /// The roles that those give. Access in any other ends.
+    pub roles: &'a [&'a str],
+    /// The role in which they come in now, if any.
+    pub enters_as: Option<&'a str>,
+    /// Names for somebody new: the first that nobody has, or had, in any role.
+    pub names: &'a [String],
+}
+
+/// What the store knows of somebody after a sign-in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Standing {
+    /// Their name.
+    pub name: String,
+    /// Whether an operator has revoked them, in whichever role.
+    pub is_revoked: bool,
+    /// Members whose certificates or sessions have just ended with their role.
+    pub ended: Vec<String>,
+}
+
+impl Store {
+    /// Takes over what a provider says. `None` for somebody new who does not come in: nothing is kept of them.
+    pub async fn vouch(
+        &self,
+        said: &Vouched<'_>,
+        now: i64,
+    ) -> Result<Option<Standing>, StoreError> {
+        let mut tx = self.pool.begin().await?;
+        let Some(name) = account(&mut tx, said, now).await? else { return Ok(None) };
+        let forget = "DELETE FROM account_group WHERE account = $1";
+        query(forget).bind(&name).execute(&mut tx).await?;
+        for group in said.groups {
+            let insert =
+                "INSERT INTO account_group (account, name) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+            query(insert).bind(&name).bind(group).execute(&mut tx).await?;
+        }
+        let (mut is_revoked, mut ended) = (false, Vec::new());
+        for (member, revoked_at) in members(&mut tx, &name).await? {
+            is_revoked |= revoked_at.is_some();
+            let is_held =
+                member.split_once('/').is_some_and(|(role, _)| said.roles.contains(&role));
+            if !is_held && end_access(&mut tx, &member, now).await? {
+                ended.push(member);
+            }
+        }
+        if let Some(role) = said.enters_as.filter(|_| !is_revoked) {
+            let insert =
+                "INSERT INTO person (member, enrolled_at) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+            query(insert).bind(format!("{role}/{name}")).bind(now).execute(&mut tx).await?;
+        }
+        tx.commit().await?;
+        Ok(Some(Standing { name, is_revoked, ended }))
+    }
+
+    /// The groups of a member, as in `researcher/ada-3f9c2a71`, at their last sign-in and in order. None for agencies,
+    /// and for people with tokens or links.
+    pub async fn groups_of(&self, member: &str) -> Result<Vec<String>, StoreError> {
+        let select = "SELECT name FROM account_group WHERE account = $1";
+        let select = query_scalar(select).bind(name_of(member));
+        let mut groups: Vec<String> = select.fetch_all(&self.pool).await?;
+        groups.sort();
+        Ok(groups)
+    }
+
+    /// Whether a member has the name of somebody who signs in by the provider, in whichever role.
+    pub async fn has_account(&self, member: &str) -> Result<bool, StoreError> {
+        let select = query("SELECT name FROM account WHERE name = $1").bind(name_of(member));
+        Ok(select.fetch_optional(&self.pool).await?.is_some())
+    }
+
+    /// Everybody who has signed in by a provider.
+    pub async fn accounts(&self) -> Result<Vec<Account>, StoreError> {
+        let select = "SELECT name, issuer, subject, shown, signed_in_at FROM account ORDER BY name";
+        let rows = query(select).fetch_all(&self.pool).await?;
+        each(&rows, |(name, issuer, subject, shown, signed_in_at)| {
+            Ok(Account { name, issuer, subject, shown, signed_in_at })
+        })
+    }
+
+    /// The same person in all roles that they have used and that are not revoked. None for a member without an account.
+    pub async fn roles_in_use(&self, member: &str) -> Result<Vec<String>, StoreError> {
+        let select = "SELECT person.member FROM person, account
+             WHERE account.name = $1 AND person.member LIKE $2 AND person.revoked_at IS NULL
+             ORDER BY person.member";
+        let name = name_of(member);
+        let select = query_scalar(select).bind(name).bind(in_any_role(name));
+        select.fetch_all(&self.pool).await
+    }
+
+    /// Lets somebody with an account sign in again who was revoked; returns whether they were. Nothing from before holds
+    /// again.
+    pub async fn admit(&self, member: &str, now: i64) -> Result<bool, StoreError> {
+        if !self.has_account(member).await? {
+            return Ok(false);
+        }
+        let mut tx = self.pool.begin().await?;
+        let mut revoked = members(&mut tx, name_of(member)).await?;
+        revoked.retain(|(_, revoked_at)| revoked_at.is_some());
+        for (member, _) in &revoked {
+            end_access(&mut tx, member, now).await?;
+            let update = "UPDATE person SET enrolled_at = $1, revoked_at = NULL WHERE member = $2";
+            query(update).bind(now).bind(member).execute(&mut tx).await?;
+        }
+        tx.commit().await?;
+        Ok(!revoked.is_empty())
+    }
+}
+
+/// A person's name without the role; empty for an agency.
+pub(crate) fn name_of(member: &str) -> &str {
+    member.split_once('/').map_or("", |(_, name)| name)
+}
+
+/// For `LIKE`: names have neither `%` nor `_`.
+fn in_any_role(name: &str) -> String {
+    format!("%/{name}")
+}
+
+/// The name of somebody's account, which is brought up to date, or made for one who comes in.
+async fn account(
+    tx: &mut Transaction,
+    said: &Vouched<'_>,
+    now: i64,
+) -> Result<Option<String>, StoreError> {
+    let update = "UPDATE account SET shown = $1, signed_in_at = $2
+         WHERE issuer = $3 AND subject = $4 RETURNING name";
+    let update = query_scalar(update).bind(said.shown).bind(now);
+    let known: Option<String> =
+        update.bind(said.issuer).bind(said.subject).fetch_optional(&mut *tx).await?;
+    if known.is_some() || said.enters_as.is_none() {
+        return Ok(known);
+    }
+    for name in said.names {
+        let holders = "SELECT name FROM account WHERE name = $1
+             UNION ALL SELECT member FROM person WHERE member LIKE $2
+             UNION ALL SELECT agency FROM token WHERE agency LIKE $2";
+        let holders = query(holders).bind(name).bind(in_any_role(name));
+        if holders.fetch_all(&mut *tx).await?.is_empty() {
+            let insert = "INSERT INTO account
+                 (name, issuer, subject, shown, signed_in_at, wrong_codes, wrong_since)
+                 VALUES ($1, $2, $3, $4, $5, 0, 0)";
+            let insert = query(insert).bind(name).bind(said.issuer).bind(said.subject);
+            insert.bind(said.shown).bind(now).execute(&mut *tx).await?;
+            return Ok(Some(name.clone()));
+        }
+    }
+    Err(StoreError::Corrupt("account.name"))
+}
+
+/// The members of a name, each with when it was revoked.
+async fn members(
+    tx: &mut Transaction,
+    name: &str,
+) -> Result<Vec<(String, Option<i64>)>, StoreError> {
+    let select = "SELECT member, revoked_at FROM person WHERE member LIKE $1 ORDER BY member";
+    let rows = query(select).bind(in_any_role(name)).fetch_all(&mut *tx).await?;
+    each(&rows, Ok)
+}
+
+/// Ends a member's certificates, sessions, links and codes; returns whether there were any. Studies and jobs stay.
+async fn end_access(tx: &mut Transaction, member: &str, now: i64) -> Result<bool, StoreError> {
+    let mut found = 0;
+    for statement in [
+        "UPDATE certificate SET revoked_at = $1 WHERE member = $2 AND revoked_at IS NULL AND ends_at >= $1",
+        "DELETE FROM portal_session WHERE ends_at > $1 AND member = $2",
+        "DELETE FROM portal_link WHERE expires_at > $1 AND member = $2",
+        "DELETE FROM connect_code WHERE expires_at > $1 AND member = $2",
+    ] {
+        let done = query(statement).bind(now).bind(member).execute(&mut *tx).await?;
+        found += done.rows_affected();
+    }
+    Ok(found > 0)
+}

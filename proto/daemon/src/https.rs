@@ -1,0 +1,177 @@
+//! Short questions to other web servers, such as an organisation's sign-in: one request, one answer of limited length,
+//! within a time. No redirection is followed. The calls block: keep them off the runtime's threads.
+//!
+//! What the system trusts is trusted here, and the proxies that its variables name are used, except for this machine.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tributary_transport::{certificate, tls};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use url::{Host, Url};
+
+/// Longest answer, bytes.
+const ANSWER_BYTES: u64 = 1 << 20;
+
+/// Asks web servers.
+#[derive(Debug, Clone)]
+pub struct Client(ureq::Agent);
+
+/// What a server has answered, whatever its status. It may hold a secret.
+pub struct Answer {
+    /// The status.
+    pub status: u16,
+    /// The body.
+    pub body: Vec<u8>,
+}
+
+/// An address to which secrets may go: `https`, or `http` within this machine.
+///
+/// # Errors
+/// What it should be.
+pub fn safe_address(text: &str) -> Result<Url, String> {
+    let url =
+        Url::parse(text).map_err(|error| format!("{error}; an address begins with https://"))?;
+    if !url.username().is_empty() || url.password().is_some() || url.fragment().is_some() {
+        return Err("an address without a user, a password or `#`".to_owned());
+    }
+    match url.scheme() {
+        "https" => Ok(url),
+        "http" if is_this_machine(&url) => Ok(url),
+        _ => Err("https, since whoever listens in on anything else could sign in, too".to_owned()),
+    }
+}
+
+fn is_this_machine(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        None => false,
+    }
+}
+
+impl Client {
+    /// `authorities` is a PEM file with those that are trusted beside the system's; `patience` is for a whole call.
+    ///
+    /// # Errors
+    /// If that file cannot be used.
+    pub fn new(authorities: Option<&Path>, patience: Duration) -> Result<Self, String> {
+        let mut trusted = rustls_native_certs::load_native_certs().certs;
+        if let Some(path) = authorities {
+            let pem = tributary_files::read_text(path).map_err(|error| error.to_string())?;
+            let own = certificate::from_pem(&pem);
+            trusted.extend(own.map_err(|fault| format!("{}: {fault}", path.display()))?);
+        }
+        let trusted: Vec<_> =
+            trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
+        let settings = TlsConfig::builder()
+            .root_certs(RootCerts::Specific(Arc::new(trusted)))
+            .unversioned_rustls_crypto_provider(tls::provider())
+            .build();
+        let agent = ureq::Agent::config_builder()
+            .tls_config(settings)
+            .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
+            .accept("application/json")
+            .http_status_as_error(false)
+            .max_redirects(0)
+            // Calls are rare, and one on a connection that the other side has dropped would fail.
+            .max_idle_connections(0)
+            .timeout_global(Some(patience))
+            .build();
+        Ok(Self(agent.into()))
+    }
+
+    /// Asks for what is at an address.
+    ///
+    /// # Errors
+    /// Why there is no whole answer.
+    pub fn get(&self, url: &Url) -> Result<Answer, String> {
+        read(direct(self.0.get(url.as_str()), url).call())
+    }
+
+    /// Sends a form, perhaps with the header `Authorization`.
+    ///
+    /// # Errors
+    /// Why there is no whole answer.
+    pub fn post(
+        &self,
+        url: &Url,
+        form: &[(&str, &str)],
+        authorization: Option<&str>,
+    ) -> Result<Answer, String> {
+        let mut request = direct(self.0.post(url.as_str()), url);
+        if let Some(value) = authorization {
+            request = request.header("authorization", value);
+        }
+        read(request.send_form(form.iter().copied()))
+    }
+}
+
+/// What is for this machine goes through no proxy: it may be plain text.
+fn direct<B>(request: ureq::RequestBuilder<B>, url: &Url) -> ureq::RequestBuilder<B> {
+    if is_this_machine(url) { request.config().proxy(None).build() } else { request }
+}
+
+fn read(response: Result<http::Response<ureq::Body>, ureq::Error>) -> Result<Answer, String> {
+    let response = response.map_err(|error| error.to_string())?;
+    let status = response.status().as_u16();
+    let body = response.into_body().into_with_config().limit(ANSWER_BYTES).read_to_vec();
+    Ok(Answer { status, body: body.map_err(|error| error.to_string())? })
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::response::Redirect;
+    use axum::routing::get;
+
+    use super::*;
+    use crate::web;
+
+    #[test]
+    fn secrets_go_by_tls_or_stay_on_this_machine() {
+        for good in ["https://a.example/b?c=d", "http://localhost:1", "http://[::1]:1/"] {
+            safe_address(good).unwrap();
+        }
+        for bad in
+            ["a.example", "http://localhost.example", "https://u:p@a.example", "javascript:1"]
+        {
+            assert!(safe_address(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_trusted_server_is_heard_and_not_for_ever_nor_at_any_length() {
+        let folder = tempfile::tempdir().unwrap();
+        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let (chain, key) = (folder.path().join("own.pem"), folder.path().join("own.key"));
+        tributary_files::save(&chain, own.cert.pem().as_bytes(), false).unwrap();
+        tributary_files::save(&key, own.signing_key.serialize_pem().as_bytes(), true).unwrap();
+        let pages = Router::new()
+            .route("/short", get(async || "hello"))
+            .route("/long", get(async || "a".repeat(ANSWER_BYTES as usize + 1)))
+            .route("/moved", get(async || Redirect::to("/short")))
+            .route("/never", get(std::future::pending::<()>));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(web::serve(listener, Some(web::tls_of(&chain, &key).unwrap()), pages));
+        let asks = move || {
+            let ask = |authorities: Option<&Path>, path: &str, millis| {
+                let client = Client::new(authorities, Duration::from_millis(millis)).unwrap();
+                let answer =
+                    client.get(&safe_address(&format!("https://{address}{path}")).unwrap());
+                answer.map(|answer| (answer.status, answer.body))
+            };
+            let own = Some(chain.as_path());
+            assert_eq!(ask(own, "/short", 60_000), Ok((200, b"hello".to_vec())));
+            assert!(ask(None, "/short", 60_000).is_err());
+            assert_eq!(ask(own, "/moved", 60_000).unwrap().0, 303);
+            assert!(ask(own, "/long", 60_000).is_err_and(|why| why.contains("limit")));
+            assert!(ask(own, "/never", 200).unwrap_err().contains("timeout"));
+            assert!(Client::new(Some(&key), Duration::ZERO).unwrap_err().contains("own.key"));
+        };
+        tokio::task::spawn_blocking(asks).await.unwrap();
+    }
+}

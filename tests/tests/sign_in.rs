@@ -1,0 +1,93 @@
+//! The organisation's sign-in against a provider by other authors, npm's `oidc-provider`, over TLS: by a plain HTTP client,
+//! and in a real browser. `tests/python/sign_in.py` has the steps, with the settings and commands of the guide.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use tributary_harness::free_address;
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call_within;
+use tributary_tests::{python, tool};
+
+/// The whole way, on a machine that is busy with other tests.
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// Says which packages are installed.
+const LOCK: &str = "package-lock.json";
+
+#[test]
+fn people_sign_in_by_a_real_provider_for_pages_and_commands() {
+    let Some(python) = tool::find("python3") else { return };
+    walk(&python, &[]);
+}
+
+#[test]
+fn people_sign_in_by_a_real_provider_in_a_browser() {
+    if std::env::var_os("TRIBUTARY_ALL").is_none() {
+        println!("skipped: long; `cargo xtask test --all` runs it");
+        return;
+    }
+    let Some(browser) = super::portal::browser() else {
+        println!("skipped: there is no Chromium");
+        return;
+    };
+    let (modules, temporary) = ("axe_playwright_python, playwright", env!("CARGO_TARGET_TMPDIR"));
+    let Some(python) = python::with(modules, "requirements-portal.txt", Path::new(temporary))
+    else {
+        return;
+    };
+    walk(&python, &["--browser".as_ref(), browser.as_os_str()]);
+}
+
+fn walk(python: &Path, options: &[&OsStr]) {
+    let Some(provider) = provider() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let names = ["localhost", "127.0.0.1"].map(str::to_owned);
+    let own = rcgen::generate_simple_self_signed(names).unwrap();
+    let (certificate, key) = (folder.path().join("own.pem"), folder.path().join("own.key"));
+    tributary_files::save(&certificate, own.cert.pem().as_bytes(), false).unwrap();
+    tributary_files::save(&key, own.signing_key.serialize_pem().as_bytes(), true).unwrap();
+    let mut walk = Command::new(python);
+    walk.arg(python::folder().join("sign_in.py")).arg(binaries::path(Program::Aggregator));
+    walk.args([provider, certificate, key]);
+    walk.args([(); 3].map(|()| free_address().unwrap().port().to_string())).args(options);
+    let outcome = call_within(&mut walk, LIMIT);
+    assert_eq!(outcome.code, Some(0), "{}{}", outcome.stdout, outcome.stderr);
+    assert!(outcome.stdout.ends_with("nothing wrong\n"), "{}", outcome.stdout);
+}
+
+/// The provider's script, beside its packages in a folder that is kept. Needs the network once.
+fn provider() -> Option<PathBuf> {
+    let (node, npm) = (tool::find("node")?, tool::find("npm")?);
+    if !Command::new(node).args(["-e", "URL.parse('')"]).output().unwrap().status.success() {
+        println!("skipped: the provider needs Node.js 20.18 or later");
+        return None;
+    }
+    let source = tributary_tests::root().join("tests/provider");
+    let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("provider");
+    fs::create_dir_all(&home).unwrap();
+    // Both tests may come here at once.
+    let turn = File::create(home.join("turn")).unwrap();
+    turn.lock().unwrap();
+    for name in ["package.json", LOCK, "provider.mjs"] {
+        tributary_files::save(&home.join(name), &fs::read(source.join(name)).unwrap(), false)
+            .unwrap();
+    }
+    let installed = home.join("node_modules").join(LOCK);
+    if fs::read(&installed).ok() != fs::read(home.join(LOCK)).ok() {
+        let mut install = Command::new(npm);
+        install.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(&home);
+        let outcome = call_within(&mut install, LIMIT);
+        if outcome.code != Some(0) {
+            println!("skipped: npm does not install the provider: {}", outcome.stderr);
+            return None;
+        }
+        fs::copy(home.join(LOCK), installed).unwrap();
+    }
+    Some(home.join("provider.mjs"))
+}
