@@ -41,6 +41,7 @@ mod refusals;
 mod release;
 mod sign_in;
 mod slurm;
+mod store;
 mod systemd;
 mod trainer;
 mod tuning;

@@ -1,13 +1,14 @@
 //! A backup of the aggregator: the state database, the configuration, the authority's certificate and, if they are
 //! asked for, the keys.
 //!
-//! The database is copied by SQLite itself in one consistent piece, also while the service runs. It must not know what
-//! the tables hold.
+//! The state is one SQLite file there, wherever it is kept, copied at one moment, also while the service runs. It must
+//! not know what the tables hold.
 
 use std::path::Path;
 
 use anyhow::{Context, ensure};
 use tributary_daemon::archive::{self, Contents, Part, Rule, StagingFolder};
+use tributary_store::Store;
 
 use crate::data_dir::DataDir;
 
@@ -42,9 +43,9 @@ pub async fn create(dir: &DataDir, out: &Path, keys: bool, now: i64) -> anyhow::
     let store = dir.store().await?;
     let copied = store.snapshot(&copy).await;
     store.close().await;
-    copied.with_context(|| {
-        format!("copying the state to {}; is the disk full?", work.path().display())
-    })?;
+    let is_elsewhere = store.is_shared() || store.objects_place().is_some();
+    let guess = if is_elsewhere { "" } else { "; is the disk full?" };
+    copied.with_context(|| format!("copying the state to {}{guess}", work.path().display()))?;
     Ok(work.finish(out, &parts(dir), &copy, (keys, now))?)
 }
 
@@ -55,6 +56,31 @@ pub async fn create(dir: &DataDir, out: &Path, keys: bool, now: i64) -> anyhow::
 /// If the file is damaged, or the directory has something else already; then nothing is changed.
 pub fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow::Result<Contents> {
     Ok(archive::restore(file, dir.path(), &parts(dir), keys)?)
+}
+
+/// Moves the file that was restored into the server's database, where the settings name one. The file is gone then, also
+/// after a failure: so the backup can be restored again.
+///
+/// # Errors
+/// If that database is not empty, or as [`DataDir::copy_state`].
+pub async fn pass_on(dir: &DataDir) -> anyhow::Result<()> {
+    let settings = dir.store_settings()?;
+    if settings.database.is_none() {
+        return Ok(());
+    }
+    let restored = Store::open(&dir.database()).await?;
+    let copied = dir.copy_state(&restored, &settings).await;
+    restored.close().await;
+    for file in ["aggregator.db", "aggregator.db-wal", "aggregator.db-shm"] {
+        let file = dir.path().join(file);
+        if file.exists() {
+            std::fs::remove_file(&file).with_context(|| format!("deleting {}", file.display()))?;
+        }
+    }
+    let settings = dir.config_file();
+    copied
+        .map(drop)
+        .with_context(|| format!("restoring to where [store] in {} says", settings.display()))
 }
 
 #[cfg(test)]

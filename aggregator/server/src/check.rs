@@ -7,6 +7,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use anyhow::{Context, bail, ensure};
 use tributary_daemon::file_modes::{self, FoundFile};
+use tributary_store::Store;
 
 use crate::config::Config;
 use crate::data_dir::{DataDir, unwritable};
@@ -18,17 +19,19 @@ use crate::{release, running};
 /// # Errors
 /// With the first thing that would keep the service from starting.
 pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
-    let database = dir.database();
+    let (database, is_file) = (dir.database(), config.store.database.is_none());
     ensure!(
-        database.exists(),
+        !is_file || database.exists(),
         "{} is missing: restore it, or the newest backup with `aggregator backup restore`",
         database.display()
     );
     if let Some(why) = unwritable(dir.path()) {
         bail!("{} must be written to by the service: {why}", dir.path().display());
     }
-    let open = OpenOptions::new().read(true).write(true).open(&database);
-    open.with_context(|| format!("{} must be written to by the service", database.display()))?;
+    if is_file {
+        let open = OpenOptions::new().read(true).write(true).open(&database);
+        open.with_context(|| format!("{} must be written to by the service", database.display()))?;
+    }
     if let Some(portal) = &config.portal {
         crate::portal::tls(dir, portal)?;
     }
@@ -59,6 +62,20 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
         }
     }
     Ok(warnings)
+}
+
+/// Checks the database server and the object store, where the settings name such.
+///
+/// # Errors
+/// With the first that cannot be used.
+pub async fn servers(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
+    if let Some(server) = config.store.server(dir.path())? {
+        Store::look(&server, &dir.identity()?.verifying_key().0).await?;
+    }
+    if let Some(objects) = config.store.object_store(dir.path())? {
+        objects.probe().await?;
+    }
+    Ok(())
 }
 
 /// Whether another program has an address.

@@ -1,5 +1,6 @@
 //! `aggregator.toml`. Unknown fields are refused.
 
+mod objects;
 mod portal;
 mod sign_in;
 mod store;

@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 use tributary_daemon::file_modes::make_private;
 use tributary_daemon::signing_key;
 use tributary_secagg::Identity;
-use tributary_store::Store;
+use tributary_store::{Copied, Destination, Objects, Store};
 
 use crate::config::{Config, StoreConfig};
 
@@ -125,7 +125,31 @@ impl DataDir {
     /// # Errors
     /// If it is missing, and as [`Store::open`] or [`Store::connect`].
     pub async fn store(&self) -> anyhow::Result<Store> {
-        if let Some(server) = self.store_settings()?.server(self.path())? {
+        let settings = self.store_settings()?;
+        let store = self.database_of(&settings).await?;
+        // Most commands need no object, and so no credentials.
+        let objects = settings.object_store(self.path()).unwrap_or_else(|why| {
+            settings.objects.as_ref().map(|place| Objects::unusable(place, format!("{why:#}")))
+        });
+        let Some(objects) = objects else { return Ok(store) };
+        Ok(store.with_objects(objects).await?)
+    }
+
+    /// Copies a state to where these settings keep it.
+    ///
+    /// # Errors
+    /// As [`Store::copy_to`].
+    pub async fn copy_state(&self, from: &Store, to: &StoreConfig) -> anyhow::Result<Copied> {
+        let destination = match to.server(self.path())? {
+            Some(server) => Destination::Server(server),
+            None => Destination::File(self.database()),
+        };
+        let key = self.identity()?.verifying_key().0;
+        Ok(from.copy_to(&destination, to.object_store(self.path())?, &key).await?)
+    }
+
+    async fn database_of(&self, settings: &StoreConfig) -> anyhow::Result<Store> {
+        if let Some(server) = settings.server(self.path())? {
             let key = self.identity()?.verifying_key().0;
             return Ok(Store::connect(&server, self.path(), &key).await?);
         }

@@ -205,7 +205,7 @@ impl Hub {
 
     async fn tick(&mut self) -> anyhow::Result<()> {
         self.metrics.alive();
-        self.look_at_disk();
+        self.look_at_disk().await;
         // Before the jobs that name them.
         self.offer_studies().await;
         self.check_queue().await?;
@@ -232,7 +232,7 @@ impl Hub {
 
     /// Looks whether the disk takes what is written, also while nobody wants anything written: an aggregator that cannot
     /// serve a job is not ready for one.
-    fn look_at_disk(&mut self) {
+    async fn look_at_disk(&mut self) {
         // Whoever waits knows better. Once nobody does, that is said with the next tick.
         if self.writer.is_stalled() {
             self.disk_looked = None;
@@ -243,7 +243,8 @@ impl Hub {
         }
         self.disk_looked = Some(Instant::now());
         let problem = blocking(|| disk::problem(self.store.folder()));
-        let problem = problem.map(|problem| problem.to_string());
+        let of_server = self.store.server_problem().await.map(|problem| problem.to_string());
+        let problem = problem.map(|problem| problem.to_string()).or(of_server);
         if problem.is_some() || self.jobs.iter().all(|job| job.spec.is_question()) {
             blocking(|| self.writer.scratch_folder.close_idle());
         }

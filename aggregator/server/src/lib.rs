@@ -46,6 +46,7 @@ mod service;
 pub mod sign_in;
 pub mod status;
 pub mod studies;
+mod sweeper;
 mod trust;
 mod turns;
 pub mod view;

@@ -38,6 +38,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tributary_daemon::fips::admit(config.require_fips)?;
     let identity = Arc::new(dir.identity()?);
     let store = dir.store().await?;
+    crate::sweeper::start(&dir, &config, store.clone())?;
     let listener = TcpListener::bind(config.listen).await.with_context(|| {
         format!("listening on {}; is another program using the port?", config.listen)
     })?;

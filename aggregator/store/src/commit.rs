@@ -2,6 +2,8 @@
 //!
 //! On a server it waits for nobody but whoever changes the same job.
 
+use std::time::SystemTime;
+
 use crate::model::{CertifiedState, Commit, StoreError};
 use crate::parts::LargeValue;
 use crate::piecewise::{self, PiecewiseValue};
@@ -32,7 +34,13 @@ impl Store {
         job: &str,
         commit: &Commit<impl PiecewiseValue>,
     ) -> Result<(), StoreError> {
+        // Before the transaction, which must not wait for another server.
+        let began = SystemTime::now();
+        let (sum, state) = (commit.sum.as_ref(), commit.certified.as_ref());
+        let (sum, state) = (sum.map(|sum| &sum.1), state.map(|state| &state.bytes));
+        let (of_sum, of_state) = (self.put_objects(sum).await?, self.put_objects(state).await?);
         let mut tx = self.pool.begin_rows().await?;
+        self.still_there(began)?;
         update_job(&mut tx, job, commit).await?;
         for (sequence, line) in &commit.record {
             let sequence =
@@ -42,13 +50,15 @@ impl Store {
         }
         if let Some((round, lanes)) = &commit.sum {
             let what = LargeValue::Sum(*round).name();
-            let first = piecewise::write(&mut tx, (job, &what), lanes, self.piece).await?;
+            let first =
+                piecewise::write(&mut tx, (job, &what), (lanes, of_sum), self.piece).await?;
             let insert = query("INSERT INTO published_sum (job, round, lanes) VALUES ($1, $2, $3)");
             insert.bind(job).bind(round).bind(first).execute(&mut tx).await?;
         }
         if let Some(CertifiedState { round, bytes, certificate }) = &commit.certified {
             let what = LargeValue::State.name();
-            let first = piecewise::write(&mut tx, (job, &what), bytes, self.piece).await?;
+            let first =
+                piecewise::write(&mut tx, (job, &what), (bytes, of_state), self.piece).await?;
             let replace = query(
                 "INSERT INTO state (job, round, bytes, certificate) VALUES ($1, $2, $3, $4)
                  ON CONFLICT (job) DO UPDATE SET round = excluded.round,

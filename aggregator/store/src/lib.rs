@@ -8,6 +8,7 @@ pub mod books;
 pub mod catalogue;
 pub mod codes;
 mod commit;
+mod copy;
 mod excerpts;
 mod failure_cause;
 pub mod former;
@@ -16,6 +17,8 @@ mod jobs;
 pub mod links;
 mod members;
 pub mod model;
+mod object_rows;
+mod objects;
 pub mod origins;
 pub mod parts;
 mod piecewise;
@@ -32,6 +35,7 @@ pub mod topics;
 
 pub use books::StoredBook;
 pub use catalogue::{Offer, Offered, SignedCard};
+pub use copy::{Copied, Destination};
 pub use failure_cause::FailureCause;
 pub use former::Left;
 pub use model::{
@@ -39,6 +43,7 @@ pub use model::{
     NewCertificate, Person, RevokedIdentities, StoreError, StoredSource, TokenRefusal,
     TrustedAuthorities,
 };
+pub use objects::{BucketAccess, Credentials, Objects};
 pub use origins::{Released, StoredWithdrawal};
 pub use parts::LargeValue;
 pub use piecewise::PiecewiseValue;

@@ -287,6 +287,27 @@ pub enum StoreError {
          federation a database of its own, and every process of one the same keys"
     )]
     OtherFederation(String),
+    /// The object store, or the way to it.
+    #[error("object store {place}: {problem}")]
+    Objects {
+        /// Which one.
+        place: String,
+        /// What it is about.
+        cause: FailureCause,
+        /// What is wrong, and what to do.
+        problem: String,
+    },
+    /// An object that a row names is not there as it was written. Who needs it waits until it is.
+    #[error(
+        "object {object} {fault}. Nothing of it is used: put it back from an earlier version or a copy of the object \
+         store, or restore a backup"
+    )]
+    BadObject {
+        /// Where it lies.
+        object: String,
+        /// What is wrong.
+        fault: &'static str,
+    },
     /// A database that cannot be used for what is asked.
     #[error("{database}: {problem}")]
     Unfit {
@@ -331,7 +352,8 @@ impl StoreError {
     pub fn failure_cause(&self) -> FailureCause {
         match self {
             Self::Database(error) | Self::Folder { error, .. } => FailureCause::of(error),
-            Self::Server { cause, .. } => *cause,
+            Self::Server { cause, .. } | Self::Objects { cause, .. } => *cause,
+            Self::BadObject { .. } => FailureCause::Failing,
             Self::AnswerLost { .. } => FailureCause::Away,
             Self::Migration(_) | Self::Unreadable(_) => FailureCause::Damaged,
             Self::NoState(_) | Self::OtherFederation(_) | Self::Unfit { .. } => {

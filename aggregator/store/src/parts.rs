@@ -2,6 +2,7 @@
 
 use crate::Store;
 use crate::model::{CertifiedState, StoreError};
+use crate::object_rows::Object;
 use crate::sql::{FromValue, Query, Transaction, query_as, query_scalar};
 
 /// A value that is as large as a job's model, or larger.
@@ -60,7 +61,7 @@ impl Store {
         value: LargeValue,
         number: u32,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        value.piece(job, number).fetch_optional(&self.pool).await
+        self.part_in(&mut self.pool.begin_reading().await?, job, value, number).await
     }
 
     /// The certificate of a job's newest certified state, without the state.
@@ -77,7 +78,7 @@ impl Store {
 
     /// The published sum of a round; `None` if there is none.
     pub async fn sum(&self, job: &str, round: u32) -> Result<Option<Vec<u8>>, StoreError> {
-        whole(&mut self.pool.begin_reading().await?, job, LargeValue::Sum(round)).await
+        self.whole(self.pool.begin_reading().await?, job, LargeValue::Sum(round)).await
     }
 
     /// The published sums by round, all of them in memory: for large models take one [`Store::sum`] at a time, or
@@ -99,8 +100,48 @@ impl Store {
         let Some((round, certificate)) = select.bind(job).fetch_optional(&mut tx).await? else {
             return Ok(None);
         };
-        let bytes = whole(&mut tx, job, LargeValue::State).await?;
+        let bytes = self.whole(tx, job, LargeValue::State).await?;
         Ok(bytes.map(|bytes| CertifiedState { round, bytes, certificate }))
+    }
+
+    /// As [`Store::part`], at the moment of a transaction.
+    pub(crate) async fn part_in(
+        &self,
+        tx: &mut Transaction,
+        job: &str,
+        value: LargeValue,
+        number: u32,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        match Object::find(tx, (job, &value.name()), (number, 1)).await?.pop() {
+            Some(object) => self.read_object(&object).await.map(Some),
+            None => value.piece(job, number).fetch_optional(tx).await,
+        }
+    }
+
+    /// One further piece at a time is in memory beside it.
+    async fn whole(
+        &self,
+        mut tx: Transaction,
+        job: &str,
+        value: LargeValue,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        let Some(size) = size(&mut tx, job, value).await? else { return Ok(None) };
+        let size = usize::try_from(size).unwrap_or_default();
+        let mut bytes = value.piece(job, 0).fetch_one(&mut tx).await?;
+        bytes.reserve_exact(size.saturating_sub(bytes.len()));
+        for number in 1.. {
+            let Some(piece) = value.piece(job, number).fetch_optional(&mut tx).await? else {
+                break;
+            };
+            bytes.extend(piece);
+        }
+        let objects = Object::find(&mut tx, (job, &value.name()), (0, u32::MAX)).await?;
+        // They stay for a day after a step has replaced them.
+        drop(tx);
+        for object in objects {
+            bytes.extend(self.read_object(&object).await?);
+        }
+        Ok(Some(bytes))
     }
 }
 
@@ -112,24 +153,8 @@ async fn size(
     let Some(first) = value.first::<u64>(job, "length").fetch_optional(&mut *tx).await? else {
         return Ok(None);
     };
-    let rest = "SELECT coalesce(sum(length(bytes)), 0) FROM piece WHERE job = $1 AND what = $2";
+    let rest = "SELECT (SELECT coalesce(sum(length(bytes)), 0) FROM piece WHERE job = $1 AND what = $2)
+         + (SELECT CAST(coalesce(sum(size), 0) AS BIGINT) FROM object WHERE job = $1 AND what = $2)";
     let rest: u64 = query_scalar(rest).bind(job).bind(value.name()).fetch_one(tx).await?;
     Ok(Some(first.saturating_add(rest)))
-}
-
-/// One further piece at a time is in memory beside it.
-async fn whole(
-    tx: &mut Transaction,
-    job: &str,
-    value: LargeValue,
-) -> Result<Option<Vec<u8>>, StoreError> {
-    let Some(size) = size(tx, job, value).await? else { return Ok(None) };
-    let size = usize::try_from(size).unwrap_or_default();
-    let mut bytes = value.piece(job, 0).fetch_one(&mut *tx).await?;
-    bytes.reserve_exact(size.saturating_sub(bytes.len()));
-    for number in 1.. {
-        let Some(piece) = value.piece(job, number).fetch_optional(&mut *tx).await? else { break };
-        bytes.extend(piece);
-    }
-    Ok(Some(bytes))
 }

@@ -6,7 +6,8 @@
 use std::io;
 
 use crate::model::StoreError;
-use crate::sql::{Transaction, query};
+use crate::object_rows::Object;
+use crate::sql::{Query, Transaction, query};
 
 /// Longest piece, bytes. On its way into the file it is in memory three times.
 pub(crate) const PIECE: usize = 512 << 10;
@@ -33,26 +34,46 @@ impl PiecewiseValue for Vec<u8> {
     }
 }
 
-/// Puts the rest of a value in the place of what was there under `what`, and returns the first piece, which is for the
-/// column. Pieces have `piece` bytes.
+/// Puts a value in the place of what was there under `what`: its `objects` if it has been written as such, else its pieces
+/// of `piece` bytes but the first. Returns what is for the column.
 pub(crate) async fn write(
     to: &mut Transaction,
     (job, what): (&str, &str),
-    value: &impl PiecewiseValue,
+    (value, objects): (&impl PiecewiseValue, Option<Vec<Object>>),
     piece: usize,
 ) -> Result<Vec<u8>, StoreError> {
-    let size = value.size();
-    let read = |first: usize| {
-        let mut bytes = vec![0; piece.min(size - first)];
-        value.read(first, &mut bytes).map(|()| bytes).map_err(StoreError::Unreadable)
-    };
-    let delete = query("DELETE FROM piece WHERE job = $1 AND what = $2");
-    delete.bind(job).bind(what).execute(&mut *to).await?;
-    for (number, first) in (1_i64..).zip((piece..size).step_by(piece)) {
-        let insert = query("INSERT INTO piece (job, what, number, bytes) VALUES ($1, $2, $3, $4)");
-        insert.bind(job).bind(what).bind(number).bind(read(first)?).execute(&mut *to).await?;
+    for delete in [
+        "DELETE FROM piece WHERE job = $1 AND what = $2",
+        "DELETE FROM object WHERE job = $1 AND what = $2",
+    ] {
+        query(delete).bind(job).bind(what).execute(&mut *to).await?;
     }
-    read(0)
+    if let Some(objects) = objects {
+        for (number, object) in (0_i64..).zip(objects) {
+            object.insert((job, what), number).execute(&mut *to).await?;
+        }
+        return Ok(Vec::new());
+    }
+    for (number, first) in (1_i64..).zip((piece..value.size()).step_by(piece)) {
+        insert((job, what), number, read(value, first, piece)?).execute(&mut *to).await?;
+    }
+    read(value, 0, piece)
+}
+
+/// The statement that adds a piece to the rest of a value; they are numbered from 1.
+pub(crate) fn insert((job, what): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
+    let insert = query("INSERT INTO piece (job, what, number, bytes) VALUES ($1, $2, $3, $4)");
+    insert.bind(job).bind(what).bind(number).bind(bytes)
+}
+
+/// So many bytes at most, from `first` on.
+pub(crate) fn read(
+    value: &impl PiecewiseValue,
+    first: usize,
+    most: usize,
+) -> Result<Vec<u8>, StoreError> {
+    let mut bytes = vec![0; most.min(value.size() - first)];
+    value.read(first, &mut bytes).map(|()| bytes).map_err(StoreError::Unreadable)
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (100, "sign in", include_str!("../migrations/0100_sign_in.sql")),
     (110, "projects", include_str!("../migrations/0110_projects.sql")),
     (140, "federation", include_str!("../migrations/0140_federation.sql")),
+    (141, "objects", include_str!("../migrations/0141_objects.sql")),
 ];
 
 pub(crate) fn of_file() -> Migrator {

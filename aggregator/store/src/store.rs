@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use sqlx::sqlite::SqliteConnectOptions;
 
+use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
+use crate::objects::Objects;
 use crate::piecewise::PIECE;
 use crate::schema;
 use crate::sql::postgres::{Connections, Server};
@@ -24,6 +26,8 @@ pub struct Store {
     pub(crate) folder: PathBuf,
     /// Longest piece of a large value, bytes.
     pub(crate) piece: usize,
+    /// Where large values are written, if not into the database.
+    pub(crate) objects: Option<Objects>,
 }
 
 impl Store {
@@ -64,6 +68,16 @@ impl Store {
         store.of(signing_key).await
     }
 
+    /// Looks whether [`Store::connect`] would find a state, and changes nothing.
+    ///
+    /// # Errors
+    /// As [`Store::connect`].
+    pub async fn look(server: &Server, signing_key: &[u8; 32]) -> Result<(), StoreError> {
+        let store = Self::on(Connections::open(server, None, false).await?, Path::new(""));
+        store.of(signing_key).await?.close().await;
+        Ok(())
+    }
+
     /// Whether other processes, on other machines too, can use the same state: true on a server.
     #[must_use]
     pub fn is_shared(&self) -> bool {
@@ -84,6 +98,17 @@ impl Store {
         }
     }
 
+    /// Why the server would take nothing now, as far as asking tells; `None` for a file.
+    pub async fn server_problem(&self) -> Option<StoreError> {
+        if !self.is_shared() {
+            return None;
+        }
+        let select = query_scalar::<bool>("SELECT current_setting('transaction_read_only') = 'on'");
+        let (database, cause) = (self.name(), FailureCause::ReadOnly);
+        let read_only = StoreError::Server { database, cause, error: "it is read-only".to_owned() };
+        select.fetch_one(&self.pool).await.map_or_else(Some, |is| is.then_some(read_only))
+    }
+
     /// The database's clock, Unix milliseconds.
     pub async fn clock(&self) -> Result<i64, StoreError> {
         query_scalar(format!("SELECT {}", self.pool.clock())).fetch_one(&self.pool).await
@@ -94,26 +119,11 @@ impl Store {
         self.pool.close().await;
     }
 
-    /// Writes a consistent copy of the whole state into a new file, whatever goes on meanwhile, and
-    /// checks it.
-    ///
-    /// # Errors
-    /// If there is such a file already, or it cannot be written.
-    pub async fn snapshot(&self, path: &Path) -> Result<(), StoreError> {
-        match &self.pool {
-            Pool::Sqlite(pool) => sqlite::snapshot(pool, path).await,
-            Pool::Postgres(_) => {
-                let problem = "pg_dump makes its backups".to_owned();
-                Err(StoreError::Unfit { database: self.name(), problem })
-            }
-        }
-    }
-
     async fn with(options: SqliteConnectOptions) -> Result<Self, StoreError> {
         let folder = options.get_filename().parent().unwrap_or(Path::new("")).to_owned();
         let pool = sqlite::open(options).await?;
         schema::of_file().run(&pool).await?;
-        Ok(Self { pool: Pool::Sqlite(pool), folder, piece: PIECE })
+        Ok(Self { pool: Pool::Sqlite(pool), folder, piece: PIECE, objects: None })
     }
 
     /// Whatever the database holds. Its tables are made if `create`.
@@ -122,9 +132,12 @@ impl Store {
         folder: &Path,
         create: bool,
     ) -> Result<Self, StoreError> {
-        let connections = Connections::open(server, schema::of_server(), create).await?;
+        Ok(Self::on(Connections::open(server, Some(schema::of_server()), create).await?, folder))
+    }
+
+    fn on(connections: Connections, folder: &Path) -> Self {
         let pool = Pool::Postgres(Arc::new(connections));
-        Ok(Self { pool, folder: folder.to_owned(), piece: PIECE })
+        Self { pool, folder: folder.to_owned(), piece: PIECE, objects: None }
     }
 
     /// Itself, if it is the state of this federation.

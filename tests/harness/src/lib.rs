@@ -15,6 +15,7 @@ mod node;
 mod person;
 mod postgres;
 mod process;
+mod s3;
 pub mod showcase;
 mod status;
 pub mod table;
@@ -27,6 +28,7 @@ pub use node::Node;
 pub use person::Person;
 pub use postgres::Postgres;
 pub use process::{Process, Ran, call, run, running_below};
+pub use s3::S3;
 pub use showcase::Showcase;
 pub use status::{JobStatus, State};
 

@@ -94,7 +94,7 @@ const ONLY: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-store",
-        &["tributary-daemon"],
+        &["tributary-daemon", "tributary-files"],
         "the store keeps opaque bytes: it must not know what a round is",
     ),
     (
@@ -176,7 +176,7 @@ const SOLE: &[(&str, &[&str], &str)] = &[
     ("lettre", &["tributary-daemon"], "one follower sends notices, for both daemons"),
     (
         "ureq",
-        &["tributary-hub", "tributary-daemon"],
+        &["tributary-hub", "tributary-daemon", "tributary-store"],
         "a person's command asks for public models; daemons call only whom their settings name",
     ),
     ("sqlx", &["tributary-daemon", "tributary-node", "tributary-store"], "state has two owners"),

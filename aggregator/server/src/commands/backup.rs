@@ -30,7 +30,7 @@ pub enum Backup {
         #[arg(long)]
         with_keys: bool,
     },
-    /// Restore a backup into a directory that has no database. The service must not run.
+    /// Restore a backup into a directory that has no database, or whose settings name an empty one. The service must not run.
     Restore {
         /// The backup.
         file: PathBuf,
@@ -74,6 +74,7 @@ async fn restore(file: &std::path::Path, dir: &Dir, keys: Option<PathBuf>) -> an
     dir.config()?;
     dir.identity()?;
     Authorities::load(&dir)?;
+    backup::pass_on(&dir).await?;
     let store = dir.store().await?;
     let event = Act::BackupRestored { made_at: contents.made_at };
     Actor::local(&dir)?.note(&store, event).await?;

@@ -16,6 +16,7 @@ mod project;
 mod query;
 mod role;
 mod status;
+mod store;
 mod target;
 
 use std::path::PathBuf;
@@ -130,6 +131,9 @@ enum Command {
     /// Copy the state while the service runs, or restore a copy.
     #[command(subcommand)]
     Backup(backup::Backup),
+    /// Move the state between the file and PostgreSQL.
+    #[command(subcommand)]
+    Store(store::StoreCommand),
     /// Print every setting of a file, its default and what it means, as Markdown.
     Reference {
         /// The file.
@@ -184,6 +188,7 @@ impl Cli {
                 let config = dir.config()?;
                 dir.identity()?;
                 crate::trust::check(&dir, &config)?;
+                crate::check::servers(&dir, &config).await?;
                 for warning in crate::check::check(&dir, &config)? {
                     eprintln!("warning: {warning}");
                 }
@@ -208,6 +213,7 @@ impl Cli {
             Command::Portal(portal) => portal.run().await,
             Command::Audit(audit) => audit.run().await,
             Command::Backup(backup) => backup.run().await,
+            Command::Store(store) => store.run().await,
             Command::Reference { file } => {
                 print!("{}", file.markdown());
                 Ok(())

@@ -22,6 +22,8 @@ const OVER: usize = 10;
 /// What is said.
 struct Overview {
     config: Config,
+    /// The database, and the place of its objects.
+    kept: (String, Option<String>),
     service: Option<Service>,
     agencies: Vec<Agency>,
     /// Members that cannot connect with any certificate that is known here.
@@ -52,7 +54,9 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let problem = disk::problem(dir.path()).filter(|problem| problem.cause != DiskCause::Denied);
     let problem = problem.map(|problem| problem.to_string());
     let away = store.away().await?;
-    let overview = Overview { config, service, agencies, shut_out, away, connected, problem, jobs };
+    let kept = (store.name(), store.objects_place());
+    let overview =
+        Overview { config, kept, service, agencies, shut_out, away, connected, problem, jobs };
     if json {
         println!("{}", overview.to_json());
     } else {
@@ -99,6 +103,7 @@ impl Overview {
             "problem": self.problem,
             "service": self.service,
             "listen": self.config.listen,
+            "store": {"database": self.kept.0, "objects": self.kept.1},
             "portal": self.portal(),
             "agencies": self.agencies.iter().map(agency).collect::<Vec<_>>(),
             "jobs": self.jobs,
@@ -120,6 +125,10 @@ impl Overview {
             .say_all(self.service.as_ref().map(since))
             .warn(&self.problem)
             .say_all(self.portal().map(portal))
+            .say_all(
+                self.config.store.database.as_ref().map(|_| format!("state in {}", self.kept.0)),
+            )
+            .say_all(self.kept.1.as_ref().map(|place| format!("models and sums in {place}")))
             .say(format!("signing key {key}"))
             .say_all(release_key.map(|key| format!("release key {key}")));
 
@@ -194,6 +203,7 @@ mod tests {
             Connected { agency: "nih".to_owned(), since: 60, software: "0.1.0".to_owned() };
         Overview {
             config: Config::parse(config).unwrap(),
+            kept: Default::default(),
             connected: service.iter().map(|_| connected.clone()).collect(),
             service,
             agencies: vec![agency("nasa"), agency("nih")],

@@ -20,6 +20,23 @@ pub struct StoreConfig {
     /// Certificate of the authority that made the database's, PEM; public ones are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
+    /// Where models and sums are written: `s3://BUCKET/PREFIX` or a folder; into the database if it is left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects: Option<String>,
+    /// The bucket's server, `https://HOST:PORT`; else `AWS_ENDPOINT_URL`, else Amazon's for the region.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_endpoint: Option<String>,
+    /// The bucket's region; else `AWS_REGION`, else `us-east-1`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_region: Option<String>,
+    /// A file, as secret as that of the password, with the lines `aws_access_key_id = ..` and
+    /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one; else the variables of these names in
+    /// capitals.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_credentials_file: Option<PathBuf>,
+    /// Certificate of the authority that made that of the bucket's server, PEM; those of the system if it is left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_ca: Option<PathBuf>,
 }
 
 impl StoreConfig {
@@ -60,6 +77,6 @@ impl StoreConfig {
             }
             None => {}
         }
-        Ok(())
+        self.check_objects()
     }
 }

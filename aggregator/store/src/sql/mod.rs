@@ -73,6 +73,12 @@ impl<T> Query<T> {
         self.statement.values.push(value.into_value());
         self
     }
+
+    /// With the values of the next ones.
+    pub(crate) fn bind_all(mut self, values: Vec<Value>) -> Self {
+        self.statement.values.extend(values);
+        self
+    }
 }
 
 impl<T: Send + 'static> Query<T> {

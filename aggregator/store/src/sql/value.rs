@@ -8,6 +8,12 @@ pub(crate) enum Value {
     Bytes(Option<Vec<u8>>),
 }
 
+impl Value {
+    pub(crate) fn is_null(&self) -> bool {
+        matches!(self, Self::Integer(None) | Self::Text(None) | Self::Bytes(None))
+    }
+}
+
 /// What can be given to a statement.
 pub(crate) trait ToValue {
     /// NULL of its kind.
@@ -85,9 +91,6 @@ impl FromValue for bool {
 
 impl<T: FromValue> FromValue for Option<T> {
     fn from_value(value: Value) -> Option<Self> {
-        match value {
-            Value::Integer(None) | Value::Text(None) | Value::Bytes(None) => Some(None),
-            value => T::from_value(value).map(Some),
-        }
+        if value.is_null() { Some(None) } else { T::from_value(value).map(Some) }
     }
 }

@@ -4,7 +4,7 @@ use sqlx::sqlite::SqlitePoolOptions;
 use tributary_daemon::database;
 
 use super::*;
-use crate::{CertifiedState, Commit, FailureCause, JobState};
+use crate::{CertifiedState, Commit, JobState};
 
 #[tokio::test]
 async fn a_large_value_is_written_in_pieces_and_what_is_replaced_leaves_none() {

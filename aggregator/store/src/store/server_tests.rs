@@ -1,13 +1,16 @@
 //! What only a server can do or suffer: several processes, locks, and being away.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, UnixStream};
 use tokio::task::JoinSet;
 use tributary_harness::Postgres;
 
 use super::*;
 use crate::testing::{KEY, database, on_both};
-use crate::{Commit, FailureCause, JobState, NewCertificate, StoredStudy};
+use crate::{Commit, JobState, NewCertificate, StoredStudy};
 
 /// So many processes that start at the same moment on an empty database.
 async fn processes(postgres: &Postgres, count: usize) -> Vec<Store> {
@@ -114,12 +117,14 @@ async fn a_server_that_is_away_or_full_is_named_and_waited_for() {
     store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
     postgres.stop().unwrap();
     let at_start = Store::connect(&server, here, &KEY).await.unwrap_err();
-    for error in [at_start, store.commit("j", &line(0, "a")).await.unwrap_err()] {
+    let asked = store.server_problem().await.unwrap();
+    for error in [at_start, asked, store.commit("j", &line(0, "a")).await.unwrap_err()] {
         assert_eq!(error.failure_cause(), FailureCause::Away, "{error}");
         assert!(error.failure_cause().is_temporary() && error.to_string().contains(&store.name()));
     }
     postgres.go_on().unwrap();
     store.commit("j", &line(0, "a")).await.unwrap();
+    assert!(store.server_problem().await.is_none());
     // The server's own error for a full disk, without filling one.
     for statement in [
         "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'",
@@ -132,6 +137,59 @@ async fn a_server_that_is_away_or_full_is_named_and_waited_for() {
     query("DROP TRIGGER no_room ON record").execute(&store.pool).await.unwrap();
     store.commit("j", &line(1, "b")).await.unwrap();
     assert_eq!(store.record("j").await.unwrap(), ["a", "b"]);
+}
+
+/// A way to a server that passes the next `COMMIT` on and ends in the place of its answer, each time that it is `armed`.
+async fn losing(socket: PathBuf, armed: Arc<AtomicBool>) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let (mut server, armed) = (UnixStream::connect(&socket).await.unwrap(), armed.clone());
+            tokio::spawn(async move {
+                let (mut up, mut down, mut loses) = (vec![0; 4096], vec![0; 4096], false);
+                loop {
+                    let passed = tokio::select! {
+                        read = client.read(&mut up) => {
+                            let said = &up[..read.ok().filter(|read| *read > 0)?];
+                            let commits = said.windows(7).any(|word| word == b"COMMIT\0");
+                            loses |= commits && armed.swap(false, Ordering::SeqCst);
+                            server.write_all(said).await
+                        }
+                        read = server.read(&mut down) => {
+                            client.write_all(&down[..read.ok().filter(|read| *read > 0 && !loses)?]).await
+                        }
+                    };
+                    if passed.is_err() {
+                        return Some(());
+                    }
+                }
+            });
+        }
+    });
+    port
+}
+
+#[tokio::test]
+async fn what_was_stored_while_its_answer_was_lost_is_there_once() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let armed = Arc::new(AtomicBool::new(false));
+    let port = losing(postgres.path(".s.PGSQL.5432"), armed.clone()).await;
+    let address =
+        postgres.new_database().unwrap().replace("localhost", &format!("127.0.0.1:{port}"));
+    let server = Server::parse(address.split('?').next().unwrap()).unwrap();
+    let store = Store::create(&server, Path::new("."), &KEY).await.unwrap();
+    store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
+    let step = Commit { sum: Some((0, vec![1, 2])), ..line(0, "first") };
+    armed.store(true, Ordering::SeqCst);
+    let lost = store.commit("j", &step).await.unwrap_err();
+    assert!(matches!(lost, StoreError::AnswerLost { .. }) && lost.failure_cause().is_temporary());
+    assert_eq!(store.record("j").await.unwrap(), ["first"], "it has arrived");
+    store.commit("j", &step).await.unwrap();
+    armed.store(true, Ordering::SeqCst);
+    store.append_own(|_| Ok((0, "own".to_owned()))).await.unwrap();
+    assert!(!armed.load(Ordering::SeqCst));
+    assert_eq!(store.own_record().await.unwrap(), ["own"]);
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use crate::support::repo::Repo;
 /// Names a browser, as the test has it.
 const NAMED: &str = "TRIBUTARY_CHROMIUM";
 
-/// What only `--all` needs: Chromium, for the test of the web pages, Node.js, promtool and Helm.
+/// What only `--all` needs: Chromium, for the test of the web pages, Node.js, promtool, Helm and an S3 server.
 pub fn bring_for_long_tests() {
     if std::env::var_os(NAMED).is_none() && !runs("chromium", &["--version"]) {
         bring("Chromium, for the test of the web pages", &["chromium"]);
@@ -28,18 +28,22 @@ pub fn bring_for_long_tests() {
     }
 }
 
-/// promtool and Helm, for the tests of alerts and charts: into `target/tools/bin`, where those look. Debian has no Helm, and
-/// may have promtool only in the package of the server, which would start if it were installed.
+/// promtool, Helm and SeaweedFS, for the tests of alerts, charts and buckets: into `target/tools/bin`, where those look.
+/// Debian has neither of the last two, and may have promtool only in the package of the server, which would start if it were installed.
 fn bring_tools(root: &Path) {
     let tools = root.join("target").join("tools");
     let lacks = |tool, flag| !tools.join("bin").join(tool).exists() && !runs(tool, &[flag]);
-    if lacks("helm", "--help") {
+    for (tool, flag, package) in
+        [("helm", "--help", "kubernetes-helm"), ("weed", "version", "seaweedfs")]
+    {
+        if !lacks(tool, flag) {
+            continue;
+        }
         let mut create = Command::new("micromamba");
-        create.args(["create", "-q", "-y", "-c", "conda-forge", "kubernetes-helm", "-p"]);
-        let brought =
-            capture(create.arg(tools.join("helm"))).and_then(|_| link(&tools, "helm/bin/helm"));
-        if let Err(problem) = brought {
-            println!("  not installed: Helm, and its tests will be skipped: {problem:#}");
+        create.args(["create", "-q", "-y", "-c", "conda-forge", package, "-p"]);
+        let created = capture(create.arg(tools.join(tool)));
+        if let Err(problem) = created.and_then(|_| link(&tools, &format!("{tool}/bin/{tool}"))) {
+            println!("  not installed: {package}, and its tests will be skipped: {problem:#}");
         }
     }
     if lacks("promtool", "--version") {

@@ -16,6 +16,7 @@ use sqlx::{AssertSqlSafe, Column as _, Connection as _, Row as _, TypeInfo as _}
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+pub(crate) use address::APPLICATION;
 pub use address::Server;
 pub(crate) use lent::Lent;
 
@@ -64,10 +65,10 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Connects and brings the schema up to date, under the write lock. Where there is none, it is made if `create`.
+    /// Connects, and takes the schema through these steps under the write lock. Where there is none, it is made if `create`.
     pub(crate) async fn open(
         server: &Server,
-        mut steps: Migrator,
+        steps: Option<Migrator>,
         create: bool,
     ) -> Result<Self, StoreError> {
         let (name, options) = (Arc::<str>::from(server.to_string()), server.options());
@@ -86,14 +87,16 @@ impl Connections {
         if !has_schema && !create {
             return Err(StoreError::NoState(name.to_string()));
         }
-        // Its own lock would outlast a frozen process' transaction.
-        steps.set_locking(false);
-        steps.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
-            MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _) => {
-                failed(error)
-            }
-            other => other.into(),
-        })?;
+        if let Some(mut steps) = steps {
+            // Its own lock would outlast a frozen process' transaction.
+            steps.set_locking(false);
+            steps.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
+                MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _) => {
+                    failed(error)
+                }
+                other => other.into(),
+            })?;
+        }
         tx.commit().await.map_err(failed)?;
         first.close().await.map_err(failed)?;
         let pool = PgPoolOptions::new()
@@ -136,9 +139,21 @@ impl Connections {
     }
 
     async fn lend(&self) -> Result<Lent, StoreError> {
-        let connection = self.pool.acquire().await;
+        let connection = tokio::select! {
+            connection = self.pool.acquire() => connection,
+            Some(error) = self.why_none() => Err(error),
+        };
         let connection = connection.map_err(|error| errors::named(&self.name, error))?;
         Ok(Lent::new(connection, self.name.clone()))
+    }
+
+    /// What keeps a new connection from being made, if that takes long: the pool would try on, and then not say.
+    async fn why_none(&self) -> Option<sqlx::Error> {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        if self.pool.size() >= CONNECTIONS {
+            return None;
+        }
+        connect(&self.pool.connect_options()).await.err()
     }
 }
 

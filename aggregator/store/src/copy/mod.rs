@@ -1,0 +1,276 @@
+//! A whole state from one store into an empty one.
+//!
+//! The source is read at one moment. The target is written in one transaction, in which everything is read back and
+//! compared before it is committed; a file gets its name only after that. So a copy that was interrupted is no state.
+
+mod tables;
+#[cfg(test)]
+mod tests;
+mod walk;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use self::tables::Table;
+use self::walk::{Side, walk};
+use crate::model::StoreError;
+use crate::objects::{self, Objects};
+use crate::sql::postgres::{APPLICATION, Server};
+use crate::sql::{Pool, Transaction, query, query_as, query_scalar, sqlite};
+use crate::store::Store;
+
+/// What SQLite keeps beside a file.
+const BESIDE: [&str; 4] = ["", "-wal", "-shm", "-journal"];
+
+/// Where a state is to go.
+#[derive(Debug, Clone)]
+pub enum Destination {
+    /// An SQLite file that is not there.
+    File(PathBuf),
+    /// A database without a state.
+    Server(Server),
+}
+
+/// What was copied, and found to be the same there.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Copied {
+    /// Tables.
+    pub tables: usize,
+    /// Their rows.
+    pub rows: u64,
+    /// Sums and models.
+    pub values: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// Records: one for each job, and the aggregator's own.
+    pub records: usize,
+    /// The database that has it now, for people.
+    pub database: String,
+    /// Where its objects are, if it has some.
+    pub objects: Option<String>,
+}
+
+impl Store {
+    /// Copies the state of the federation with this public key, which nobody may use meanwhile. It stays as it is here.
+    ///
+    /// # Errors
+    /// If the destination is not empty, another process uses this state, or anything cannot be read, written or read
+    /// back. Then the destination holds no state.
+    pub async fn copy_to(
+        &self,
+        destination: &Destination,
+        objects: Option<Objects>,
+        signing_key: &[u8; 32],
+    ) -> Result<Copied, StoreError> {
+        self.refuse_others().await?;
+        match destination {
+            Destination::File(path) => self.copy_to_file(path, objects, Some(signing_key)).await,
+            Destination::Server(server) => {
+                let target = Self::attach(server, &self.folder, true).await?;
+                self.fill_and_close(target, objects, Some(signing_key)).await
+            }
+        }
+    }
+
+    /// Writes a consistent copy of the whole state, with what lies in an object store, into a new SQLite file, whatever
+    /// goes on meanwhile, and checks it.
+    ///
+    /// # Errors
+    /// If there is such a file already, or it cannot be written.
+    pub async fn snapshot(&self, path: &Path) -> Result<(), StoreError> {
+        let named = query("SELECT 1 FROM object LIMIT 1").fetch_optional(&self.pool).await?;
+        match (&self.pool, self.objects.is_some() || named.is_some()) {
+            (Pool::Sqlite(pool), false) => sqlite::snapshot(pool, path).await,
+            _ => self.copy_to_file(path, None, None).await.map(drop),
+        }
+    }
+
+    async fn copy_to_file(
+        &self,
+        path: &Path,
+        objects: Option<Objects>,
+        moves_for: Option<&[u8; 32]>,
+    ) -> Result<Copied, StoreError> {
+        let database = path.display().to_string();
+        if BESIDE.iter().any(|end| with_end(path, end).exists()) {
+            let problem = "it is there already, and nothing was changed. Move it away, with its -wal and -shm";
+            return Err(StoreError::Unfit { database, problem: problem.to_owned() });
+        }
+        let partial = with_end(path, ".partial");
+        // Most of them are not there.
+        let clear = || BESIDE.iter().for_each(|end| drop(fs::remove_file(with_end(&partial, end))));
+        clear();
+        let copied = self.fill_and_close(Self::open(&partial).await?, objects, moves_for).await;
+        let named = |copied: Copied| -> io::Result<Copied> {
+            fs::rename(&partial, path)?;
+            objects::sync(path.parent().unwrap_or(Path::new("")))?;
+            Ok(Copied { database: database.clone(), ..copied })
+        };
+        let failed = |error: io::Error| StoreError::Unfit {
+            database: database.clone(),
+            problem: error.to_string(),
+        };
+        let copied = copied.and_then(|copied| named(copied).map_err(failed));
+        clear();
+        copied
+    }
+
+    /// `moves_for` is the federation whose state moves; none for a backup, during which the source goes on.
+    async fn fill_and_close(
+        &self,
+        target: Self,
+        objects: Option<Objects>,
+        moves_for: Option<&[u8; 32]>,
+    ) -> Result<Copied, StoreError> {
+        let copied = self.fill(target.clone(), objects, moves_for).await;
+        target.close().await;
+        copied.map_err(|error| error.in_folder(&target.folder))
+    }
+
+    async fn fill(
+        &self,
+        mut target: Self,
+        objects: Option<Objects>,
+        moves_for: Option<&[u8; 32]>,
+    ) -> Result<Copied, StoreError> {
+        let tables = tables::all().await?;
+        if let Some(objects) = objects {
+            // Its folder is noted there: not in somebody else's state.
+            drop(Side::empty(target.clone(), &tables).await?);
+            target = target.with_objects(objects).await?;
+        }
+        let mut to = Side::empty(target, &tables).await?;
+        let mut from = Side { store: self.clone(), tx: self.pool.begin_reading().await? };
+        let mut all = Vec::new();
+        for table in &tables {
+            all.push(walk(table, &mut from, Some(&mut to)).await?);
+        }
+        drop(from);
+        let (database, objects) = (to.store.name(), to.store.objects_place());
+        let mut copied = Copied { tables: tables.len(), database, objects, ..Copied::default() };
+        for (table, contents) in tables.iter().zip(all) {
+            if walk(table, &mut to, None).await? != contents {
+                let problem =
+                    format!("the table {} does not read back as it was written", table.name);
+                return Err(to.unfit(&problem));
+            }
+            copied.rows += contents.rows;
+            copied.values += table.first_piece.map_or(0, |_| contents.rows);
+            copied.bytes += contents.bytes;
+        }
+        let heads_there = heads(&mut to.tx).await?;
+        copied.records = heads_there.len();
+        if let Some(signing_key) = moves_for {
+            let mut now = self.pool.begin_reading().await?;
+            if heads(&mut now).await? != heads_there {
+                let problem = "it was changed while it was copied: stop the service, and give no other command";
+                return Err(StoreError::Unfit {
+                    database: self.name(),
+                    problem: problem.to_owned(),
+                });
+            }
+            to.claim(signing_key, self).await?;
+        }
+        to.finish().await?;
+        Ok(copied)
+    }
+
+    /// Refuses a database to which another aggregator is connected, from whichever machine.
+    async fn refuse_others(&self) -> Result<(), StoreError> {
+        if !self.is_shared() {
+            return Ok(());
+        }
+        let others = "SELECT count(DISTINCT application_name) FROM pg_stat_activity
+             WHERE datname = current_database() AND starts_with(application_name, $1)
+                 AND application_name <> current_setting('application_name')";
+        let mut count = 0;
+        // The connections of one that has just ended are gone in a moment.
+        for _ in 0..10 {
+            count = query_scalar::<i64>(others).bind(APPLICATION).fetch_one(&self.pool).await?;
+            if count == 0 {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        let problem = format!(
+            "it is in service: stop every `aggregator serve` on it first ({count} connected)"
+        );
+        Err(StoreError::Unfit { database: self.name(), problem })
+    }
+}
+
+impl Side {
+    /// A store that holds nothing, under its write lock.
+    async fn empty(store: Store, tables: &[Table]) -> Result<Self, StoreError> {
+        let tx = store.pool.begin().await?;
+        let mut side = Self { store, tx };
+        if side.store.is_shared() {
+            // It waits for the source and for objects, and keeps nobody waiting who has a state.
+            let patience = "SET LOCAL idle_in_transaction_session_timeout = '10min'";
+            query(patience).execute(&mut side.tx).await?;
+        }
+        for Table { name, .. } in tables {
+            let any = query(format!("SELECT 1 FROM {name} LIMIT 1"));
+            if any.fetch_optional(&mut side.tx).await?.is_some() {
+                return Err(
+                    side.unfit("it is not empty, and nothing was changed. Name a new database")
+                );
+            }
+        }
+        Ok(side)
+    }
+
+    /// Makes it this federation's, unless the source has said that it is another's.
+    async fn claim(&mut self, signing_key: &[u8; 32], source: &Store) -> Result<(), StoreError> {
+        let claim = "INSERT INTO federation (one, signing_key) VALUES (1, $1)
+             ON CONFLICT (one) DO UPDATE SET one = 1 WHERE federation.signing_key = $1";
+        match query(claim).bind(signing_key).execute(&mut self.tx).await?.rows_affected() {
+            0 => Err(StoreError::OtherFederation(source.name())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Commits; a file then has everything in itself.
+    async fn finish(mut self) -> Result<(), StoreError> {
+        if !self.store.is_shared() {
+            self.tx.commit().await?;
+            let checkpoint = query_scalar::<bool>("PRAGMA wal_checkpoint(TRUNCATE)");
+            let is_busy = checkpoint.fetch_one(&self.store.pool).await?;
+            return if is_busy {
+                Err(StoreError::Corrupt("the copy that was made"))
+            } else {
+                Ok(())
+            };
+        }
+        // Numbers that the server hands out go on behind those that were copied.
+        let counted = "SELECT CAST(table_name AS TEXT), CAST(column_name AS TEXT) FROM information_schema.columns
+             WHERE table_schema = current_schema() AND is_identity = 'YES'";
+        for (table, column) in query_as::<(String, String)>(counted).fetch_all(&mut self.tx).await?
+        {
+            let [table, column] = [&table, &column].map(|name| name.replace('"', "\"\""));
+            let set = format!(
+                r#"SELECT setval(pg_get_serial_sequence($1, $2), max("{column}")) FROM "{table}""#
+            );
+            query(set).bind(table).bind(column).execute(&mut self.tx).await?;
+        }
+        self.tx.commit().await
+    }
+
+    fn unfit(&self, problem: &str) -> StoreError {
+        StoreError::Unfit { database: self.store.name(), problem: problem.to_owned() }
+    }
+}
+
+/// The number of the last line of each job's record, and of the own one.
+async fn heads(tx: &mut Transaction) -> Result<Vec<(String, Option<i64>)>, StoreError> {
+    let heads = "SELECT id, (SELECT max(sequence) FROM record WHERE record.job = job.id) FROM job
+         UNION ALL SELECT '', max(sequence) FROM own_record ORDER BY 1";
+    query_as(heads).fetch_all(tx).await
+}
+
+fn with_end(path: &Path, end: &str) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(end);
+    path.into()
+}

@@ -1,0 +1,157 @@
+//! The tables of a state, as the schema has them: none can be forgotten. And their rows, some at a time.
+
+use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
+
+use crate::model::StoreError;
+use crate::schema;
+use crate::sql::{Pool, Transaction, Value, query, query_as, query_scalar};
+
+/// Most rows at a time.
+const ROWS: usize = 64;
+
+/// Most bytes at a time, unless one row has more.
+const BYTES: u64 = 1 << 20;
+
+/// They say where large values lie, which is each store's own matter.
+const NOT_COPIED: [&str; 4] = ["piece", "object", "unnamed_object", "object_folder"];
+
+/// Columns with the first piece of a large value: the values are copied by themselves.
+const FIRST_PIECES: [(&str, &str); 2] = [("published_sum", "lanes"), ("state", "bytes")];
+
+/// Tables whose rows are in the order in which they came.
+const WITH_ROWID: [&str; 2] = ["job", "study"];
+
+/// Names come from the schema, never from outside.
+#[derive(Debug)]
+pub(super) struct Table {
+    pub(super) name: String,
+    /// With NULL of each one's kind. Those of the key come first.
+    pub(super) columns: Vec<(String, Value)>,
+    /// How many they are.
+    key: usize,
+    /// A column that is left empty.
+    pub(super) first_piece: Option<&'static str>,
+}
+
+/// All that are copied, each after those that it refers to.
+pub(super) async fn all() -> Result<Vec<Table>, StoreError> {
+    let empty = SqlitePoolOptions::new().max_connections(1);
+    let empty = empty.connect_with(SqliteConnectOptions::new().in_memory(true)).await?;
+    schema::of_file().run(&empty).await?;
+    let (empty, mut tables) = (Pool::Sqlite(empty), Vec::new());
+    let names = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB '*sql*_*' ORDER BY rowid";
+    for name in query_scalar::<String>(names).fetch_all(&empty).await? {
+        if NOT_COPIED.contains(&name.as_str()) {
+            continue;
+        }
+        let select = "SELECT name, type, pk FROM pragma_table_info($1) ORDER BY pk = 0, pk, cid";
+        let found = query_as::<(String, String, i64)>(select).bind(&name).fetch_all(&empty).await?;
+        tables.push(Table::new(name, found)?);
+    }
+    empty.close().await;
+    Ok(tables)
+}
+
+impl Table {
+    /// Of columns with their types and places in the primary key.
+    fn new(name: String, found: Vec<(String, String, i64)>) -> Result<Self, StoreError> {
+        let first_piece =
+            FIRST_PIECES.iter().find(|(table, _)| *table == name).map(|found| found.1);
+        let (mut columns, mut key) =
+            (Vec::new(), found.iter().filter(|column| column.2 > 0).count());
+        if WITH_ROWID.contains(&name.as_str()) {
+            (columns, key) = (vec![("rowid".to_owned(), Value::Integer(None))], 1);
+        }
+        for (column, kind, _) in found {
+            let null = match kind.as_str() {
+                "TEXT" => Value::Text(None),
+                "BLOB" => Value::Bytes(None),
+                _ => Value::Integer(None),
+            };
+            if first_piece != Some(column.as_str()) {
+                columns.push((column, null));
+            }
+        }
+        match key {
+            0 => Err(StoreError::Corrupt("the schema: a table has no primary key")),
+            _ => Ok(Self { name, columns, key, first_piece }),
+        }
+    }
+
+    /// The rows that follow the one that begins with `after`, or the first ones; none at the end.
+    pub(super) async fn rows(
+        &self,
+        from: &mut Transaction,
+        after: &[Value],
+    ) -> Result<Vec<Vec<Value>>, StoreError> {
+        let (name, key) = (&self.name, self.names(self.key));
+        let behind = match after.len() {
+            0 => String::new(),
+            count => format!("WHERE ({key}) > ({})", places(0, count)),
+        };
+        let select = |what: &str, most: usize| {
+            let select =
+                query(format!("SELECT {what} FROM {name} {behind} ORDER BY {key} LIMIT {most}"));
+            select.bind_all(after.to_vec())
+        };
+        let (mut fitting, mut bytes) = (0, 0);
+        for row in select(&self.size(), ROWS).fetch_all(&mut *from).await? {
+            bytes += row.try_get::<u64, _>(0)?;
+            fitting += usize::from(fitting == 0 || bytes <= BYTES);
+        }
+        let mut rows = Vec::new();
+        for row in select(&self.names(self.columns.len()), fitting).fetch_all(from).await? {
+            let mut values = Vec::new();
+            for (number, (_, null)) in self.columns.iter().enumerate() {
+                let value = row.value(number)?;
+                values.push(if value.is_null() { null.clone() } else { value });
+            }
+            rows.push(values);
+        }
+        Ok(rows)
+    }
+
+    /// What names a row, for [`Table::rows`].
+    pub(super) fn key_of(&self, row: &[Value]) -> Vec<Value> {
+        row.iter().take(self.key).cloned().collect()
+    }
+
+    pub(super) async fn insert(
+        &self,
+        to: &mut Transaction,
+        rows: Vec<Vec<Value>>,
+    ) -> Result<(), StoreError> {
+        let more = self.first_piece.map_or_else(String::new, |column| format!(", {column}"));
+        let (mut tuples, mut values) = (Vec::new(), Vec::new());
+        for mut row in rows {
+            row.extend(self.first_piece.map(|_| Value::Bytes(Some(Vec::new()))));
+            tuples.push(format!("({})", places(values.len(), row.len())));
+            values.extend(row);
+        }
+        let (name, columns, tuples) =
+            (&self.name, self.names(self.columns.len()), tuples.join(", "));
+        let insert = query(format!("INSERT INTO {name} ({columns}{more}) VALUES {tuples}"));
+        insert.bind_all(values).execute(to).await.map(drop)
+    }
+
+    /// The first so many columns.
+    fn names(&self, count: usize) -> String {
+        let names: Vec<_> =
+            self.columns.iter().take(count).map(|(name, _)| name.as_str()).collect();
+        names.join(", ")
+    }
+
+    /// An expression for the bytes of a row's texts and blobs.
+    fn size(&self) -> String {
+        let long = self.columns.iter().filter(|(_, null)| *null != Value::Integer(None));
+        long.fold("0".to_owned(), |sum, (name, _)| {
+            format!("{sum} + coalesce(octet_length({name}), 0)")
+        })
+    }
+}
+
+/// `$n` for so many values behind the first ones.
+fn places(before: usize, count: usize) -> String {
+    let places: Vec<_> = (before + 1..=before + count).map(|number| format!("${number}")).collect();
+    places.join(", ")
+}

@@ -1,0 +1,167 @@
+//! Copies between files and servers, with and without objects.
+
+use std::collections::BTreeSet;
+
+use tributary_harness::Postgres;
+
+use super::*;
+use crate::sql::Value;
+use crate::testing::{KEY, database};
+use crate::{CertifiedState, Commit, StoredSource, conformance};
+
+/// A file after the conformance suite, with a large value and more rows than go at a time.
+async fn filled(folder: &Path) -> Store {
+    let store = Store::open(&folder.join("first.db")).await.unwrap();
+    conformance::suite(&Store { piece: 7, ..store.clone() }).await;
+    store.submit("large", "a\0b", "spec", "local", 1, None).await.unwrap();
+    let bytes = (0..1_200_000_u32).map(|number| (number % 251) as u8).collect();
+    let certified = Some(CertifiedState { round: 1, bytes, certificate: vec![1] });
+    let mut record: Vec<_> = (0..150).map(|number| (number, format!("line {number}"))).collect();
+    record[70].1 = "é".repeat(600_000);
+    let step = Commit { certified, record, sum: Some((0, Vec::new())), ..Commit::default() };
+    store.commit("large", &step).await.unwrap();
+    store
+}
+
+/// Every row of every table of a file by SQLite's own list, and every value as the store gives it.
+async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
+    let names = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name";
+    let own =
+        ["_sqlx_migrations", "sqlite_sequence", "federation", "piece", "published_sum", "state"];
+    let mut all = Vec::new();
+    for name in query_scalar::<String>(names).fetch_all(&store.pool).await.unwrap() {
+        let rows = query(format!("SELECT * FROM {name}")).fetch_all(&store.pool).await.unwrap();
+        let rows =
+            rows.iter().map(|row| (0..).map_while(|number| row.value(number).ok()).collect());
+        let mut rows: Vec<Vec<Value>> = rows.filter(|_| !own.contains(&name.as_str())).collect();
+        rows.sort_by_cached_key(|row| format!("{row:?}"));
+        all.push((name, rows));
+    }
+    for job in store.listed().await.unwrap() {
+        let state = store.state(&job.id).await.unwrap();
+        let state = state.into_iter().flat_map(|s| [(s.round, s.bytes), (s.round, s.certificate)]);
+        let values = store.sums(&job.id).await.unwrap().into_iter().chain(state);
+        let row = |(round, bytes): (u32, _)| {
+            vec![Value::Integer(Some(round.into())), Value::Bytes(Some(bytes))]
+        };
+        all.push((job.id, values.map(row).collect()));
+    }
+    all
+}
+
+#[tokio::test]
+async fn a_server_has_the_tables_columns_and_indexes_of_a_file() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let file = Store::open(&dir.path().join("a.db")).await.unwrap();
+    let server = Store::create(&database(&postgres), dir.path(), &KEY).await.unwrap();
+    let of_file = "SELECT t.name || '.' || c.name || ' ' || replace(lower(c.type), 'integer', 'bigint')
+             || iif(c.\"notnull\" OR c.pk, ' not null', '')
+         FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' AND t.name NOT GLOB '*sql*_*'
+         UNION SELECT name FROM sqlite_schema WHERE type = 'index' AND sql IS NOT NULL";
+    let of_server = "SELECT table_name || '.' || column_name || ' ' || replace(data_type, 'bytea', 'blob')
+             || CASE is_nullable WHEN 'NO' THEN ' not null' ELSE '' END
+             || CASE WHEN data_type = 'text' AND collation_name IS NULL THEN ' by locale' ELSE '' END
+         FROM information_schema.columns
+         WHERE table_schema = 'public' AND table_name <> '_sqlx_migrations' AND column_name <> 'rowid'
+         UNION SELECT CAST(indexname AS TEXT) FROM pg_indexes
+         WHERE schemaname = 'public' AND indexname NOT IN (SELECT conname FROM pg_constraint)";
+    let all = async |select: &'static str, store: &Store| {
+        BTreeSet::from_iter(query_scalar::<String>(select).fetch_all(&store.pool).await.unwrap())
+    };
+    let (of_file, of_server) = (all(of_file, &file).await, all(of_server, &server).await);
+    assert!(of_file.contains("job.id text not null") && of_file.contains("job_open"));
+    assert_eq!(of_file.symmetric_difference(&of_server).collect::<Vec<_>>(), [""; 0]);
+    // Only where large values lie is left out of a copy.
+    let copied: Vec<_> = tables::all().await.unwrap().into_iter().map(|table| table.name).collect();
+    let tables = of_file.iter().filter_map(|column| Some(column.split_once('.')?.0));
+    let left: BTreeSet<_> =
+        tables.filter(|table| copied.iter().all(|name| name != table)).collect();
+    assert_eq!(left, ["object", "object_folder", "piece", "unnamed_object"].into());
+}
+
+#[tokio::test]
+async fn a_state_goes_to_a_server_with_objects_and_back_and_is_the_same() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let (first, server) = (filled(dir.path()).await, database(&postgres));
+    let (there, objects) =
+        (Destination::Server(server.clone()), Objects::folder(dir.path().join("o")));
+    let copied = first.copy_to(&there, Some(objects.clone()), &KEY).await.unwrap();
+    assert!(copied.bytes > 1_200_000 && copied.rows > 150, "{copied:?}");
+    let again = first.copy_to(&there, None, &KEY).await.unwrap_err().to_string();
+    assert!(again.contains("not empty"), "{again}");
+
+    let connect = async || Store::connect(&server, dir.path(), &KEY).await.unwrap();
+    let second = connect().await.with_objects(objects).await.unwrap();
+    assert_eq!(second.listed().await.unwrap(), first.listed().await.unwrap());
+    // Numbers go on behind those that came along.
+    for store in [&first, &second] {
+        store.submit("later", "toy", "spec", "local", 1, None).await.unwrap();
+        let sources = vec![StoredSource { agency: "nih".into(), text: "later".into() }];
+        store.commit("later", &Commit { sources, ..Commit::default() }).await.unwrap();
+    }
+    let back = dir.path().join("back.db");
+    let (here, serving) = (Destination::File(back.clone()), connect().await);
+    serving.queue().await.unwrap();
+    let in_service = second.copy_to(&here, None, &KEY).await.unwrap_err().to_string();
+    assert!(in_service.contains("in service") && !back.exists(), "{in_service}");
+    let backup = dir.path().join("backup.db");
+    second.snapshot(&backup).await.unwrap();
+    serving.close().await;
+    let other = second.copy_to(&here, None, &[8; 32]).await;
+    assert!(matches!(other, Err(StoreError::OtherFederation(_))), "{other:?}");
+    second.copy_to(&here, None, &KEY).await.unwrap();
+    assert!(second.copy_to(&here, None, &KEY).await.unwrap_err().to_string().contains("already"));
+    let expected = dump(&first).await;
+    for file in [back, backup] {
+        let found = dump(&Store::open(&file).await.unwrap()).await;
+        assert_eq!(found.len(), expected.len());
+        for (found, expected) in found.iter().zip(&expected) {
+            assert!(found == expected, "{}", expected.0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_copy_that_fails_or_does_not_read_back_leaves_no_state() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let (first, server) = (filled(dir.path()).await, database(&postgres));
+    let (there, target) =
+        (Destination::Server(server.clone()), Store::attach(&server, dir.path(), true).await);
+    let target = target.unwrap();
+    for (table, fault, words) in [
+        ("study", "RAISE disk_full", "Free disk space"),
+        ("record", "NEW.line = upper(NEW.line)", "the table record does not read back"),
+        ("piece", "NEW.bytes = set_bit(NEW.bytes, 0, 0)", "the table state does not read back"),
+    ] {
+        for statement in [
+            format!(
+                "CREATE FUNCTION fault() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN {fault}; RETURN NEW; END'"
+            ),
+            format!(
+                "CREATE TRIGGER fault BEFORE INSERT ON {table} FOR EACH ROW EXECUTE FUNCTION fault()"
+            ),
+        ] {
+            query(statement).execute(&target.pool).await.unwrap();
+        }
+        let error = first.copy_to(&there, None, &KEY).await.unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+        assert!(matches!(
+            Store::connect(&server, dir.path(), &KEY).await,
+            Err(StoreError::NoState(_))
+        ));
+        query("DROP FUNCTION fault CASCADE").execute(&target.pool).await.unwrap();
+    }
+    first.copy_to(&there, None, &KEY).await.unwrap();
+
+    // Of a file nothing is left.
+    let first = first.with_objects(Objects::folder(dir.path().join("o"))).await.unwrap();
+    first.commit("large", &Commit { sum: Some((7, vec![1])), ..Commit::default() }).await.unwrap();
+    fs::remove_dir_all(dir.path().join("o")).unwrap();
+    let empty = tempfile::tempdir().unwrap();
+    let missing = first.snapshot(&empty.path().join("a.db")).await.unwrap_err().to_string();
+    assert!(missing.contains("is missing"), "{missing}");
+    assert_eq!(fs::read_dir(empty.path()).unwrap().count(), 0);
+}

@@ -1,0 +1,193 @@
+//! Which objects are which value, and deleting those that no row names.
+//!
+//! An object is written before the step that names it. One that is found unnamed gets a mark, and is deleted if it still
+//! has that a day later: by then no step that has written it is under way, and nobody reads it. Whoever writes an object
+//! takes its mark away first, and waits for a deletion that has begun.
+
+use std::time::{Duration, SystemTime};
+
+use crate::Store;
+use crate::failure_cause::FailureCause;
+use crate::model::StoreError;
+use crate::objects::{Name, Objects, name_of, new_folder_name};
+use crate::piecewise::{self, PiecewiseValue};
+use crate::sql::{Query, Transaction, array, each, query, query_scalar};
+
+/// How long an object stays that no row names.
+const UNNAMED: Duration = Duration::from_secs(24 * 3600);
+
+/// For a deletion, during which writers of that object wait, and in a file all writers.
+const DELETION: Duration = Duration::from_secs(5);
+
+/// Objects that are looked up, or marked, at a time.
+const BATCH: usize = 256;
+
+/// A piece of a value in the object store.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Object {
+    pub(crate) name: Name,
+    pub(crate) size: u64,
+}
+
+impl Store {
+    /// From now on models and sums are written there. Those in the database stay where they are.
+    ///
+    /// # Errors
+    /// From the database.
+    pub async fn with_objects(self, objects: Objects) -> Result<Self, StoreError> {
+        let known = || query_scalar::<String>("SELECT name FROM object_folder");
+        if known().fetch_optional(&self.pool).await?.is_none() {
+            let insert =
+                "INSERT INTO object_folder (one, name) VALUES (1, $1) ON CONFLICT DO NOTHING";
+            query(insert).bind(new_folder_name()?).execute(&self.pool).await?;
+        }
+        let objects = Some(objects.below(known().fetch_one(&self.pool).await?));
+        Ok(Self { objects, ..self })
+    }
+
+    /// Where its objects are, for people; `None` if everything is in the database.
+    #[must_use]
+    pub fn objects_place(&self) -> Option<String> {
+        self.objects.as_ref().map(Objects::place)
+    }
+
+    /// Marks objects that no row names, and deletes those that were marked more than a day ago; returns how many. Any
+    /// number of processes may call it, at any time.
+    ///
+    /// # Errors
+    /// From the database or the object store; the next call goes on.
+    pub async fn sweep_objects(&self) -> Result<u64, StoreError> {
+        let Some(objects) = &self.objects else { return Ok(0) };
+        let named = "EXISTS (SELECT 1 FROM object WHERE object.sha256 = unnamed_object.sha256)";
+        query(format!("DELETE FROM unnamed_object WHERE {named}")).execute(&self.pool).await?;
+        for found in objects.list().await?.chunks(BATCH) {
+            self.mark_unnamed(found).await?;
+        }
+        let before = self.clock().await? - UNNAMED.as_millis() as i64;
+        let due = query_scalar::<Vec<u8>>("SELECT sha256 FROM unnamed_object WHERE since < $1");
+        let mut deleted = 0;
+        for name in due.bind(before).fetch_all(&self.pool).await? {
+            let name: Name = array(name, "unnamed_object.sha256")?;
+            let take = format!(
+                "DELETE FROM unnamed_object WHERE sha256 = $1 AND since < $2 AND NOT {named}"
+            );
+            let mut tx = self.pool.begin_rows().await?;
+            if query(take).bind(name).bind(before).execute(&mut tx).await?.rows_affected() > 0 {
+                let done = tokio::time::timeout(DELETION, objects.delete(&name)).await;
+                done.map_err(|_| too_slow(objects, "deleting an object"))??;
+                tx.commit().await?;
+                deleted += 1;
+            }
+        }
+        Ok(deleted)
+    }
+
+    /// Longest object, bytes: requests cost more than rows.
+    pub(crate) fn object_size(&self) -> usize {
+        8 * self.piece
+    }
+
+    /// Writes a value as objects, one at a time; `None` where there is no object store.
+    pub(crate) async fn put_objects(
+        &self,
+        value: Option<&impl PiecewiseValue>,
+    ) -> Result<Option<Vec<Object>>, StoreError> {
+        let (Some(objects), Some(value)) = (&self.objects, value) else { return Ok(None) };
+        let mut written = Vec::new();
+        for first in (0..value.size()).step_by(self.object_size()) {
+            let bytes = piecewise::read(value, first, self.object_size())?;
+            let object = Object::of(&bytes);
+            self.unmark(&object.name).await?;
+            objects.put(&object.name, bytes).await?;
+            written.push(object);
+        }
+        Ok(Some(written))
+    }
+
+    /// Refuses a step whose objects may be gone: its process was frozen since it `began` to write them.
+    pub(crate) fn still_there(&self, began: SystemTime) -> Result<(), StoreError> {
+        match &self.objects {
+            Some(objects) if began.elapsed().is_ok_and(|age| age > UNNAMED / 2) => {
+                Err(too_slow(objects, "writing a round"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// An object's bytes, checked.
+    pub(crate) async fn read_object(&self, object: &Object) -> Result<Vec<u8>, StoreError> {
+        let objects = self.objects.as_ref().ok_or_else(|| StoreError::Objects {
+            place: "of this state".to_owned(),
+            cause: FailureCause::Refused,
+            problem: "models and sums lie there, and `objects` under [store] names none".to_owned(),
+        })?;
+        objects.read(&object.name, object.size).await
+    }
+
+    async fn unmark(&self, name: &Name) -> Result<(), StoreError> {
+        let marked = query("SELECT 1 FROM unnamed_object WHERE sha256 = $1").bind(name);
+        if marked.fetch_optional(&self.pool).await?.is_none() {
+            return Ok(());
+        }
+        let mut tx = self.pool.begin_rows().await?;
+        query("DELETE FROM unnamed_object WHERE sha256 = $1").bind(name).execute(&mut tx).await?;
+        tx.commit().await
+    }
+
+    /// Of some names in order.
+    async fn mark_unnamed(&self, found: &[Name]) -> Result<(), StoreError> {
+        let known = query_scalar::<Vec<u8>>(
+            "SELECT sha256 FROM object WHERE sha256 BETWEEN $1 AND $2
+             UNION SELECT sha256 FROM unnamed_object WHERE sha256 BETWEEN $1 AND $2 ORDER BY 1",
+        );
+        let known = known.bind(found.first()).bind(found.last()).fetch_all(&self.pool).await?;
+        let is_new = |name: &&Name| known.binary_search(&name.to_vec()).is_err();
+        let new: Vec<&Name> = found.iter().filter(is_new).collect();
+        if new.is_empty() {
+            return Ok(());
+        }
+        let now = self.clock().await?;
+        let mut tx = self.pool.begin().await?;
+        for name in new {
+            let mark =
+                "INSERT INTO unnamed_object (sha256, since) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+            query(mark).bind(name).bind(now).execute(&mut tx).await?;
+        }
+        tx.commit().await
+    }
+}
+
+impl Object {
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        Self { name: name_of(bytes), size: bytes.len() as u64 }
+    }
+
+    /// The statement that makes it a piece of a value.
+    pub(crate) fn insert(&self, (job, what): (&str, &str), number: i64) -> Query {
+        let insert =
+            "INSERT INTO object (job, what, number, sha256, size) VALUES ($1, $2, $3, $4, $5)";
+        query(insert).bind(job).bind(what).bind(number).bind(self.name).bind(self.size as i64)
+    }
+
+    /// Those of a value from a number on, in order and so many at most; none if it lies in the database.
+    pub(crate) async fn find(
+        tx: &mut Transaction,
+        (job, what): (&str, &str),
+        (first, most): (u32, u32),
+    ) -> Result<Vec<Self>, StoreError> {
+        let select = query(
+            "SELECT sha256, size FROM object WHERE job = $1 AND what = $2 AND number >= $3
+             ORDER BY number LIMIT $4",
+        );
+        let rows = select.bind(job).bind(what).bind(first).bind(most).fetch_all(tx).await?;
+        each(&rows, |(name, size)| Ok(Self { name: array(name, "object.sha256")?, size }))
+    }
+}
+
+fn too_slow(objects: &Objects, what: &str) -> StoreError {
+    let problem = format!("{what} has taken too long; it is done again");
+    StoreError::Objects { place: objects.place(), cause: FailureCause::Away, problem }
+}
+
+#[cfg(test)]
+mod tests;

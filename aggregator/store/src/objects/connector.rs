@@ -1,0 +1,152 @@
+//! The HTTP client of a bucket: it asks one endpoint and nobody else, and follows no redirect.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::BodyExt as _;
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+use ureq::http::{Method, Request};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use url::Url;
+
+/// Longest answer, bytes: more than an object, or a page of a list.
+const LONGEST: u64 = 16 << 20;
+
+/// For a connection, and for a whole request.
+const PATIENCE: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(120)];
+
+#[derive(Debug, Clone)]
+pub(super) struct Connector {
+    agent: ureq::Agent,
+    endpoint: Url,
+}
+
+impl Connector {
+    /// `authorities` are PEM.
+    pub(super) fn new(endpoint: &str, authorities: Option<&str>) -> Result<Self, String> {
+        const FORM: &str =
+            "the endpoint is an address like https://HOST:PORT; http:// only on this machine";
+        let endpoint = Url::parse(endpoint).map_err(|_| FORM)?;
+        let host = endpoint.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let is_here = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let is_bare = endpoint.as_str() == format!("{}/", endpoint.origin().ascii_serialization());
+        let mut config = ureq::Agent::config_builder()
+            .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .timeout_connect(Some(PATIENCE[0]))
+            .timeout_global(Some(PATIENCE[1]));
+        match endpoint.scheme() {
+            "https" if is_bare => config = config.tls_config(tls(authorities)?),
+            "http" if is_bare && is_here => {}
+            _ => return Err(FORM.into()),
+        }
+        if is_here {
+            config = config.proxy(None);
+        }
+        Ok(Self { agent: config.build().into(), endpoint })
+    }
+
+    pub(super) fn origin(&self) -> String {
+        self.endpoint.origin().ascii_serialization()
+    }
+
+    fn ask(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, ureq::Error> {
+        let answer = match *request.method() {
+            Method::GET | Method::DELETE => self.agent.run(request.map(drop)),
+            _ => self.agent.run(request),
+        };
+        let (head, body) = answer?.into_parts();
+        let mut body = body.into_with_config().limit(LONGEST).read_to_vec()?;
+        if !head.status.is_success() {
+            body = code_of(&String::from_utf8_lossy(&body)).into_bytes();
+        }
+        Ok(HttpResponse::from_parts(head, body.into()))
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Connector {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let to = Url::parse(&request.uri().to_string());
+        if !to.is_ok_and(|to| to.origin() == self.endpoint.origin()) {
+            let why = "only the bucket's endpoint is asked".into();
+            return Err(HttpError::new_boxed(HttpErrorKind::Unknown, why));
+        }
+        let (head, body) = request.into_parts();
+        let request = Request::from_parts(head, Vec::from(body.collect().await?.to_bytes()));
+        let connector = self.clone();
+        let asked = tokio::task::spawn_blocking(move || connector.ask(request)).await;
+        let asked = asked.map_err(|ended| HttpError::new(HttpErrorKind::Unknown, ended))?;
+        // Each of these requests can be repeated.
+        asked.map_err(|error| HttpError::new(HttpErrorKind::Request, error))
+    }
+}
+
+fn tls(authorities: Option<&str>) -> Result<TlsConfig, String> {
+    let trusted: Vec<CertificateDer<'static>> = match authorities {
+        Some(pem) => CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect(),
+        None => rustls_native_certs::load_native_certs().certs,
+    };
+    if trusted.is_empty() {
+        return Err(
+            "no authority is trusted: `objects_ca` names a file with the endpoint's, PEM".into()
+        );
+    }
+    let trusted = trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let tls = TlsConfig::builder().root_certs(RootCerts::Specific(Arc::new(trusted)));
+    Ok(tls.unversioned_rustls_crypto_provider(provider).build())
+}
+
+/// The code of an error alone: the rest may repeat the request, with its token.
+fn code_of(body: &str) -> String {
+    let code = body.split_once("<Code>").map_or("", |(_, code)| code);
+    code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use object_store::client::HttpRequestBody;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn nobody_but_the_endpoint_is_asked() {
+        let [endpoint, other] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let address = |of: &TcpListener| format!("http://{}", of.local_addr().unwrap());
+        let connector = Connector::new(&address(&endpoint), None).unwrap();
+        let request = Request::get(address(&other)).body(HttpRequestBody::empty()).unwrap();
+        let error = connector.call(request).await.unwrap_err().to_string();
+        assert!(error.contains("only the bucket's endpoint"), "{error}");
+        other.set_nonblocking(true).unwrap();
+        assert!(other.accept().is_err());
+    }
+
+    #[test]
+    fn an_endpoint_elsewhere_needs_tls_and_errors_keep_only_their_code() {
+        for wrong in
+            ["http://s3.example.gov", "https://me:hunter2@s3.example.gov", "s3.example.gov"]
+        {
+            let error = Connector::new(wrong, None).unwrap_err();
+            assert!(error.contains("https://HOST") && !error.contains("hunter2"), "{error}");
+        }
+        let body =
+            "<Error><Code>SignatureDoesNotMatch</Code><CanonicalRequest>token</CanonicalRequest>";
+        assert_eq!(code_of(body), "SignatureDoesNotMatch");
+    }
+}

@@ -1,0 +1,103 @@
+//! Objects as files.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::{Failure, Name, parsed};
+use crate::failure_cause::FailureCause;
+
+/// After it, a file that is half written is that of a process that was killed.
+const ABANDONED: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug, Clone)]
+pub(super) struct Folder(pub(super) PathBuf);
+
+impl Folder {
+    pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
+        self.with(key, move |file| {
+            let folder = file.parent().unwrap_or(file);
+            create(folder)?;
+            tributary_files::replace(file, &bytes, Some(0o600))?;
+            sync(folder)
+        })
+        .await
+    }
+
+    /// One byte more than `size` at most.
+    pub(super) async fn read(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, Failure> {
+        self.with(key, move |file| {
+            let Some(file) = if_there(File::open(file))? else { return Ok(None) };
+            let mut bytes = Vec::new();
+            file.take(size.saturating_add(1)).read_to_end(&mut bytes)?;
+            Ok(Some(bytes))
+        })
+        .await
+    }
+
+    pub(super) async fn delete(&self, key: &str) -> Result<(), Failure> {
+        self.with(key, |file| if_there(fs::remove_file(file)).map(drop)).await
+    }
+
+    /// Deletes abandoned files on its way.
+    pub(super) async fn list(&self, below: &str) -> Result<Vec<Name>, Failure> {
+        self.with(below, |folder| {
+            let mut names = Vec::new();
+            for entry in if_there(fs::read_dir(folder))?.into_iter().flatten() {
+                let entry = entry?;
+                let name = entry.file_name().to_string_lossy().into_owned();
+                names.extend(parsed(&name));
+                let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+                if name.starts_with('.') && name.ends_with(".tmp") && age() > Some(ABANDONED) {
+                    if_there(fs::remove_file(entry.path()))?;
+                }
+            }
+            Ok(names)
+        })
+        .await
+    }
+
+    /// On a thread that may wait: the folder can be another machine's.
+    async fn with<T: Send + 'static>(
+        &self,
+        key: &str,
+        act: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let path = self.0.join(key);
+        let done = tokio::task::spawn_blocking(move || act(&path)).await;
+        done.unwrap_or_else(|ended| Err(io::Error::other(ended))).map_err(|error| {
+            let cause = match error.kind() {
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FailureCause::Full,
+                ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
+                    FailureCause::ReadOnly
+                }
+                _ => FailureCause::Failing,
+            };
+            (cause, format!("{error}. {}", cause.advice()))
+        })
+    }
+}
+
+/// Makes a folder, and those above it, durably.
+fn create(folder: &Path) -> io::Result<()> {
+    if folder.as_os_str().is_empty() || folder.is_dir() {
+        return Ok(());
+    }
+    let above = folder.parent().unwrap_or(Path::new(""));
+    create(above)?;
+    tributary_files::create_folder(folder).map_err(io::Error::other)?;
+    sync(above)
+}
+
+/// A new name is durable only when its folder is.
+pub(crate) fn sync(folder: &Path) -> io::Result<()> {
+    if cfg!(unix) { File::open(folder.join("."))?.sync_all() } else { Ok(()) }
+}
+
+fn if_there<T>(found: io::Result<T>) -> io::Result<Option<T>> {
+    match found {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        found => found.map(Some),
+    }
+}

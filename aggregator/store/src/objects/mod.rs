@@ -1,0 +1,177 @@
+//! An object store: a bucket or a folder with pieces of large values, each named by its SHA-256.
+//!
+//! An object never changes, so no condition is asked of the bucket. What is read is checked before anybody gets it.
+//!
+//! Must not know: which rows name an object.
+
+mod bucket;
+mod connector;
+mod folder;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+
+pub use bucket::{BucketAccess, Credentials};
+pub(crate) use folder::sync;
+
+use self::bucket::Bucket;
+use self::folder::Folder;
+use crate::failure_cause::FailureCause;
+use crate::model::StoreError;
+
+/// The SHA-256 of an object's bytes.
+pub(crate) type Name = [u8; 32];
+
+/// A place for objects.
+#[derive(Debug, Clone)]
+pub struct Objects {
+    /// For people: the bucket's address, or the folder.
+    place: String,
+    /// The state's own folder there.
+    below: String,
+    kind: Kind,
+}
+
+#[derive(Debug, Clone)]
+enum Kind {
+    Folder(Folder),
+    Bucket(Arc<Bucket>),
+    /// Why not.
+    Unusable(String),
+}
+
+/// What has gone wrong, without the place.
+type Failure = (FailureCause, String);
+
+impl Objects {
+    /// In a folder, which is made when it is needed.
+    #[must_use]
+    pub fn folder(path: PathBuf) -> Self {
+        Self::new(path.display().to_string(), Kind::Folder(Folder(path)))
+    }
+
+    /// In `s3://BUCKET/PREFIX`. Nobody is asked yet, and never anybody but the endpoint.
+    ///
+    /// # Errors
+    /// What is wrong with the address or the access, in words.
+    pub fn bucket(address: &str, access: BucketAccess) -> Result<Self, String> {
+        let bucket = Bucket::new(address, access)?;
+        Ok(Self::new(address.trim_end_matches('/').to_owned(), Kind::Bucket(Arc::new(bucket))))
+    }
+
+    /// A place that cannot be used, for a reason that is told to whoever needs an object.
+    #[must_use]
+    pub fn unusable(place: &str, why: String) -> Self {
+        Self::new(place.to_owned(), Kind::Unusable(why))
+    }
+
+    /// Writes, reads, lists and deletes an object, in a folder that is no state's.
+    ///
+    /// # Errors
+    /// With what cannot be done.
+    pub async fn probe(&self) -> Result<(), StoreError> {
+        let probe = self.clone().below("probe".to_owned());
+        let bytes = new_folder_name()?.into_bytes();
+        let (name, size) = (name_of(&bytes), bytes.len());
+        probe.put(&name, bytes).await?;
+        probe.read(&name, size as u64).await?;
+        probe.list().await?;
+        probe.delete(&name).await
+    }
+
+    pub(crate) fn below(self, below: String) -> Self {
+        Self { below, ..self }
+    }
+
+    /// Where this state's objects are, for people.
+    pub(crate) fn place(&self) -> String {
+        format!("{}/{}", self.place, self.below)
+    }
+
+    /// Durable when it returns. One that is there is written again, which mends it.
+    pub(crate) async fn put(&self, name: &Name, bytes: Vec<u8>) -> Result<(), StoreError> {
+        let key = self.key(name);
+        let done = match &self.kind {
+            Kind::Folder(folder) => folder.put(&key, bytes).await,
+            Kind::Bucket(bucket) => bucket.put(&key, bytes).await,
+            Kind::Unusable(why) => Err(refused(why)),
+        };
+        done.map_err(|failure| self.named(failure))
+    }
+
+    /// The bytes that have this name and size.
+    pub(crate) async fn read(&self, name: &Name, size: u64) -> Result<Vec<u8>, StoreError> {
+        let key = self.key(name);
+        let found = match &self.kind {
+            Kind::Folder(folder) => folder.read(&key, size).await,
+            Kind::Bucket(bucket) => bucket.read(&key).await,
+            Kind::Unusable(why) => Err(refused(why)),
+        };
+        let fault = match found.map_err(|failure| self.named(failure))? {
+            Some(bytes) if name_of(&bytes) == *name => return Ok(bytes),
+            Some(_) => "was changed: its SHA-256 is not its name",
+            None => "is missing",
+        };
+        Err(StoreError::BadObject { object: format!("{}/{key}", self.place), fault })
+    }
+
+    /// No error if it is not there.
+    pub(crate) async fn delete(&self, name: &Name) -> Result<(), StoreError> {
+        let key = self.key(name);
+        let done = match &self.kind {
+            Kind::Folder(folder) => folder.delete(&key).await,
+            Kind::Bucket(bucket) => bucket.delete(&key).await,
+            Kind::Unusable(why) => Err(refused(why)),
+        };
+        done.map_err(|failure| self.named(failure))
+    }
+
+    /// This state's objects, in order. Whatever else lies there is left out.
+    pub(crate) async fn list(&self) -> Result<Vec<Name>, StoreError> {
+        let found = match &self.kind {
+            Kind::Folder(folder) => folder.list(&self.below).await,
+            Kind::Bucket(bucket) => bucket.list(&self.below).await,
+            Kind::Unusable(why) => Err(refused(why)),
+        };
+        let mut names = found.map_err(|failure| self.named(failure))?;
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    fn new(place: String, kind: Kind) -> Self {
+        Self { place, below: String::new(), kind }
+    }
+
+    fn key(&self, name: &Name) -> String {
+        format!("{}/{}", self.below, hex::encode(name))
+    }
+
+    fn named(&self, (cause, problem): Failure) -> StoreError {
+        StoreError::Objects { place: self.place.clone(), cause, problem }
+    }
+}
+
+pub(crate) fn name_of(bytes: &[u8]) -> Name {
+    let mut name = Name::default();
+    name.copy_from_slice(digest(&SHA256, bytes).as_ref());
+    name
+}
+
+/// A name that no other state has.
+pub(crate) fn new_folder_name() -> Result<String, StoreError> {
+    let mut name = [0; 8];
+    aws_lc_rs::rand::fill(&mut name)
+        .map_err(|_| StoreError::Corrupt("the system's random numbers"))?;
+    Ok(hex::encode(name))
+}
+
+/// The name that a file or the end of a key stands for.
+fn parsed(text: &str) -> Option<Name> {
+    hex::decode(text).ok()?.try_into().ok()
+}
+
+fn refused(why: &str) -> Failure {
+    (FailureCause::Refused, why.to_owned())
+}

@@ -1,0 +1,114 @@
+//! SeaweedFS as a server that speaks S3, on the loopback, with the bucket `tributary`: started in a temporary folder and
+//! thrown away.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use crate::Process;
+use crate::aggregator::free_address;
+
+/// Its parts, each with a port for HTTP and one for gRPC.
+const PARTS: [&str; 4] = ["s3", "filer", "master", "volume"];
+
+/// A running server.
+#[derive(Debug)]
+pub struct S3 {
+    process: Option<Process>,
+    folder: PathBuf,
+    /// In the order of the parts.
+    ports: Vec<[u16; 2]>,
+}
+
+impl S3 {
+    /// The one access key that it knows.
+    pub const KEY: &str = "tributary-test";
+    /// Its secret.
+    pub const SECRET: &str = "only-for-this-server";
+
+    /// Starts one. `None`, with the word "skipped", unless `weed` is on the `PATH`, or `cargo xtask test --all` has
+    /// brought it and runs.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub fn start() -> Result<Option<Self>> {
+        let Some(program) = program() else {
+            println!(
+                "skipped: weed is not on the PATH; `cargo xtask test --all` brings it if it can"
+            );
+            return Ok(None);
+        };
+        let mut free = BTreeSet::new();
+        while free.len() < 2 * PARTS.len() {
+            free.insert(free_address()?.port());
+        }
+        let free = Vec::from_iter(free);
+        let ports: Vec<[u16; 2]> = free.as_chunks().0.to_vec();
+        let folder =
+            std::env::temp_dir().join(format!("tributary-s3-{}-{}", std::process::id(), free[0]));
+        fs::create_dir(&folder)?;
+        let mut server = Self { process: None, folder, ports };
+        let credentials = [json!({"accessKey": Self::KEY, "secretKey": Self::SECRET})];
+        let identity = json!({"name": "test", "credentials": credentials, "actions": ["Read", "Write", "List"]});
+        fs::write(server.folder.join("s3.json"), json!({"identities": [identity]}).to_string())?;
+        let mut command = Command::new(program);
+        command.current_dir(&server.folder).args(
+            "-logtostderr server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none \
+             -master.volumeSizeLimitMB=64 -volume.max=32 -volume.minFreeSpace=0 -filer.localSocket=filer.sock \
+             -s3 -s3.config=s3.json -s3.port.iceberg=0 -s3.localSocket=s3.sock"
+                .split_whitespace(),
+        );
+        for (part, [http, grpc]) in PARTS.iter().zip(&server.ports) {
+            command.args([format!("-{part}.port={http}"), format!("-{part}.port.grpc={grpc}")]);
+        }
+        let mut process =
+            Process::spawn("the S3 server", &mut command, &server.folder.join("log"))?;
+        let connect =
+            |part: usize| TcpStream::connect((Ipv4Addr::LOCALHOST, server.ports[part][0]));
+        process
+            .wait_until("accept connections", Duration::from_secs(60), |_| connect(0).is_ok())?;
+        // A bucket is a folder of the filer.
+        let (mut filer, mut answer) = (connect(1)?, String::new());
+        filer.write_all(b"POST /buckets/tributary/ HTTP/1.0\r\nContent-Length: 0\r\n\r\n")?;
+        filer.read_to_string(&mut answer)?;
+        ensure!(answer.contains(" 201 "), "making the bucket: {answer}");
+        server.process = Some(process);
+        Ok(Some(server))
+    }
+
+    /// Its address.
+    pub fn endpoint(&self) -> String {
+        format!("http://127.0.0.1:{}", self.ports[0][0])
+    }
+
+    /// Kills it.
+    pub fn stop(&mut self) {
+        self.process = None;
+    }
+}
+
+impl Drop for S3 {
+    fn drop(&mut self) {
+        self.stop();
+        // What is left is only untidy. No option moves these sockets.
+        let _ = fs::remove_dir_all(&self.folder);
+        for (part, [_, grpc]) in PARTS.iter().zip(&self.ports) {
+            let _ = fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{grpc}.sock"));
+        }
+    }
+}
+
+fn program() -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/bin");
+    let brought = std::env::var_os("TRIBUTARY_ALL").map(|_| tools);
+    let mut places = std::env::split_paths(&path).chain(brought).map(|folder| folder.join("weed"));
+    places.find(|program| program.is_file())
+}

@@ -1,0 +1,246 @@
+//! The state in PostgreSQL and an object store, by the guide's own settings and commands: a running job moves there, lives
+//! through a crash of the database and a changed object, and comes back with the same evidence.
+
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tributary_harness::{Postgres, S3, free_address};
+use tributary_tests::{Aggregator, Federation, SOON};
+
+const PASSWORD: &str = "not-for-any-log";
+
+/// The guide's fences of one language.
+fn fences(language: &str) -> Vec<String> {
+    let page = tributary_tests::root().join("deploy/docs/central/store.md");
+    let page = fs::read_to_string(page).unwrap();
+    let begin = format!("```{language}\n");
+    page.split(&begin).skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()).collect()
+}
+
+/// Makes the server one on the loopback that asks for TLS and a password, with the guide's role and database. Returns the
+/// guide's settings for it.
+fn as_in_the_guide(postgres: &Postgres, dir: &Path) -> String {
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let port = free_address().unwrap().port();
+    for statement in fences("sql")[0].replace("'PASSWORD'", &format!("'{PASSWORD}'")).lines() {
+        postgres.sql("postgres", statement).unwrap();
+    }
+    postgres.stop().unwrap();
+    let listen = format!("listen_addresses = '127.0.0.1'\nport = {port}\nssl = on\n");
+    for (file, text) in [
+        ("server.crt", made.cert.pem()),
+        ("server.key", made.signing_key.serialize_pem()),
+        ("pg_hba.conf", "hostssl all tributary 127.0.0.1/32 scram-sha-256\n".to_owned()),
+        ("postgresql.auto.conf", listen),
+    ] {
+        let file = postgres.path("data").join(file);
+        tributary_files::save(&file, text.as_bytes(), true).unwrap();
+        Postgres::hand_over(&file).unwrap();
+    }
+    postgres.go_on().unwrap();
+    tributary_files::save(&dir.join("postgres-password"), PASSWORD.as_bytes(), true).unwrap();
+    fs::write(dir.join("postgres-ca.pem"), made.cert.pem()).unwrap();
+    fences("toml")[0].replace("db.example.gov", &format!("127.0.0.1:{port}"))
+}
+
+/// Follows the guide's commands to these settings; `between` runs while the service is stopped.
+fn move_state(aggregator: &mut Aggregator, settings: &str, between: impl Fn(&Aggregator)) {
+    let file = aggregator.dir().with_file_name("new.toml");
+    fs::write(&file, settings).unwrap();
+    let file = file.to_str().unwrap();
+    aggregator.call(&["store", "copy", "--to", file]).refused(&["in service"]);
+    for line in fences("sh")[0].replace("/etc/tributary/new.toml", file).lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["sudo", "systemctl", "stop", _] => assert_eq!(aggregator.terminate(), Some(0)),
+            ["sudo", "systemctl", "start", _] => {
+                between(aggregator);
+                aggregator.serve();
+            }
+            ["agg", ref command @ ..] => drop(aggregator.call(command).ok()),
+            _ => panic!("{line}"),
+        }
+    }
+}
+
+/// Every file below a folder.
+fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let (path, name) = (entry.path(), PathBuf::from(entry.file_name()));
+        if path.is_dir() {
+            all.extend(files(&path).into_iter().map(|(below, bytes)| (name.join(below), bytes)));
+        } else {
+            all.insert(name, fs::read(path).unwrap());
+        }
+    }
+    all
+}
+
+fn evidence(federation: &Federation, job: &str) -> BTreeMap<PathBuf, Vec<u8>> {
+    let folder = federation.export(job);
+    let all = files(&folder);
+    fs::remove_dir_all(folder).unwrap();
+    all
+}
+
+fn put_away(dir: &Path) {
+    fs::remove_file(dir.join("aggregator.db")).unwrap();
+    for beside in ["aggregator.db-wal", "aggregator.db-shm"] {
+        _ = fs::remove_file(dir.join(beside));
+    }
+}
+
+/// Waits for two more rounds.
+fn goes_on(aggregator: &Aggregator, job: &str) {
+    aggregator.wait_for_round(job, aggregator.status(job)["round"].as_u64().unwrap() + 2);
+}
+
+#[test]
+fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
+    let Some(postgres) = Postgres::start().unwrap() else { return };
+    let mut federation = Federation::start(&["north", "east", "south"]);
+    let (dir, root) = (federation.aggregator.dir().to_owned(), federation.root().to_owned());
+    let first = federation.aggregator.submit(&federation.job(2));
+    federation.aggregator.wait_until_done(&first);
+    let before = evidence(&federation, &first);
+    let job = federation.aggregator.submit(&federation.job(5000));
+    federation.aggregator.wait_for_round(&job, 1);
+
+    let in_file = fs::read_to_string(dir.join("aggregator.toml")).unwrap();
+    let on_server = format!("{in_file}\n{}objects = 'objects'\n", as_in_the_guide(&postgres, &dir));
+    let spoil = |change: fn(&mut Vec<u8>)| {
+        for (name, mut bytes) in files(&dir.join("objects")) {
+            change(&mut bytes);
+            fs::write(dir.join("objects").join(name), bytes).unwrap();
+        }
+    };
+    move_state(&mut federation.aggregator, &on_server, |aggregator| {
+        let again = ["store", "copy", "--to", &format!("{}/aggregator.toml", dir.display())];
+        aggregator.call(&again).refused(&["PostgreSQL database tributary", "not empty"]);
+        put_away(&dir);
+        spoil(|bytes| bytes.push(0));
+    });
+    // Objects that were changed are not used, and the job waits for them.
+    let aggregator = &mut federation.aggregator;
+    aggregator.process().wait_for_log("was changed: its SHA-256 is not its name", SOON);
+    let backup = format!("{}/backup.tar", root.display());
+    aggregator.call(&["backup", "create", "--out", &backup]).refused(&["object", "was changed"]);
+    assert_eq!(aggregator.status(&job)["state"], "training");
+    spoil(|bytes| bytes.truncate(bytes.len() - 1));
+    goes_on(aggregator, &job);
+    let status = aggregator.call(&["status"]).ok();
+    assert!(
+        status.contains("PostgreSQL database tributary") && status.contains("objects"),
+        "{status}"
+    );
+
+    postgres.stop().unwrap();
+    aggregator.process().wait_for_log("PostgreSQL database tributary", SOON);
+    aggregator
+        .call(&["check-config"])
+        .refused(&["PostgreSQL database tributary", "Start its server"]);
+    postgres.go_on().unwrap();
+    goes_on(aggregator, &job);
+    aggregator.call(&["backup", "create", "--out", &backup]).ok();
+    assert!(evidence(&federation, &first) == before);
+    refuses_strangers(&federation, &on_server);
+
+    move_state(&mut federation.aggregator, &in_file, |_| {});
+    federation.aggregator.cut_short(&job);
+    federation.evidence(&job);
+    assert!(evidence(&federation, &first) == before);
+    federation.aggregator.call(&["audit", "verify"]).ok();
+    federation.aggregator.terminate();
+    assert!(!fs::read_to_string(root.join("aggregator.log")).unwrap().contains(PASSWORD));
+
+    // A backup goes where the settings say, but over no state.
+    put_away(&dir);
+    fs::write(dir.join("aggregator.toml"), &on_server).unwrap();
+    federation.aggregator.call(&["backup", "restore", &backup]).refused(&["not empty"]);
+    let Some(other) = Postgres::shared().unwrap() else { return };
+    let empty = format!("{in_file}\n[store]\ndatabase = '{}'\n", other.new_database().unwrap());
+    fs::write(dir.join("aggregator.toml"), empty).unwrap();
+    federation.aggregator.call(&["serve"]).refused(&["holds no state"]);
+    federation.aggregator.call(&["backup", "restore", &backup]).ok();
+    assert!(!dir.join("aggregator.db").exists() && evidence(&federation, &first) == before);
+}
+
+/// Whoever has another key, no key or a wrong password, or trusts another authority, gets nowhere.
+fn refuses_strangers(federation: &Federation, settings: &str) {
+    let (own, below) = (federation.aggregator.dir(), federation.root().join("stranger"));
+    fs::create_dir(&below).unwrap();
+    let stranger = Aggregator::init(&below);
+    let (dir, check) = (stranger.dir(), ["check-config"]);
+    fs::write(dir.join("aggregator.toml"), settings).unwrap();
+    let unrelated = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    fs::write(dir.join("postgres-ca.pem"), unrelated.cert.pem()).unwrap();
+    tributary_files::save(&dir.join("postgres-password"), b"hunter2", true).unwrap();
+    for (words, mended) in [
+        ("certificate", "postgres-ca.pem"),
+        ("password authentication failed", "postgres-password"),
+    ] {
+        assert!(!stranger.call(&check).refused(&[words, "under [store]"]).contains("hunter2"));
+        fs::copy(own.join(mended), dir.join(mended)).unwrap();
+    }
+    for command in ["check-config", "serve"] {
+        stranger.call(&[command]).refused(&["the state of another federation"]);
+    }
+    // `init` leaves no directory that is set up.
+    let file = below.join("settings.toml");
+    fs::rename(dir.join("aggregator.toml"), &file).unwrap();
+    fs::remove_file(dir.join("ca-key.pem")).unwrap();
+    stranger.call(&["init", "--settings", file.to_str().unwrap()]).refused(&["another federation"]);
+    assert!(!dir.join("aggregator.toml").exists());
+    fs::rename(&file, dir.join("aggregator.toml")).unwrap();
+    fs::copy(own.join("ca-key.pem"), dir.join("ca-key.pem")).unwrap();
+    fs::remove_file(dir.join("signing-key.hex")).unwrap();
+    stranger.call(&["serve"]).refused(&["signing-key.hex"]);
+}
+
+#[test]
+fn a_job_trains_with_its_models_in_a_bucket() {
+    let Some(server) = S3::start().unwrap() else { return };
+    let objects = fences("toml")[1].replace("https://s3.example.gov", &server.endpoint());
+    let mut federation = Federation::configured(&["north", "east", "south"], |dir, text| {
+        let key =
+            format!("aws_access_key_id = {}\naws_secret_access_key = {}\n", S3::KEY, S3::SECRET);
+        tributary_files::save(&dir.join("s3-credentials"), key.as_bytes(), true).unwrap();
+        Some(format!("{text}\n[store]\n{objects}"))
+    });
+    federation.serve_nodes();
+    federation.aggregator.call(&["check-config"]).ok();
+    let job = federation.aggregator.submit(&federation.job(3));
+    federation.aggregator.wait_until_done(&job);
+    federation.evidence(&job);
+    drop(server);
+    let out = format!("{}/again", federation.root().display());
+    let export = ["job", "export", &job, "--out", &out];
+    federation.aggregator.call(&export).refused(&["object store s3://tributary/federation"]);
+}
+
+#[test]
+fn a_bucket_without_credentials_is_refused_before_anybody_is_asked() {
+    let root = tempfile::tempdir().unwrap();
+    let aggregator = Aggregator::init(root.path());
+    let endpoint = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (file, address) =
+        (aggregator.dir().join("aggregator.toml"), endpoint.local_addr().unwrap());
+    let store =
+        format!("[store]\nobjects = 's3://tributary'\nobjects_endpoint = 'http://{address}'\n");
+    fs::write(&file, format!("{}\n{store}", fs::read_to_string(&file).unwrap())).unwrap();
+    let call = |command: &[&str]| {
+        let mut command = aggregator.command(command);
+        tributary_tests::call::call(command.env_remove("AWS_ACCESS_KEY_ID"))
+    };
+    for command in ["serve", "check-config"] {
+        call(&[command]).refused(&["no credentials for the bucket", "objects_credentials_file"]);
+    }
+    // What needs no object needs none.
+    call(&["job", "list"]).ok();
+    endpoint.set_nonblocking(true).unwrap();
+    assert!(endpoint.accept().is_err());
+}
