@@ -39,6 +39,7 @@ mod recipes;
 mod recompute_statement;
 mod refusals;
 mod release;
+mod running_node;
 mod sign_in;
 mod slurm;
 mod store;

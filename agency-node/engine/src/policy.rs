@@ -17,6 +17,7 @@ use tributary_dp::Unit;
 use tributary_job::spec::PrivacyMode;
 use tributary_job::version::{FRESH_VERSION, MANIFEST_VERSION};
 use tributary_job::{Job, Operation};
+use tributary_wire::limits::MAX_TRAINING_JOBS;
 use tributary_wire::session::RefusalCode;
 
 pub use approval::{Approval, Automatic};
@@ -75,10 +76,15 @@ pub struct Policy {
     /// exactly this one: with another, near-unique column every record would pass for a person.
     #[serde(default)]
     pub person_columns: BTreeMap<String, String>,
-    /// Most memory that a job may need here, in MiB, as the node estimates it.
+    /// Most jobs that train which this node is in at once, from 1 to 16. It computes for one at a time, and each keeps its
+    /// records and its model in memory.
+    #[serde(default = "default_training_jobs")]
+    pub max_training_jobs: u32,
+    /// Most memory that the jobs that train may need here together, and a question by itself, in MiB, as the node estimates
+    /// it.
     #[serde(default = "default_memory")]
     pub max_memory_mib: u64,
-    /// Most disk that a job's state may need here, in MiB, as the node estimates it.
+    /// Most disk that the states of the jobs that train may need here together, in MiB, as the node estimates it.
     #[serde(default = "default_disk")]
     pub max_disk_mib: u64,
     /// Most threads that train, mask and hash, whatever `node.toml` says; no further bound if left out.
@@ -144,6 +150,10 @@ fn default_max_local_epochs() -> u32 {
 
 fn default_max_cells() -> u32 {
     100_000
+}
+
+fn default_training_jobs() -> u32 {
+    2
 }
 
 fn default_memory() -> u64 {
@@ -228,6 +238,9 @@ impl Policy {
         }
         if policy.min_survivors < 3 {
             return Err("min_survivors below 3 would open sums of too few agencies".into());
+        }
+        if !(1..=MAX_TRAINING_JOBS).contains(&policy.max_training_jobs) {
+            return Err(format!("max_training_jobs must be from 1 to {MAX_TRAINING_JOBS}"));
         }
         policy.check_graphs()?;
         policy.approval.check(&policy.datasets)?;
@@ -354,8 +367,7 @@ impl Policy {
         if spec.query.is_some() && sums > self.max_cells {
             return refuse(format!("{sums} sums, at most {}", self.max_cells));
         }
-        let declared = job.manifest().roster.iter().map(|entry| entry.declared_records).max();
-        let memory = resources::memory_mib(job, declared.unwrap_or(0));
+        let memory = resources::most_memory_mib(job);
         if memory > self.max_memory_mib {
             return refuse(format!("{memory} MiB of memory, at most {}", self.max_memory_mib));
         }

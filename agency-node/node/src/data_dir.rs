@@ -174,6 +174,12 @@ impl DataDir {
         Trainers { kind, program, data_dir: self.0.clone() }
     }
 
+    /// How the engine reads these datasets.
+    pub fn sources(&self, datasets: &[DatasetRow], salt: &[u8]) -> BTreeMap<String, DatasetSource> {
+        let source = |row| source(Watch::of(&self.0, row), row, salt, self.assets());
+        datasets.iter().map(source).collect()
+    }
+
     /// What the engine is given.
     ///
     /// # Errors
@@ -193,10 +199,7 @@ impl DataDir {
             identity: Arc::new(self.identity()?),
             aggregator: VerifyingKey::from_hex(&config.aggregator_key)?,
             policy,
-            datasets: datasets
-                .iter()
-                .map(|row| source(Watch::of(&self.0, row), row, salt, self.assets()))
-                .collect::<BTreeMap<_, _>>(),
+            datasets: self.sources(datasets, salt),
             trainers,
             threads,
             constant_time: true,

@@ -1,7 +1,7 @@
 //! One writer per data directory: an advisory lock that ends with its process.
 //!
 //! Two daemons on one directory would each keep a budget book in memory and charge against half of
-//! the truth. Knows nothing of what lies in the directory.
+//! the truth. The right to write the book is a second lock, which a daemon lends to commands. Knows nothing of what lies in the directory.
 
 use std::path::{Path, PathBuf};
 
@@ -9,6 +9,9 @@ use tributary_daemon::lock::{self, Lock};
 
 /// File inside the data directory that is locked; it holds a line about the holder.
 pub const FILE: &str = "node.lock";
+
+/// File that is locked by whoever may write the budget book and the list of datasets. Empty.
+const BOOK: &str = "book.lock";
 
 /// A holder that does not say who it is.
 const UNKNOWN: &str = "another process";
@@ -19,7 +22,10 @@ const TRIES: u32 = 11;
 /// The lock, held until it is dropped or the process ends.
 #[derive(Debug)]
 pub struct DirLock {
-    _lock: Lock,
+    /// `None` for a command beside the daemon.
+    _directory: Option<Lock>,
+    /// `None` while the daemon has lent it.
+    book: Option<Lock>,
 }
 
 /// Why the lock is not had.
@@ -55,7 +61,13 @@ impl DirLock {
         let path = dir.join(FILE);
         let line = format!("`agency-node {command}` (process {})", std::process::id());
         match Lock::take(&path, TRIES, line.as_bytes()) {
-            Ok(Some(lock)) => Ok(Self { _lock: lock }),
+            Ok(Some(lock)) => match take_book(dir, TRIES)? {
+                Some(book) => Ok(Self { _directory: Some(lock), book: Some(book) }),
+                None => {
+                    let holder = "a command that changes datasets or budgets".to_owned();
+                    Err(LockError::Held { path: dir.to_owned(), holder })
+                }
+            },
             Ok(None) => {
                 let holder = held_by(dir)?.unwrap_or_else(|| UNKNOWN.to_owned());
                 Err(LockError::Held { path: dir.to_owned(), holder })
@@ -63,6 +75,43 @@ impl DirLock {
             Err(source) => Err(LockError::Io { path, source }),
         }
     }
+
+    /// Takes the book alone, if the daemon has lent it.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn borrow_book(dir: &Path) -> Result<Option<Self>, LockError> {
+        Ok(take_book(dir, 1)?.map(|book| Self { _directory: None, book: Some(book) }))
+    }
+
+    /// Lets a command have the book. Nothing may be written to it before [`Self::take_book_back`] says so.
+    pub fn lend_book(&mut self) {
+        self.book = None;
+    }
+
+    /// Whether the book is back.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn take_book_back(&mut self, dir: &Path) -> Result<bool, LockError> {
+        self.book = take_book(dir, 1)?;
+        Ok(self.book.is_some())
+    }
+}
+
+fn take_book(dir: &Path, tries: u32) -> Result<Option<Lock>, LockError> {
+    let path = dir.join(BOOK);
+    Lock::take(&path, tries, &[]).map_err(|source| LockError::Io { path, source })
+}
+
+/// Whether anybody has the book. A daemon of an earlier version writes it without this lock, and cannot lend it.
+///
+/// # Errors
+/// From the file system.
+pub fn is_book_held(dir: &Path) -> Result<bool, LockError> {
+    let path = dir.join(BOOK);
+    let holder = lock::holder(&path).map_err(|source| LockError::Io { path, source })?;
+    Ok(holder.is_some())
 }
 
 /// Who writes to a data directory now, in its own words; `None` if nobody does.

@@ -55,6 +55,7 @@ pub struct Metrics {
     connected: Gauge,
     sessions: Counter,
     job: Family<Job, Gauge>,
+    progress: Family<Job, Real>,
     round: Gauge,
     rounds: Gauge,
     certified: Counter,
@@ -77,7 +78,7 @@ pub struct Metrics {
 /// What the last session and frame said.
 #[derive(Debug, Default)]
 struct Seen {
-    job: String,
+    jobs: Vec<String>,
     /// Book entries when the budget was last read.
     entries: u64,
     /// Why there is no session.
@@ -107,9 +108,11 @@ impl Metrics {
             ready: set.made("ready", "Whether there is a session and a policy, as /readyz says"),
             connected: set.made("connected", "Whether the session is open"),
             sessions: set.made("sessions", "Sessions that were opened"),
-            job: set.made("job", "The job in progress; none if there is no sample"),
-            round: set.made("job_round", "Certified rounds of the job here"),
-            rounds: set.made("job_rounds", "Rounds of the job in all"),
+            job: set.made("job", "A job in progress that trains; none if there is no sample"),
+            progress: set
+                .made("job_progress", "Share of such a job's rounds that is certified here"),
+            round: set.made("job_round", "Certified rounds of the oldest of them here"),
+            rounds: set.made("job_rounds", "Rounds of the oldest of them in all"),
             certified: set
                 .made("rounds_certified", "Rounds whose certified state was taken over here"),
             given_up: set.made("attempts_given_up", "Attempts given up here"),
@@ -237,15 +240,19 @@ impl Metrics {
     pub fn show(&self, engine: &Engine) {
         self.status_file.show(engine);
         let mut seen = self.seen();
-        let name = engine.job().map(|job| job.manifest().spec.name.clone()).unwrap_or_default();
-        if name != seen.job {
+        let jobs = engine.training_jobs();
+        let names: Vec<_> = jobs.iter().map(|job| job.manifest().spec.name.clone()).collect();
+        if names != seen.jobs {
             self.job.clear();
-            if !name.is_empty() {
-                let job = Job { job: name.clone(), job_name: name.clone() };
-                self.job.get_or_create(&job).set(1);
-            }
-            seen.job = name;
+            self.progress.clear();
         }
+        for (job, name) in jobs.iter().zip(&names) {
+            let label = Job { job: name.clone(), job_name: name.clone() };
+            self.job.get_or_create(&label).set(1);
+            let share = f64::from(job.state().completed) / f64::from(job.plan().rounds.max(1));
+            self.progress.get_or_create(&label).set(share);
+        }
+        seen.jobs = names;
         let (round, rounds) =
             engine.job().map_or((0, 0), |job| (job.state().completed, job.plan().rounds));
         self.round.set(round.into());
@@ -302,6 +309,23 @@ impl Observed for Metrics {
 mod tests {
     use super::*;
     use crate::fixtures::{Federation, JOB};
+
+    #[test]
+    fn every_job_in_progress_is_shown_until_it_is_over() {
+        let dir = tempfile::tempdir().unwrap();
+        let metrics = Metrics::new(dir.path());
+        let mut federation = Federation::new(JOB).taking_two().accepted();
+        federation.change(|manifest| manifest.spec.name = "other".into());
+        metrics.show(&federation.accepted().engines[0]);
+        let text = metrics.metrics();
+        for name in ["toy", "other"] {
+            let labels = format!("{{job=\"{name}\",job_name=\"{name}\"}}");
+            assert!(text.contains(&format!("tributary_node_job{labels} 1\n")), "{text}");
+            assert!(text.contains(&format!("tributary_node_job_progress{labels} 0")), "{text}");
+        }
+        metrics.show(&Federation::new(JOB).engines[0]);
+        assert!(!metrics.metrics().contains("job_name="));
+    }
 
     #[test]
     fn what_happens_is_counted_and_names_no_cell() {

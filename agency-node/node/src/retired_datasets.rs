@@ -32,6 +32,12 @@ impl RetiredDatasets {
         self.changed |= engine.withdraw_retired(&self.retired, &mut self.sources);
     }
 
+    /// Notes that the engine has got a dataset anew.
+    pub fn replaced(&mut self, name: &str) {
+        self.sources.remove(name);
+        self.changed = true;
+    }
+
     /// Notes that a dataset has another card than before, or is withdrawn.
     pub fn mark_changed(&mut self) {
         self.changed = true;

@@ -23,6 +23,7 @@ use crate::disk;
 use crate::engine::Engine;
 use crate::gate::Gate;
 use crate::halt::Marks;
+use crate::lock::DirLock;
 use crate::metrics::Metrics;
 use crate::notices::Notices;
 use crate::renewal::CertificateRenewal;
@@ -65,8 +66,9 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     loop {
         let Node { engine, storage, operator } = &mut node;
         let kept = (&*storage, operator);
-        let ended = keep_session(dir, &config, engine, kept, (&metrics, &mut stop)).await;
-        let error = match ended {
+        let ended =
+            keep_session((dir, &mut lock), &config, engine, kept, (&metrics, &mut stop)).await;
+        let again = match ended {
             Ok(Left::Stops) => break,
             Ok(Left::StepsAside) => {
                 metrics.no_session("a command has the data directory; the node goes on after it");
@@ -78,15 +80,16 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
                     return Ok(());
                 };
                 lock = again;
-                node = Node::open(&origin).await?;
-                metrics.show(&node.engine);
                 tracing::info!("the node goes on with what the command has left");
-                continue;
+                Node::back(&origin, &mut outage, (&metrics, &mut stop)).await?
             }
-            Err(error) => error,
+            Err(error) => node.again(&origin, error, &mut outage, (&metrics, &mut stop)).await?,
         };
-        match node.again(&origin, error, &mut outage, (&metrics, &mut stop)).await? {
-            Some(again) => node = again,
+        match again {
+            Some(again) => {
+                node = again;
+                metrics.show(&node.engine);
+            }
             None => {
                 tracing::info!(
                     "node stopped while it waited for its disk or its policy; what is durable is whole"
@@ -109,7 +112,7 @@ enum Left {
 }
 
 async fn keep_session(
-    dir: &DataDir,
+    (dir, lock): (&DataDir, &mut DirLock),
     config: &Config,
     engine: &mut Engine,
     (storage, operator): (&Storage, &mut OperatorState),
@@ -169,6 +172,7 @@ async fn keep_session(
                             operator,
                             gate: &mut gate,
                             metrics,
+                            directory: (dir, &mut *lock),
                         };
                         session::run((channel, &options), resources, heartbeat, fresh, stop).await?
                     }
@@ -217,8 +221,19 @@ async fn keep_session(
         let is_free = engine.may_step_aside();
         tokio::select! {
             () = stop_requested(stop) => return Ok(Left::Stops),
-            () = aside::wanted(dir.path()), if is_free => return Ok(Left::StepsAside),
+            () = aside::wanted(dir.path()), if is_free => {}
+            () = aside::pause_wanted(dir.path()) => {}
             () = tokio::time::sleep(wait) => {}
+        }
+        if aside::is_pause_wanted(dir.path()) {
+            let (engine, operator, directory) = (&mut *engine, &mut *operator, (dir, &mut *lock));
+            let gate = &mut gate;
+            let all = SessionResources { engine, storage, operator, gate, metrics, directory };
+            if !session::pause(all, stop).await? {
+                return Ok(Left::Stops);
+            }
+        } else if is_free && aside::is_wanted(dir.path()) {
+            return Ok(Left::StepsAside);
         }
     }
 }

@@ -3,6 +3,7 @@
 //! The engine runs on its own thread, because training must not hold up the connection; what it
 //! wants persisted is durable before what follows it is sent.
 
+mod changes;
 mod operator;
 mod outputs;
 
@@ -18,20 +19,26 @@ use tributary_wire::Text;
 use tributary_wire::session::{FromNode, Refused, SessionRefusalCode, ToNode};
 use tributary_wire::v1::NodeFrame;
 
+pub use self::changes::pause;
 pub use self::operator::OperatorState;
 pub(crate) use self::outputs::carry_out;
 use self::outputs::send;
 use crate::aside;
+use crate::data_dir::DataDir;
 use crate::engine::{Engine, Output};
 use crate::gate::Gate;
 use crate::halt::{self, Halt, Marks};
 use crate::hook;
+use crate::lock::DirLock;
 use crate::metrics::Metrics;
 use crate::stop::{Stop, Stopping, at_once, stop_requested};
 use crate::storage::{Storage, StorageError};
 
 /// How often decisions of people and the hour are looked at, and what may wait is written at the latest.
 const LOOK: Duration = Duration::from_secs(1);
+
+/// After this long without a step of a job none is on its way.
+const CALM: Duration = Duration::from_secs(2);
 
 /// How long the aggregator may take to hear that this node gives up.
 const FAREWELL: Duration = Duration::from_secs(2);
@@ -52,7 +59,7 @@ pub enum Ended {
     Wanted,
     /// There is a fresh certificate to connect with.
     Renewed,
-    /// Other datasets are on offer than the aggregator was told, or other cards of them.
+    /// The hello is out of date: other datasets are on offer, other cards of them, or room for more or fewer jobs.
     Moved,
 }
 
@@ -68,6 +75,8 @@ pub struct SessionResources<'a> {
     pub gate: &'a mut Gate,
     /// Tells those who watch.
     pub metrics: &'a Metrics,
+    /// The data directory, with the daemon's lock on it.
+    pub directory: (&'a DataDir, &'a mut DirLock),
 }
 
 /// Runs one session over a channel, which was made with these options.
@@ -81,7 +90,7 @@ pub async fn run(
     fresh: watch::Receiver<bool>,
     stop: &mut Stopping,
 ) -> anyhow::Result<Ended> {
-    let SessionResources { engine, storage, operator, gate, metrics } = resources;
+    let SessionResources { engine, storage, operator, gate, metrics, directory } = resources;
     operator.refresh(engine, storage).await?;
     let (to_server, outgoing) = mpsc::channel::<NodeFrame>(64);
     engine.set_earlier(storage.waiting_jobs().await?);
@@ -100,8 +109,14 @@ pub async fn run(
         Err(status) => return Ok(ended(&status)),
     };
     let _open = metrics.session();
-    let resources =
-        SessionResources { engine: &mut *engine, storage, operator, gate: &mut *gate, metrics };
+    let resources = SessionResources {
+        engine: &mut *engine,
+        storage,
+        operator,
+        gate: &mut *gate,
+        metrics,
+        directory,
+    };
     let ended =
         match exchange_frames((&mut incoming, &to_server), resources, heartbeat, fresh, stop).await
         {
@@ -164,7 +179,7 @@ async fn report_abandoned_attempt(
 /// Frames both ways, and what people decide meanwhile.
 async fn exchange_frames(
     (incoming, to_server): (&mut ServerFrames, &mpsc::Sender<NodeFrame>),
-    SessionResources { engine, storage, operator, gate, metrics }: SessionResources<'_>,
+    SessionResources { engine, storage, operator, gate, metrics, directory: (dir, lock) }: SessionResources<'_>,
     heartbeat: Duration,
     mut fresh: watch::Receiver<bool>,
     stop: &mut Stopping,
@@ -172,16 +187,16 @@ async fn exchange_frames(
     let mut beat = tokio::time::interval(heartbeat);
     let mut look = tokio::time::interval(LOOK);
     look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut is_wanted = false;
+    let (mut is_wanted, mut last_step) = (false, Instant::now());
     loop {
         if is_wanted && engine.may_step_aside() {
             return Ok(Ended::Wanted);
         }
-        // Between two attempts a short absence costs nothing.
-        if *fresh.borrow() && engine.is_quiet() {
+        let may_reconnect = engine.may_reconnect(last_step.elapsed() >= CALM);
+        if *fresh.borrow() && may_reconnect {
             return Ok(Ended::Renewed);
         }
-        if operator.retired_datasets.has_changed() && engine.is_quiet() {
+        if operator.retired_datasets.has_changed() && may_reconnect {
             return Ok(Ended::Moved);
         }
         // Asked to stop, it sees a running attempt to its end and begins no other.
@@ -203,7 +218,17 @@ async fn exchange_frames(
             }
             _ = look.tick() => {
                 gate.write_all(storage).await?;
-                is_wanted = aside::is_wanted(storage.dir());
+                if aside::is_pause_wanted(dir.path()) {
+                    let (engine, operator, gate) = (&mut *engine, &mut *operator, &mut *gate);
+                    let directory = (dir, &mut *lock);
+                    let all = SessionResources { engine, storage, operator, gate, metrics, directory };
+                    if !pause(all, stop).await? {
+                        return Ok(Ended::Stopped);
+                    }
+                    // Steps may have come meanwhile.
+                    last_step = Instant::now();
+                }
+                is_wanted = aside::is_wanted(dir.path()) && !aside::is_pause_wanted(dir.path());
                 let now = operator.refresh(engine, storage).await?;
                 let outputs = tokio::task::block_in_place(|| engine.reconsider(&now));
                 metrics.noted(&outputs);
@@ -260,6 +285,8 @@ async fn exchange_frames(
             }
         }
         let now = operator.refresh(engine, storage).await?;
+        let is_step =
+            matches!(frame, ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::StateChunk(_));
         let begun = Instant::now();
         let outputs = tokio::task::block_in_place(|| engine.handle(&now, frame));
         metrics.handled(begun.elapsed(), &outputs);
@@ -271,6 +298,9 @@ async fn exchange_frames(
         metrics.policy(operator.no_policy());
         if let Some(ended) = carried {
             return Ok(ended);
+        }
+        if is_step {
+            last_step = Instant::now();
         }
         if let Some(refused) = refusal {
             return refused_by(&refused, storage).await;

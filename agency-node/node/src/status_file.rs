@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use tributary_job::MAX_WAITING_QUESTIONS;
-
+use tributary_wire::limits::MAX_TRAINING_JOBS;
 use tributary_wire::session::{FromNode, JobAnswer, JobReply, RefusalCode, ToNode};
 
 use crate::audit::Event;
@@ -60,7 +60,7 @@ type Still = ([u8; 32], String);
 #[derive(Debug, Default)]
 struct State {
     status: DaemonStatus,
-    /// The jobs that stand still here: one that trains, and questions. The newest last.
+    /// The jobs that stand still here: some that train, and questions. The newest last.
     still: Vec<Still>,
     /// The same in the session before: why is said once.
     before: Vec<Still>,
@@ -142,7 +142,8 @@ impl StatusFile {
     pub fn show(&self, engine: &Engine) {
         self.change(|state| {
             let known = state.still.last().map(|(_, why)| why).or(state.idle.as_ref());
-            let (words, is_news) = match (known, engine.job()) {
+            let furthest = engine.training_jobs().iter().max_by_key(|job| job.state().completed);
+            let (words, is_news) = match (known, furthest) {
                 _ if !state.status.connected => (None, false),
                 // The log has said it.
                 (Some(why), _) => (Some(why.clone()), false),
@@ -194,7 +195,7 @@ impl State {
             (None, None) => code.to_string(),
         };
         self.still.push((reply.job, why));
-        if self.still.len() > MAX_WAITING_QUESTIONS + 1 {
+        if self.still.len() > MAX_WAITING_QUESTIONS + MAX_TRAINING_JOBS as usize {
             self.still.remove(0);
         }
     }

@@ -150,7 +150,7 @@ impl Storage {
         self.pool.close().await;
     }
 
-    /// The jobs in progress, the newest last: one that trains and a question at most.
+    /// The jobs in progress, the newest last.
     ///
     /// # Errors
     /// From the database.

@@ -249,6 +249,7 @@ pub fn policy_for(job: &Job) -> Policy {
             .collect(),
         operations: Operation::ALL.to_vec(),
         max_epsilon_per_year: f64::MAX,
+        max_training_jobs: 1,
         max_memory_mib: u64::MAX,
         max_disk_mib: u64::MAX,
         max_threads: None,

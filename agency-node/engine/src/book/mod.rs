@@ -7,6 +7,9 @@
 //! charge, make durable, send, note as sent: in this order; nothing is ever refunded but the part
 //! of a reservation that no attempt used. Every release pays, of whatever kind.
 //!
+//! Several jobs may be open, with their releases in any order. Each has reserved all that it may cost, and both counts are
+//! filters release by release, whichever job a release belongs to.
+//!
 //! Must not know files or databases: it makes entries of a hash-chained record and is rebuilt from
 //! them.
 
@@ -75,6 +78,22 @@ impl Book {
             accounts: BTreeMap::new(),
             shared: BTreeMap::new(),
             absorbed: Vec::new(),
+        }
+    }
+
+    /// Takes what another process has written meanwhile; `entries` are all.
+    ///
+    /// # Errors
+    /// [`BookError::Damaged`] if they do not go on from this book's end; then it is of no use any more.
+    pub fn catch_up(&mut self, entries: &[Entry]) -> Result<(), BookError> {
+        let head = self.head();
+        let known = usize::try_from(head.length).ok().and_then(|at| entries.split_at_checked(at));
+        match known.filter(|(known, _)| known.last().is_none_or(|last| last.hash == head.hash)) {
+            Some((_, new)) => self.follow(new),
+            None => {
+                let problem = "is not where the running node has left it".to_owned();
+                Err(BookError::Damaged { at: head.length, problem })
+            }
         }
     }
 

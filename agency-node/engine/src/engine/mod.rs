@@ -13,6 +13,8 @@ mod constant_time;
 mod deferral;
 mod ending;
 mod exact;
+mod held;
+mod hello;
 mod input;
 mod job;
 mod model;
@@ -20,6 +22,7 @@ mod offer;
 mod permission;
 mod postponed;
 mod refusals;
+mod room;
 mod studies;
 mod trainer;
 pub mod unmasked;
@@ -31,22 +34,19 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use tributary_dp::SecretRng;
-use tributary_job::manifest::MANIFEST_VERSION;
+use tributary_job::Manifest;
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_job::spec::DataSpec;
-use tributary_job::{Manifest, Slot, Slots};
 use tributary_ledger::Entry;
 use tributary_secagg::{Identity, ServerMessage, Upload, VerifyingKey};
 use tributary_training::Dataset;
-use tributary_wire::limits::{MAX_WAITING_JOBS, MAX_WITHDRAWALS};
-use tributary_wire::names::DatasetName;
+use tributary_wire::Text;
 use tributary_wire::session::{
-    self, FromNode, Hello, JobReply, Report, ReportCode, Resume, Secagg, ToNode, Withdrawal,
+    self, FromNode, JobReply, Report, ReportCode, Secagg, ToNode, Withdrawal,
 };
-use tributary_wire::{PROTOCOL_VERSION, Text};
 
 use crate::audit::Event;
-use crate::book::Book;
+use crate::book::{Book, BookError};
 use crate::consent::{Consent, Decision, PeerRow};
 use crate::policy::Policy;
 
@@ -111,15 +111,15 @@ pub type DatasetVersion = Box<dyn Fn() -> Result<String, String> + Send>;
 pub struct Engine {
     setup: Setup,
     book: Book,
-    /// The jobs in progress: one that trains and a question.
-    jobs: Slots<Box<ActiveJob>>,
+    /// The jobs in progress.
+    jobs: held::Held,
     /// Questions that are accepted, too, and wait for other agencies.
     postponed: Vec<Box<ActiveJob>>,
-    /// A stored job that cannot be resumed; its operator has to act. It has the slot of jobs that train.
-    stuck: Option<Stuck>,
+    /// Stored jobs that cannot be resumed. No other one that trains is accepted until the operator has acted.
+    stuck: Vec<Stuck>,
     /// What this agency's people have decided.
     consent: Consent,
-    /// Offers that wait for an approval, a permitted hour or a trainer: of one job that trains, and of questions.
+    /// Offers that wait for an approval, a permitted hour or a trainer.
     waiting: Vec<offer::Waiting>,
     /// A trainer that is made for an offer which lacks nothing else, with the job's hash.
     trainer: Option<([u8; 32], NewTrainer)>,
@@ -370,9 +370,9 @@ impl Engine {
         Self {
             setup,
             book,
-            jobs: Slots::default(),
+            jobs: held::Held::default(),
             postponed: Vec::new(),
-            stuck: None,
+            stuck: Vec::new(),
             consent: Consent::default(),
             waiting: Vec::new(),
             trainer: None,
@@ -410,13 +410,13 @@ impl Engine {
 
     /// Holds the policy against the jobs in progress.
     fn recheck_policy(&mut self) {
-        for job in self.jobs.iter_mut().chain(&mut self.postponed) {
+        for job in self.jobs.iter_mut().chain(self.postponed.iter_mut().map(Box::as_mut)) {
             let refusal = self.setup.policy.check(&job.job).err();
             job.obstacles.objection = refusal.map(|refusal| refusal.to_string());
         }
     }
 
-    /// Takes up the job that was in progress.
+    /// Takes up a job that was in progress, however many the policy allows by now.
     ///
     /// # Errors
     /// If what was stored does not belong together or the dataset cannot be read any more. The engine can be used all the same; it refuses jobs until the operator has
@@ -425,12 +425,11 @@ impl Engine {
         match ActiveJob::restore(&self.setup, stored) {
             Ok(mut job) => {
                 job.prepare_noise(&self.setup.randomness);
-                let slot = job.manifest().spec.slot();
-                *self.jobs.slot(slot) = Some(Box::new(job));
+                self.jobs.add(job);
                 self.recheck_policy();
             }
             Err(problem) => {
-                self.stuck = Some(Stuck::new(stored));
+                self.stuck.push(Stuck::new(stored));
                 return Err(ResumeError(problem));
             }
         }
@@ -440,6 +439,22 @@ impl Engine {
     /// The budget book.
     pub fn book(&self) -> &Book {
         &self.book
+    }
+
+    /// Takes the book as a command has left it, and the datasets that it has registered or changed. Jobs in progress keep
+    /// the records that they have read, as when a file changes.
+    ///
+    /// # Errors
+    /// If the entries do not go on from those that this engine knows. It is of no use any more then.
+    pub fn take_changes(
+        &mut self,
+        entries: &[Entry],
+        datasets: BTreeMap<String, DatasetSource>,
+    ) -> Result<(), BookError> {
+        self.book.catch_up(entries)?;
+        self.setup.datasets.extend(datasets);
+        self.told_studies.look_again();
+        Ok(())
     }
 
     /// Ends a question that ran when the process did: it is not gone on with.
@@ -455,27 +470,22 @@ impl Engine {
         out
     }
 
-    /// The job in progress that trains.
+    /// The jobs in progress that train, the oldest first.
+    pub fn training_jobs(&self) -> &[ActiveJob] {
+        &self.jobs.training
+    }
+
+    /// The oldest of them.
     pub fn job(&self) -> Option<&ActiveJob> {
-        self.jobs.training.as_deref()
-    }
-
-    /// The slot of a job in progress, by its hash.
-    fn slot_of(&self, hash: &[u8; 32]) -> Option<Slot> {
-        let is_it = |slot: &Slot| self.jobs.get(*slot).is_some_and(|job| job.hash() == *hash);
-        Slot::ALL.into_iter().find(is_it)
-    }
-
-    /// Whether the session may be replaced without an attempt being lost: no job, or only such that have
-    /// their keys and wait for their next attempt.
-    pub fn is_quiet(&self) -> bool {
-        self.jobs.iter().all(|job| job.is_quiet())
+        self.jobs.training.first()
     }
 
     /// Whether this process may end and come back without anybody noticing more than a short absence: a question that was
     /// accepted would be over.
     pub fn may_step_aside(&self) -> bool {
-        self.is_quiet() && self.jobs.get(Slot::Question).is_none() && self.postponed.is_empty()
+        self.jobs.iter().all(ActiveJob::is_quiet)
+            && self.jobs.question.is_none()
+            && self.postponed.is_empty()
     }
 
     /// Whether an attempt of a round runs here.
@@ -493,57 +503,6 @@ impl Engine {
         self.setup.datasets.get(name).map(|source| (source.version)())
     }
 
-    /// The first frame of every session. The running attempt of an earlier session is dropped (the
-    /// aggregator counted this node out when the session broke), unless its vector is masked: then
-    /// the upload can go on where it was cut off.
-    pub fn hello(&mut self, software_version: &str) -> FromNode {
-        let resumed = self.jobs.iter().next().map(|job| job.hash());
-        for job in self.jobs.iter_mut() {
-            if job.upload().is_none() || Some(job.hash()) != resumed {
-                job.abandon_round();
-            }
-        }
-        // What waits is offered again.
-        self.waiting.clear();
-        self.told_studies.forget();
-        let datasets = self.setup.datasets.iter().filter_map(|(name, source)| {
-            self.check_withdrawn(name).ok()?;
-            let (card, declared_records) = (self.card(name), source.declared_records);
-            let name = DatasetName::new(name.as_str()).ok()?;
-            Some(session::Dataset { name, declared_records, card })
-        });
-        FromNode::Hello(Hello {
-            protocol_version: PROTOCOL_VERSION,
-            software_version: Text::clipped(software_version),
-            datasets: datasets.collect(),
-            resume: self.jobs.iter().next().map(|job| Resume {
-                job: job.hash(),
-                next_round: job.state().completed,
-                epoch: job.epoch_number(),
-                upload: job.upload(),
-            }),
-            manifest_version: MANIFEST_VERSION,
-            process: self.process,
-            withdrawals: self.withdrawals.iter().take(MAX_WITHDRAWALS).cloned().collect(),
-            // The session adds it: the salt of its mark is no concern of the engine.
-            book: None,
-            training_jobs: 1,
-            other_jobs: Vec::new(),
-            // There is room for one job above. If others are over by now, this node has to hear of it, too: one that
-            // cannot be resumed keeps it from training in any other.
-            waiting_jobs: self
-                .jobs
-                .iter()
-                .skip(1)
-                .chain(&self.postponed)
-                .map(|job| job.hash())
-                .chain(self.stuck.iter().map(|stuck| stuck.job))
-                .chain(self.earlier.iter().copied())
-                .take(MAX_WAITING_JOBS)
-                .collect(),
-        })
-    }
-
     /// Takes a frame.
     pub fn handle(&mut self, now: &Now, frame: ToNode) -> Vec<Output> {
         let mut out = Vec::new();
@@ -559,17 +518,7 @@ impl Engine {
             ToNode::Idle { text } => out.push(Output::Note(format!("sitting out: {text}"))),
             ToNode::JobOffer(offer) => self.offered(now, &offer, &mut out),
             ToNode::Secagg(frame) => self.secagg(now, &frame, &mut out),
-            ToNode::StateChunk(chunk) => {
-                let slot = self.slot_of(&chunk.job);
-                if let Some(job) = slot.and_then(|slot| self.jobs.get_mut(slot)) {
-                    job.state_chunk(&chunk, &mut out);
-                    job.compare_with_book(&self.book, &mut out);
-                } else if let Some(job) = &mut self.jobs.training
-                    && job.starts_from(&chunk.job)
-                {
-                    job.start_chunk(&chunk, &mut out);
-                }
-            }
+            ToNode::StateChunk(chunk) => self.state_chunk(&chunk, &mut out),
             ToNode::JobEnd(end) => {
                 self.in_slot(&end.job, |engine| engine.ended(now, &end, &mut out));
             }
@@ -590,19 +539,35 @@ impl Engine {
     /// the attempt is paid for all the same.
     pub fn uploaded(&mut self, now: &Now, job: [u8; 32]) -> Vec<Output> {
         let mut out = Vec::new();
-        if let Some(active) = self.jobs.iter_mut().find(|active| active.hash() == job) {
+        if let Some(active) = self.jobs.get_mut(&job) {
             active.uploaded(now, &self.setup, &mut self.book, &mut out);
         }
         out
     }
 
+    /// A piece of a state: for the jobs that wait to begin with it, or else for its own job.
+    fn state_chunk(&mut self, chunk: &session::StateChunk, out: &mut Vec<Output>) {
+        let mut is_awaited = false;
+        for job in &mut self.jobs.training {
+            if job.lacks_start() && job.starts_from(&chunk.job) {
+                job.start_chunk(chunk, out);
+                is_awaited = true;
+            }
+        }
+        if let Some(job) = self.jobs.get_mut(&chunk.job).filter(|_| !is_awaited) {
+            job.state_chunk(chunk, out);
+            job.compare_with_book(&self.book, out);
+        }
+    }
+
     fn secagg(&mut self, now: &Now, frame: &Secagg, out: &mut Vec<Output>) {
-        self.take_up(&frame.job);
-        let Some(slot) = self.slot_of(&frame.job) else {
+        let hash = &frame.job;
+        self.take_up(hash);
+        self.jobs.heard_of(hash);
+        let Some(job) = self.jobs.get_mut(hash) else {
             out.push(Output::Note("a frame for a job this node is not in; ignored".into()));
             return;
         };
-        let Some(job) = self.jobs.get_mut(slot) else { return };
         let message = match ServerMessage::decode(&frame.frame, &job.limits()) {
             Ok(message) => message,
             Err(error) => {
@@ -612,10 +577,10 @@ impl Engine {
             }
         };
         let begins = matches!(message, ServerMessage::RoundStart(_));
-        if (begins || job.may_charge()) && !self.may_proceed(now, slot, begins, out) {
+        if (begins || job.may_charge()) && !self.may_proceed(now, hash, begins, out) {
             return;
         }
-        let Some(job) = self.jobs.get_mut(slot) else { return };
+        let Some(job) = self.jobs.get_mut(hash) else { return };
         match message {
             ServerMessage::EpochStart(_)
             | ServerMessage::EpochHellos(_)
@@ -647,7 +612,7 @@ impl Engine {
                 out.push(Output::Audit(Event::JobEnded { job, outcome }));
             }
         }
-        let name = match self.jobs.iter().find(|job| job.hash() == end.job) {
+        let name = match self.jobs.get(&end.job) {
             Some(job) => {
                 if let Some(why) = job.contradicts(end) {
                     out.push(Output::Note(why.clone()));
@@ -658,7 +623,7 @@ impl Engine {
                 job.manifest().spec.name.clone()
             }
             // Also one that could not be gone on with: its end sets this node free again.
-            None if self.stuck.as_ref().is_some_and(|stuck| stuck.job == end.job) => {
+            None if self.stuck.iter().any(|stuck| stuck.job == end.job) => {
                 outcome += "; this node could not go on with it and cannot check that";
                 "that could not be resumed".to_owned()
             }

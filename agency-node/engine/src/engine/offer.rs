@@ -86,7 +86,7 @@ impl Engine {
         let before = out.len();
         self.in_slot(&hash, |engine| engine.decide(now, offered, out));
         // Of a question that passes by itself one entry is enough: that it was accepted.
-        if let Some(seen) = seen.filter(|_| self.slot_of(&hash).is_none())
+        if let Some(seen) = seen.filter(|_| self.jobs.get(&hash).is_none())
             && self.refusals.may_note(now)
         {
             out.insert(before, Output::Audit(seen));
@@ -95,16 +95,21 @@ impl Engine {
 
     fn decide(&mut self, now: &Now, offered: Offered, out: &mut Vec<Output>) {
         let (hash, slot) = (offered.job.hash().0, offered.job.spec().slot());
-        if let Some(job) = self.jobs.get_mut(slot) {
-            if job.hash() == hash {
-                job.expect_start(offered.origin);
-                return self.answer_for_job(now, slot, out);
-            }
-            // A question that is accepted and does not run makes room for the next one.
-            if slot == Slot::Training || job.running.is_some() {
-                let text = format!("in job {}", job.manifest().spec.name);
-                return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
-            }
+        if let Some(job) = self.jobs.get_mut(&hash) {
+            job.expect_start(offered.origin);
+            self.jobs.heard_of(&hash);
+            return self.answer_for_job(now, &hash, out);
+        }
+        // A question that is accepted and does not run makes room for the next one.
+        if let Some(job) = &self.jobs.question
+            && slot == Slot::Question
+            && job.running.is_some()
+        {
+            let text = format!("in job {}", job.manifest().spec.name);
+            return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
+        }
+        if let Err(refusal) = self.check_number(&offered.job) {
+            return self.refuse(now, hash, &refusal.into(), out);
         }
         if let Err(deferral) = self.check_withdrawn(&offered.job.spec().dataset) {
             return self.refuse(now, hash, &deferral, out);
@@ -116,12 +121,19 @@ impl Engine {
             let text = "too many jobs of this hour have ended before they released anything";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
-        // Questions wait beside each other; of jobs that train the newest offer counts.
-        self.waiting.retain(|other| other.hash != hash && (slot == Slot::Question || other.asks()));
-        // One more may be a job that trains. An aggregator that keeps to the bound is never refused for it.
-        if slot == Slot::Question
-            && self.postponed.len() + self.waiting.len() > MAX_WAITING_QUESTIONS + 1
-        {
+        self.waiting.retain(|other| other.hash != hash);
+        let questions = self.waiting.iter().filter(|other| other.asks()).count();
+        if slot == Slot::Training {
+            // The newest offers count, as many as could be taken.
+            let others = self.waiting.len() - questions;
+            let mut surplus = (others + 1).saturating_sub(self.takes_at_once() as usize);
+            self.waiting.retain(|other| {
+                let stays = other.asks() || surplus == 0;
+                surplus -= usize::from(!stays);
+                stays
+            });
+        } else if self.postponed.len() + questions > MAX_WAITING_QUESTIONS + 1 {
+            // An aggregator that keeps to the bound is never refused for it.
             let text = "too many questions wait for agencies";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
@@ -162,7 +174,7 @@ impl Engine {
         unread: Option<Unread>,
         out: &mut Vec<Output>,
     ) {
-        let (hash, slot) = (offered.job.hash().0, offered.job.spec().slot());
+        let hash = offered.job.hash().0;
         let admitted = match self.admit(now, &offered) {
             Ok(admitted) => admitted,
             Err(deferral) if deferral.is_temporary() => {
@@ -172,7 +184,10 @@ impl Engine {
                 self.waiting.push(Waiting { hash, offered, epsilon, cost, deferral, unread: None });
                 return;
             }
-            Err(deferral) => return self.refuse(now, hash, &deferral, out),
+            Err(deferral) => {
+                let deferral = self.unless_reserved(&offered.job, deferral);
+                return self.refuse(now, hash, &deferral, out);
+            }
         };
         if !self.has_trainer(&offered.job) {
             let name = &offered.job.spec().name;
@@ -187,7 +202,7 @@ impl Engine {
                 let spec = &job.manifest().spec;
                 out.push(Output::Note(format!("accepted job {}: {}", spec.name, spec.purpose())));
                 out.push(job.accepted());
-                self.postponed.extend(self.jobs.slot(slot).replace(Box::new(job)));
+                self.postponed.extend(self.jobs.add(job));
             }
             Err(deferral) => self.not_read(now, again, (deferral, unread), out),
         }
@@ -254,6 +269,7 @@ impl Engine {
         let persons = job.spec().check_person_column(column_key);
         persons.map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
         self.setup.policy.check(job)?;
+        self.check_room(job)?;
         let dataset = &job.spec().dataset;
         if self.retired.contains(dataset) {
             let text = format!("dataset {dataset}");
@@ -329,17 +345,15 @@ impl Engine {
     /// Whether a job may be accepted here at all.
     fn check_free(&self, hash: &[u8; 32], slot: Slot) -> Result<(), Refusal> {
         let refuse = |code, text: &str| Err(Refusal::new(code, text));
-        match &self.stuck {
-            Some(stuck) if stuck.job == *hash => {
-                // Not for good: its data may be back when the node starts next.
-                let text = "the stored state of this job cannot be resumed here";
-                return refuse(RefusalCode::Busy, text);
-            }
-            Some(_) if slot == Slot::Training => {
-                let text = "an earlier job waits for the agency's operator";
-                return refuse(RefusalCode::Busy, text);
-            }
-            Some(_) | None => {}
+        if self.stuck.iter().any(|stuck| stuck.job == *hash) {
+            // Not for good: its data may be back when the node starts next.
+            return refuse(
+                RefusalCode::Busy,
+                "the stored state of this job cannot be resumed here",
+            );
+        }
+        if slot == Slot::Training && !self.stuck.is_empty() {
+            return refuse(RefusalCode::Busy, "an earlier job waits for the agency's operator");
         }
         // A job that is over stays over: its rounds are not run a second time.
         if self.book.is_closed(&hex::encode(hash)) {
@@ -468,9 +482,9 @@ impl Engine {
     /// outcome stays.
     pub(super) fn close_request(&self, hash: [u8; 32], outcome: String, out: &mut Vec<Output>) {
         let job = hex::encode(hash);
-        let in_progress = self.slot_of(&hash).is_some()
+        let in_progress = self.jobs.get(&hash).is_some()
             || self.postponed.iter().any(|question| question.hash() == hash)
-            || self.stuck.as_ref().is_some_and(|stuck| stuck.job == hash);
+            || self.stuck.iter().any(|stuck| stuck.job == hash);
         if !in_progress {
             out.push(Output::Persist(Record::RequestClosed { job, outcome }));
         }

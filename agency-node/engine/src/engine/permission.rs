@@ -5,7 +5,7 @@ mod reload;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::{Job, Slot};
+use tributary_job::Job;
 use tributary_wire::session::{RefusalCode, ReportCode};
 
 use super::deferral::{Deferral, does_not_fit};
@@ -164,7 +164,7 @@ impl Engine {
             self.told_studies.look_again();
         }
         self.retired.clone_from(retired);
-        let jobs = self.jobs.iter().chain(&self.postponed);
+        let jobs = self.jobs.iter().chain(self.postponed.iter().map(Box::as_ref));
         let used = jobs.map(|job| job.manifest().spec.dataset.clone());
         let (used, mut moved): (Vec<String>, _) = (used.collect(), false);
         for name in retired.iter().filter(|name| !used.contains(name)) {
@@ -185,10 +185,10 @@ impl Engine {
     }
 
     /// A job in progress is offered again: the answer is where it stands.
-    pub(super) fn answer_for_job(&mut self, now: &Now, slot: Slot, out: &mut Vec<Output>) {
-        let Some(job) = self.jobs.get(slot) else { return };
+    pub(super) fn answer_for_job(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
+        let Some(job) = self.jobs.get(hash) else { return };
         match self.check_permission(now, job).and_then(|g| self.hour(now).map_or(Ok(g), Err)) {
-            Ok(grounds) => self.go_on(slot, &grounds, out),
+            Ok(grounds) => self.go_on(hash, &grounds, out),
             // Said again in every session, and recorded once.
             Err(deferral) if job.obstacles.stopped_for(&deferral) => {
                 if deferral.for_steward {
@@ -197,7 +197,7 @@ impl Engine {
                 }
                 out.push(reply(job.hash(), deferral.answer()));
             }
-            Err(deferral) => self.defer(now, slot, &deferral, out),
+            Err(deferral) => self.defer(now, hash, &deferral, out),
         }
     }
 
@@ -206,16 +206,17 @@ impl Engine {
         let mut out = Vec::new();
         self.end_stuck(now, &mut out);
         self.consider_again(now, &mut out);
-        for slot in Slot::ALL {
-            self.reload_dataset(now, slot, &mut out);
-            self.reconsider_job(now, slot, &mut out);
+        let held: Vec<_> = self.jobs.iter().map(ActiveJob::hash).collect();
+        for hash in &held {
+            self.reload_dataset(now, hash, &mut out);
+            self.reconsider_job(now, hash, &mut out);
         }
         self.answer_studies_again(now, &mut out);
         let postponed: Vec<_> = self.postponed.iter().map(|job| job.hash()).collect();
         for job in postponed {
             self.in_slot(&job, |engine| {
-                engine.reload_dataset(now, Slot::Question, &mut out);
-                engine.reconsider_job(now, Slot::Question, &mut out);
+                engine.reload_dataset(now, &job, &mut out);
+                engine.reconsider_job(now, &job, &mut out);
             });
         }
         for job in self.jobs.iter_mut() {
@@ -224,15 +225,15 @@ impl Engine {
         out
     }
 
-    fn reconsider_job(&mut self, now: &Now, slot: Slot, out: &mut Vec<Output>) {
-        let Some(job) = self.jobs.get(slot) else { return };
+    fn reconsider_job(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
+        let Some(job) = self.jobs.get(hash) else { return };
         let running = job.running.is_some();
         match self.check_permission(now, job) {
-            Err(deferral) => self.defer(now, slot, &deferral, out),
+            Err(deferral) => self.defer(now, hash, &deferral, out),
             Ok(grounds) => match self.hour(now) {
-                Some(deferral) if !running => self.defer(now, slot, &deferral, out),
+                Some(deferral) if !running => self.defer(now, hash, &deferral, out),
                 Some(_) => {}
-                None if job.obstacles.paused.is_some() => self.go_on(slot, &grounds, out),
+                None if job.obstacles.paused.is_some() => self.go_on(hash, &grounds, out),
                 None => {}
             },
         }
@@ -242,11 +243,11 @@ impl Engine {
     pub(super) fn may_proceed(
         &mut self,
         now: &Now,
-        slot: Slot,
+        hash: &[u8; 32],
         begins: bool,
         out: &mut Vec<Output>,
     ) -> bool {
-        let Some(job) = self.jobs.get(slot) else { return false };
+        let Some(job) = self.jobs.get(hash) else { return false };
         let deferral = match self.check_permission(now, job) {
             Ok(_) if begins => self.hour(now),
             Ok(_) => None,
@@ -254,7 +255,7 @@ impl Engine {
         };
         match deferral {
             Some(deferral) => {
-                self.defer(now, slot, &deferral, out);
+                self.defer(now, hash, &deferral, out);
                 false
             }
             None => true,
@@ -262,14 +263,14 @@ impl Engine {
     }
 
     /// Pauses the job until the reason goes away; ends it here if the refusal is final.
-    fn defer(&mut self, now: &Now, slot: Slot, deferral: &Deferral, out: &mut Vec<Output>) {
-        let Some(job) = self.jobs.get_mut(slot) else { return };
+    fn defer(&mut self, now: &Now, hash: &[u8; 32], deferral: &Deferral, out: &mut Vec<Output>) {
+        let Some(job) = self.jobs.get_mut(hash) else { return };
         job.abandon_round();
         if job.obstacles.stopped_for(deferral) {
             return;
         }
         job.obstacles.paused = Some(deferral.clone());
-        let (hash, name) = (job.hash(), job.manifest().spec.name.clone());
+        let (hash, name) = (*hash, job.manifest().spec.name.clone());
         if deferral.for_steward {
             out.push(requested(&job.job, now));
             if job.manifest().spec.study.is_some() || job.manifest().spec.project.is_some() {
@@ -292,10 +293,10 @@ impl Engine {
 
     /// Says that a job in progress goes on, and with what. The audit record hears of it first, if the job has waited or
     /// goes on with something new.
-    fn go_on(&mut self, slot: Slot, grounds: &Grounds, out: &mut Vec<Output>) {
-        let Some(job) = self.jobs.get(slot) else { return };
+    fn go_on(&mut self, hash: &[u8; 32], grounds: &Grounds, out: &mut Vec<Output>) {
+        let Some(job) = self.jobs.get(hash) else { return };
         let source = self.source_of(job, grounds, out);
-        let Some(job) = self.jobs.get_mut(slot) else { return };
+        let Some(job) = self.jobs.get_mut(hash) else { return };
         let source = job.state_source(source);
         let waited = job.obstacles.paused.take().is_some();
         if waited {
@@ -318,7 +319,7 @@ impl Engine {
         out: &mut Vec<Output>,
     ) {
         let hex = hex::encode(hash);
-        let job = self.jobs.iter().find(|job| job.hash() == hash);
+        let job = self.jobs.get(&hash);
         if let Some(job) = job.filter(|_| !self.book.uploaded(&hex, 0)) {
             let bytes = job.job.text().len() + OF_ENTRIES;
             self.refusals.note_unpaid(now, bytes);
@@ -332,16 +333,14 @@ impl Engine {
         };
         out.push(Output::Note(format!("job {name} is over: {outcome}")));
         let (job, said) = (hex.clone(), outcome.clone());
-        let keeps = match self.jobs.iter().find(|job| job.hash() == hash) {
+        let keeps = match self.jobs.get(&hash) {
             Some(job) => job.plan().personal.is_some(),
-            None => self.stuck.as_ref().is_some_and(|stuck| stuck.job == hash && stuck.keeps),
+            None => self.stuck.iter().any(|stuck| stuck.job == hash && stuck.keeps),
         };
         out.push(Output::Persist(Record::Ended { entry, job: hex, outcome, keeps }));
         out.push(Output::Audit(Event::JobEnded { job, outcome: said }));
-        for slot in Slot::ALL {
-            _ = self.jobs.slot(slot).take_if(|job| job.hash() == hash);
-        }
-        _ = self.stuck.take_if(|stuck| stuck.job == hash);
+        self.jobs.remove(&hash);
+        self.stuck.retain(|stuck| stuck.job != hash);
     }
 }
 

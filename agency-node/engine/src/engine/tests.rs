@@ -11,6 +11,7 @@ mod projects;
 mod questions;
 mod questions_during_training;
 mod scaffold;
+mod several_jobs;
 mod start;
 mod stopping;
 mod studies;

@@ -35,17 +35,17 @@ impl Engine {
     pub fn end_withdrawn(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
         if !stored.is_question() {
             // Its part of the model stays, as with every job that ends here.
-            self.stuck = Some(Stuck::new(stored));
+            self.stuck.push(Stuck::new(stored));
         }
         self.end_stored(now, stored, OUTCOME)
     }
 
-    /// Ends a job that cannot be resumed, if its dataset is withdrawn: nobody has to mend it any more.
+    /// Ends jobs that cannot be resumed, if their dataset is withdrawn: nobody has to mend them any more.
     pub(super) fn end_stuck(&mut self, now: &Now, out: &mut Vec<Output>) {
         let is_withdrawn = |dataset: &String| self.check_withdrawn(dataset).is_err();
-        let stuck = self.stuck.as_ref();
-        let stuck = stuck.filter(|stuck| stuck.dataset.as_ref().is_some_and(is_withdrawn));
-        if let Some(job) = stuck.map(|stuck| stuck.job) {
+        let stuck =
+            self.stuck.iter().filter(|stuck| stuck.dataset.as_ref().is_some_and(is_withdrawn));
+        for job in stuck.map(|stuck| stuck.job).collect::<Vec<_>>() {
             self.end_here(now, job, "that could not be resumed", OUTCOME.to_owned(), out);
         }
     }

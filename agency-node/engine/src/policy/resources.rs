@@ -91,6 +91,12 @@ pub fn memory_mib(job: &Job, declared_records: u64) -> u64 {
         .saturating_add(BASE))
 }
 
+/// The same at the agency of the job that declares most.
+pub fn most_memory_mib(job: &Job) -> u64 {
+    let declared = job.manifest().roster.iter().map(|entry| entry.declared_records).max();
+    memory_mib(job, declared.unwrap_or(0))
+}
+
 /// About how many seconds of one processor core a round of training takes a node which declares so many records; `None` of
 /// models whose steps are not counted. A gradient takes twice as much as the answer that it is for.
 /// What frozen tensors make of a record is computed once, so the first rounds are the longest, and the number is theirs.

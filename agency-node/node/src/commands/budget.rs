@@ -108,13 +108,13 @@ impl Budget {
             Self::Show { dir, json } => book::show(&dir.open()?, json).await,
             Self::Plan(args) => args.run().await,
             Self::Tighten { dir, dataset, epsilon_limit } => {
-                let (dir, _lock) = dir.alone("budget tighten").await?;
+                let (dir, _lock) = dir.with_book("budget tighten").await?;
                 book::tighten(&dir, &dataset, epsilon_limit).await?;
                 let event = done("budget tighten", format!("{dataset}: epsilon {epsilon_limit}"));
                 context::note(&dir.storage().await?, &event).await
             }
             Self::Absorb { dir, file, key } => {
-                let (dir, _lock) = dir.alone("budget absorb").await?;
+                let (dir, _lock) = dir.with_book("budget absorb").await?;
                 book::absorb(&dir, &file, key.as_deref()).await?;
                 let event = done("budget absorb", file.display().to_string());
                 context::note(&dir.storage().await?, &event).await

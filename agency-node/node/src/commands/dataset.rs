@@ -29,7 +29,7 @@ pub enum Dataset {
     /// The file must be a table (CSV with a header in UTF-8, JSON lines, or Parquet) of at least one
     /// and, after the mapping's row filter, at most 52,428,800 rows. What its cells mean is a job's to
     /// define; see `dataset check`. In a folder of texts or images, files that cannot be used are listed, and all others
-    /// count. A running daemon pauses for it, between two rounds.
+    /// count. Works beside the running daemon, whose jobs go on.
     Add {
         #[command(flatten)]
         dir: Dir,
@@ -98,8 +98,8 @@ pub enum Dataset {
     },
     /// Replace the mapping of a registered dataset. Its budget and terms stay as they are.
     ///
-    /// The new mapping must fit the file; otherwise the old one stays. A running daemon pauses for it, between two
-    /// rounds.
+    /// The new mapping must fit the file; otherwise the old one stays. Works beside the running daemon: for a job in
+    /// progress it is as if the file had changed.
     Map {
         #[command(flatten)]
         dir: Dir,
@@ -110,7 +110,7 @@ pub enum Dataset {
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
     },
-    /// Correct the declared number of records after a mistake. A running daemon pauses for it.
+    /// Correct the declared number of records after a mistake. Works beside the running daemon.
     ///
     /// Refused while a job that was made with the old number is in progress or waits; jobs that are over keep theirs.
     /// Every number becomes public outside any privacy budget, so do not let it follow a table that grows.
@@ -155,8 +155,8 @@ pub enum Dataset {
         #[arg(long)]
         yes: bool,
     },
-    /// Let a dataset pay from the budget of another from now on, because the same people are in both. The daemon must
-    /// not run meanwhile.
+    /// Let a dataset pay from the budget of another from now on, because the same people are in both. Works beside
+    /// the running daemon.
     ///
     /// For datasets that were registered without `--shares-budget-with`. What both have spent is added up, the lower limit
     /// and the smaller delta hold for the sum, and this cannot be undone. Refused while a job is in progress on
@@ -214,7 +214,7 @@ impl Dataset {
                     Some(other) => BudgetSource::SharedWith(other),
                     None => BudgetSource::Own(add::terms(epsilon_limit, delta)?.for_unit(unit)),
                 };
-                let (dir, _lock) = dir.alone("dataset add").await?;
+                let dir = dir.open()?;
                 let path = std::fs::canonicalize(&path)
                     .with_context(|| format!("dataset file {}", path.display()))?;
                 let mapping = mapping.as_deref().map(check::read_mapping).transpose()?;
@@ -256,19 +256,17 @@ impl Dataset {
                 check::check(&storage.datasets().await?, &check)
             }
             Self::Map { dir, name, mapping } => {
-                let (dir, _lock) = dir.alone("dataset map").await?;
-                check::map(&dir, &name, mapping.as_deref()).await
+                check::map(&dir.open()?, &name, mapping.as_deref()).await
             }
             Self::Declare { dir, name, declared_records } => {
-                let (dir, _lock) = dir.alone("dataset declare").await?;
-                declare::declare(&dir, &name, declared_records).await
+                declare::declare(&dir.open()?, &name, declared_records).await
             }
             Self::Retire { dir, name, undo } => retire::retire(&dir.open()?, &name, undo).await,
             Self::Withdraw { dir, name, reason, yes } => {
                 withdraw::withdraw(&dir.open()?, &name, &reason, yes).await
             }
             Self::ShareBudget { dir, name, with, leave_nothing } => {
-                let (dir, _lock) = dir.alone("dataset share-budget").await?;
+                let (dir, _lock) = dir.with_book("dataset share-budget").await?;
                 share::share(&dir, (&name, &with), leave_nothing).await
             }
             Self::Card { dir, name, action } => card::card(&dir.open()?, &name, &action).await,

@@ -1,5 +1,6 @@
 //! `agency-node job`: look at what is in progress, or end it here.
 
+use anyhow::ensure;
 use clap::Subcommand;
 
 use super::{Dir, context};
@@ -9,21 +10,26 @@ use crate::engine::{Record, StoredJob};
 use crate::session::timestamp;
 use crate::storage::Durable as _;
 
+/// Digits of a hash that name a job.
+const SHORTEST: usize = 8;
+
 /// Look at what is in progress, or end it here.
 #[derive(Debug, Subcommand)]
 pub enum Job {
-    /// Show the job in progress: what it is for, and what it has charged.
+    /// Show the jobs in progress: what each is for, and what it has charged.
     Show {
         #[command(flatten)]
         dir: Dir,
     },
-    /// End the job in progress at this agency, for good. The daemon must not run meanwhile.
+    /// End a job in progress at this agency, for good. The daemon must not run meanwhile.
     ///
     /// What it has charged stays charged, its reservation is released, its keys are erased,
     /// and this node never accepts the job again. The others may go on without this agency.
     Abandon {
         #[command(flatten)]
         dir: Dir,
+        /// Its name or the beginning of its hash, as `job show` prints them. Needed where several jobs train.
+        job: Option<String>,
     },
     /// Show the aggregator's signed checkpoints that this node has kept, or check a job's record
     /// against them: a history that was rewritten or cut off contradicts at least one of them.
@@ -45,10 +51,10 @@ impl Job {
                 let dir = dir.open()?;
                 super::history::checkpoints(&dir, evidence.as_deref()).await
             }
-            Self::Abandon { dir } => {
+            Self::Abandon { dir, job } => {
                 let dir = dir.open()?;
                 let _lock = dir.lock("job abandon")?;
-                abandon(&dir).await
+                abandon(&dir, job.as_deref()).await
             }
         }
     }
@@ -87,9 +93,32 @@ fn show_job(job: &StoredJob, book: &Book) {
     }
 }
 
-async fn abandon(dir: &DataDir) -> anyhow::Result<()> {
+/// The job that somebody names; if none is named, all, unless several of them train.
+fn chosen(mut jobs: Vec<StoredJob>, named: Option<&str>) -> anyhow::Result<Vec<StoredJob>> {
+    let line = |job: &StoredJob| format!("\n  {}  {}", hex::encode(job.hash()), name(job));
+    let all: String = jobs.iter().map(line).collect();
+    let Some(named) = named else {
+        let training = jobs.iter().filter(|job| !job.is_question()).count();
+        ensure!(training <= 1, "several jobs are in progress; name the one to abandon:{all}");
+        return Ok(jobs);
+    };
+    jobs.retain(|job| {
+        let manifest = tributary_job::Manifest::from_canonical(&job.manifest);
+        manifest.is_ok_and(|manifest| manifest.spec.name == named)
+            || (named.len() >= SHORTEST && hex::encode(job.hash()).starts_with(named))
+    });
+    ensure!(
+        jobs.len() == 1,
+        "{named:?} names {} of the jobs in progress, and nothing was abandoned; give at least {SHORTEST} digits of a \
+         hash{all}",
+        jobs.len()
+    );
+    Ok(jobs)
+}
+
+async fn abandon(dir: &DataDir, named: Option<&str>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let jobs = storage.open_jobs().await?;
+    let jobs = chosen(storage.open_jobs().await?, named)?;
     if jobs.is_empty() {
         println!("in no job; nothing to abandon");
     }
@@ -119,6 +148,7 @@ fn name(job: &StoredJob) -> String {
 mod tests {
     use super::*;
     use crate::book::BudgetLimit;
+    use crate::fixtures::{Federation, JOB};
     use tributary_job::Operation;
 
     #[tokio::test]
@@ -147,8 +177,8 @@ mod tests {
         storage.persist(&accepted).await.unwrap();
         storage.close().await;
         show(&dir).await.unwrap();
-        abandon(&dir).await.unwrap();
-        abandon(&dir).await.unwrap();
+        abandon(&dir, None).await.unwrap();
+        abandon(&dir, None).await.unwrap();
         let storage = dir.storage().await.unwrap();
         assert!(storage.open_jobs().await.unwrap().is_empty());
         let book = Book::replay(&storage.book().await.unwrap()).unwrap();
@@ -157,10 +187,34 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn of_several_jobs_the_one_that_is_named_is_abandoned() {
+        let (_root, dir) = crate::fixtures::enrolled();
+        let storage = dir.storage().await.unwrap();
+        let (mut federation, mut hashes) = (Federation::new(JOB), Vec::new());
+        for (name, nonce) in [("toy", "00"), ("toy", "01"), ("other", "02")] {
+            federation.change(|m| (m.spec.name, m.nonce) = (name.into(), nonce.into()));
+            let (job, manifest) = (federation.job.hash().to_string(), federation.job.text().into());
+            hashes.push(job.clone());
+            storage.persist(&Record::Accepted { entry: None, job, manifest }).await.unwrap();
+        }
+        for unclear in [None, Some("toy"), Some("none"), Some("")] {
+            let error = abandon(&dir, unclear).await.unwrap_err().to_string();
+            assert!(hashes.iter().all(|hash| error.contains(hash)), "{error}");
+        }
+        abandon(&dir, Some("other")).await.unwrap();
+        abandon(&dir, Some(&hashes[0][..SHORTEST])).await.unwrap();
+        let open = storage.open_jobs().await.unwrap();
+        assert_eq!(
+            open.iter().map(|job| hex::encode(job.hash())).collect::<Vec<_>>(),
+            hashes[1..2]
+        );
+    }
+
+    #[tokio::test]
     async fn nothing_is_abandoned_under_a_running_daemon() {
         let (_root, dir) = crate::fixtures::enrolled();
         let _daemon = dir.lock("serve").unwrap();
-        let job = Job::Abandon { dir: Dir { data_dir: dir.path().to_owned() } };
+        let job = Job::Abandon { dir: Dir { data_dir: dir.path().to_owned() }, job: None };
         let error = job.run().await.unwrap_err().to_string();
         assert!(error.contains("agency-node serve"), "{error}");
     }

@@ -70,7 +70,14 @@ impl Dir {
         DataDir::open(&self.data_dir)
     }
 
-    /// The same for one command alone: a running daemon pauses as long as the lock is held.
+    /// The same with the right to add to the budget book: a running daemon pauses as long as the lock is held.
+    async fn with_book(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
+        let dir = self.open()?;
+        let lock = crate::aside::take_book(dir.path(), command).await?;
+        Ok((dir, lock))
+    }
+
+    /// The same for one command alone: a running daemon steps aside as long as the lock is held.
     async fn alone(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
         let dir = self.open()?;
         let lock = crate::aside::take(dir.path(), command).await?;
@@ -90,7 +97,7 @@ enum Command {
     /// Register and list the datasets that jobs may ask for.
     #[command(subcommand)]
     Dataset(dataset::Dataset),
-    /// Look at the job in progress, or end it here.
+    /// Look at the jobs in progress, or end one here.
     #[command(subcommand)]
     Job(job::Job),
     /// Show which dataset, file, mapping, card and approval were behind a job here, and how many rounds were charged.
@@ -134,7 +141,7 @@ enum Command {
                 PossibleValuesParser::new(TrainerKind::NAMES).try_map(|name| name.parse::<TrainerKind>()))]
         trainer: Option<TrainerKind>,
     },
-    /// Show the daemon, identity, datasets, the job in progress and what waits. Fails if the daemon does not run, or
+    /// Show the daemon, identity, datasets, the jobs in progress and what waits. Fails if the daemon does not run, or
     /// has no session with the aggregator or no policy.
     Status {
         #[command(flatten)]

@@ -50,6 +50,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "signing_key": key.to_string(), "certificate": certificate_json(dir, &config),
             "datasets": data,
             "job": overview.jobs.first().map(|job| &job.spec.name),
+            "jobs": overview.jobs.iter().map(|job| &job.spec.name).collect::<Vec<_>>(),
             "question": overview.questions.first().map(|job| &job.spec.name),
             "requests_waiting": overview.for_steward(),
             "waiting": overview.requests.iter().map(Request::json).collect::<Vec<_>>(),

@@ -75,14 +75,38 @@ impl Node {
     pub(super) async fn again(
         self,
         origin: &Origin<'_>,
-        mut error: anyhow::Error,
+        error: anyhow::Error,
         outage: &mut Outage,
-        (metrics, stop): (&Metrics, &mut Stopping),
+        watched: (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
         // What people ask for can be looked at all the same, and a dataset takes room that it will need again.
         let Self { engine, storage, operator } = self;
         drop((engine, operator));
-        let mut open = Some(storage);
+        Self::after(origin, (Some(storage), error), outage, watched).await
+    }
+
+    /// Reads everything after a command has had the directory. Disk and policy are waited for as in [`Self::again`]: nobody
+    /// has asked this node to end.
+    ///
+    /// # Errors
+    /// What else is wrong.
+    pub(super) async fn back(
+        origin: &Origin<'_>,
+        outage: &mut Outage,
+        watched: (&Metrics, &mut Stopping),
+    ) -> anyhow::Result<Option<Self>> {
+        match Self::open(origin).await {
+            Ok(node) => Ok(Some(node)),
+            Err(error) => Self::after(origin, (None, error), outage, watched).await,
+        }
+    }
+
+    async fn after(
+        origin: &Origin<'_>,
+        (mut open, mut error): (Option<Storage>, anyhow::Error),
+        outage: &mut Outage,
+        (metrics, stop): (&Metrics, &mut Stopping),
+    ) -> anyhow::Result<Option<Self>> {
         loop {
             let is_over = if let Some(problem) = outage.is_why(&error) {
                 let problem =
@@ -170,19 +194,20 @@ async fn engine(
             carry_out(engine.end_interrupted(now, &stored), storage, now).await?;
             continue;
         }
+        let hash = hex::encode(stored.hash());
         if let Err(error) = engine.resume(&stored) {
             // Going down would take the agency out of the federation and tell nobody why.
             tracing::error!(
                 "{error}. The node runs without it and refuses jobs until then: fix the problem above and \
-                 restart the node, or end the job here for good with `agency-node job abandon --data-dir {}`",
+                 restart the node, or end the job here for good with `agency-node job abandon --data-dir {} {hash}`",
                 quoted(dir.path())
             );
         }
-        engine.load_checkpoints(storage.checkpoints(&hex::encode(stored.hash())).await?);
-        if let Some(job) = engine.job() {
-            let round = job.state().completed;
-            tracing::info!(job = %job.manifest().spec.name, round, "job goes on after a restart");
-        }
+        engine.load_checkpoints(&stored.hash(), storage.checkpoints(&hash).await?);
+    }
+    for job in engine.training_jobs() {
+        let round = job.state().completed;
+        tracing::info!(job = %job.manifest().spec.name, round, "job goes on after a restart");
     }
     Ok(engine)
 }
@@ -243,6 +268,7 @@ mod tests {
     use crate::engine::Record;
     use crate::fixtures::{Federation, JOB, withdrawn};
     use crate::policy::EXAMPLE;
+    use crate::status_file::DaemonStatus;
     use crate::stop::Stop;
     use crate::storage::{DatasetRow, Source, StorageError};
 
@@ -300,6 +326,29 @@ mod tests {
         assert!(node.storage.open_jobs().await.unwrap().is_empty());
         assert_eq!(node.engine.datasets().count(), 0);
         node.storage.close().await;
+    }
+
+    #[tokio::test]
+    async fn a_policy_that_is_broken_when_a_command_is_done_is_waited_for() {
+        let (_root, dir) = crate::fixtures::enrolled();
+        let save = |text: &str| std::fs::write(dir.path().join("policy.toml"), text).unwrap();
+        save("datasets = ");
+        let config = dir.config().unwrap();
+        let origin = Origin { dir: &dir, config: &config, trainer: None };
+        let (metrics, mut outage) = (Metrics::new(dir.path()), Outage::new(dir.path()));
+        let (_tell, mut stop) = tokio::sync::watch::channel(Stop::No);
+        let mended = async {
+            while DaemonStatus::read(dir.path()).is_none_or(|status| status.problem.is_none()) {
+                tokio::time::sleep(LOOK / 50).await;
+            }
+            save(EXAMPLE);
+            std::future::pending().await
+        };
+        let back = tokio::select! {
+            back = Node::back(&origin, &mut outage, (&metrics, &mut stop)) => back,
+            never = mended => never,
+        };
+        back.unwrap().unwrap().close().await;
     }
 
     #[tokio::test]

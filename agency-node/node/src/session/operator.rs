@@ -10,7 +10,7 @@ use crate::engine::{Engine, Now};
 use crate::hook::Hook;
 use crate::policy_file::SavedPolicy;
 use crate::retired_datasets::RetiredDatasets;
-use crate::storage::{Durable, Storage, StorageError};
+use crate::storage::{DatasetRow, Durable, Storage, StorageError};
 
 /// After this time decisions are read again, whether the database says that it has changed or not.
 const READ_AGAIN: Duration = Duration::from_secs(10);
@@ -27,6 +27,8 @@ pub struct OperatorState {
     policy: SavedPolicy,
     /// Why there is no policy.
     no_policy: Option<String>,
+    /// The datasets as the engine has them.
+    pub(super) datasets: Vec<DatasetRow>,
     pub(super) retired_datasets: RetiredDatasets,
     /// Jobs and studies that wait for a data steward.
     pub(super) waiting: u64,
@@ -41,7 +43,17 @@ impl OperatorState {
     pub async fn open(storage: &Storage, policy: SavedPolicy) -> Result<Self, StorageError> {
         let clock = Clock::new(storage.highest_time().await?.as_deref());
         let (retired_datasets, hook) = (RetiredDatasets::default(), Hook::default());
-        Ok(Self { clock, seen: None, policy, no_policy: None, retired_datasets, waiting: 0, hook })
+        let datasets = storage.datasets().await?;
+        Ok(Self {
+            datasets,
+            clock,
+            seen: None,
+            policy,
+            no_policy: None,
+            retired_datasets,
+            waiting: 0,
+            hook,
+        })
     }
 
     /// Starts this program and its arguments when a job or a study waits for a data steward.
@@ -113,6 +125,9 @@ impl OperatorState {
             Some(Ok(policy)) => {
                 tracing::info!("the policy file has changed and applies from now on");
                 policy.remarks().into_iter().for_each(|remark| tracing::warn!("{remark}"));
+                if policy.max_training_jobs != engine.takes_at_once() {
+                    self.retired_datasets.mark_changed();
+                }
                 engine.set_policy(policy);
                 self.no_policy = None;
                 let policy = content_hash(self.policy.path()).unwrap_or_default();

@@ -165,6 +165,53 @@ fn a_question_that_a_crash_ends_pays_for_what_it_has_charged_alone() {
     }
 }
 
+/// Two jobs that train take turns, with the machine's death at a step of that; the steps that it has. Both go on, and each
+/// has paid for its own.
+fn two_jobs(dies_at: Option<usize>) -> usize {
+    let Machine { federation, disk } = Machine::new(None);
+    let mut machine = Machine { federation: federation.taking_two(), disk };
+    let jobs = ["00", "01"].map(|nonce| {
+        machine.federation.change(|manifest| manifest.nonce = nonce.into());
+        machine.offer();
+        (machine.federation.job.clone(), machine.federation.agree(1))
+    });
+    let in_turn = |machine: &mut Machine, attempt| {
+        for (job, facts) in &jobs {
+            machine.federation.job = job.clone();
+            machine.attempt(attempt, Some(facts));
+        }
+    };
+    let before = {
+        let mut disk = machine.disk.0.lock().unwrap();
+        disk.dies_at = dies_at.map(|step| disk.steps + step);
+        disk.steps
+    };
+    in_turn(&mut machine, 0);
+    let steps = machine.disk.0.lock().unwrap().steps - before;
+    assert_eq!(machine.revive(), dies_at.is_some());
+    in_turn(&mut machine, 1);
+    let disk = machine.disk.0.lock().unwrap();
+    assert_eq!(disk.unpaid, Vec::<String>::new());
+    let book = disk.book();
+    disk.check(&book).unwrap();
+    assert_eq!(Book::replay(&book).unwrap().account("d").unwrap().open.len(), 2);
+    let charged = charges(&book);
+    let again =
+        charged.iter().filter(|charge| charge.attempt == 1).map(|charge| charge.job.clone());
+    assert_eq!(again.collect::<Vec<_>>(), jobs.map(|(job, _)| job.hash().to_string()));
+    assert!(disk.left.iter().all(|(context, _)| charged.iter().any(|c| c.ctx == *context)));
+    steps
+}
+
+#[test]
+fn two_jobs_go_on_after_a_crash_at_any_step_of_either() {
+    let steps = two_jobs(None);
+    assert!(steps >= 16, "{steps}");
+    for step in 0..steps {
+        two_jobs(Some(step));
+    }
+}
+
 #[test]
 fn a_daemon_that_sends_before_it_writes_would_be_noticed() {
     let mut machine = Machine::with(None, hasty);

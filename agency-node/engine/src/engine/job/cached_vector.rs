@@ -46,7 +46,7 @@ mod tests {
         federation.attempt(0, &facts, everybody.clone());
         // Whatever is computed now comes out otherwise.
         let other = Dataset::read_tolerant(&b"x,y\n8,1\n7,0\n"[..], &federation.job.spec().data);
-        let input = &mut federation.engines[0].jobs.training.as_mut().unwrap().input;
+        let input = &mut federation.engines[0].jobs.training[0].input;
         let Input::Records { data, .. } = input else { panic!("a job that trains") };
         **data = other.unwrap().0;
         federation.attempt(1, &facts, everybody.clone());
@@ -57,7 +57,7 @@ mod tests {
         let [first, second] = &vectors(&federation)[..] else { panic!("two uploads") };
         assert_eq!(first, second);
         // Of another version of the dataset the old vector is not taken, and no other one may leave in this round.
-        federation.engines[0].jobs.training.as_mut().unwrap().dataset_version = "v2".into();
+        federation.engines[0].jobs.training[0].dataset_version = "v2".into();
         federation.attempt(2, &facts, everybody);
         assert!(federation.reports.contains(&(0, ReportCode::AttemptSpent)));
         assert!(federation.notes.iter().any(|note| note.contains("submitted again")));

@@ -26,8 +26,12 @@ pub(in crate::engine) struct Keys {
 impl ActiveJob {
     /// Whether keys are there and nothing is under way.
     pub(in crate::engine) fn is_quiet(&self) -> bool {
-        let keys = self.keys.ready.is_some() && self.keys.pending.is_none();
-        keys && self.running.is_none() && self.transfer.is_none()
+        self.keys.ready.is_some() && !self.is_under_way()
+    }
+
+    /// Whether keys are being agreed on, an attempt runs or a state arrives.
+    pub(in crate::engine) fn is_under_way(&self) -> bool {
+        self.keys.pending.is_some() || self.running.is_some() || self.transfer.is_some()
     }
 }
 

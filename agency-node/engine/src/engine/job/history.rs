@@ -113,9 +113,9 @@ fn qc_round(completed: u32) -> u32 {
 }
 
 impl Engine {
-    /// Takes up the checkpoints that were kept of the job in progress.
-    pub fn load_checkpoints(&mut self, kept: Vec<StoredCheckpoint>) {
-        if let Some(job) = &mut self.jobs.training {
+    /// Takes up the checkpoints that were kept of a job in progress.
+    pub fn load_checkpoints(&mut self, job: &[u8; 32], kept: Vec<StoredCheckpoint>) {
+        if let Some(job) = self.jobs.get_mut(job) {
             job.history = History::of(&kept);
             let mut notes = Vec::new();
             job.compare_with_book(&self.book, &mut notes);
@@ -128,7 +128,7 @@ impl Engine {
     }
 
     pub(in crate::engine) fn checkpoint(&mut self, new: &Checkpoint, out: &mut Vec<Output>) {
-        let mut jobs = self.jobs.iter_mut().chain(&mut self.postponed);
+        let mut jobs = self.jobs.iter_mut().chain(self.postponed.iter_mut().map(Box::as_mut));
         let Some(job) = jobs.find(|job| job.hash() == new.job) else { return };
         let signed = checkpoint_digest(&new.job, new.length, &new.head);
         if self.setup.aggregator.verify(&signed.0, &new.signature).is_err() {

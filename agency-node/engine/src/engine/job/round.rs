@@ -66,6 +66,13 @@ impl Running {
 }
 
 impl ActiveJob {
+    /// Whether the running attempt's vector is masked, and nothing of it has left.
+    pub(in crate::engine) fn awaits_turn(&self) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|running| matches!(running.machine.phase(), NodePhase::Masked))
+    }
+
     pub(in crate::engine) fn start_round(
         &mut self,
         setup: &Setup,

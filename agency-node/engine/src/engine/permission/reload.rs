@@ -4,7 +4,6 @@
 //! read is tried again, but less and less often: while this node reads, nothing else goes on here.
 
 use time::Duration;
-use tributary_job::Slot;
 
 use super::ApprovalQuery;
 use crate::audit::Event;
@@ -20,8 +19,8 @@ const LONGEST_PAUSE: Duration = Duration::hours(1);
 impl Engine {
     /// If the dataset has changed during the job and a steward has approved the job for its new version, it is read
     /// again, and the job goes on with it.
-    pub(super) fn reload_dataset(&mut self, now: &Now, slot: Slot, out: &mut Vec<Output>) {
-        let job = self.jobs.get(slot).filter(|job| job.obstacles.paused.is_some());
+    pub(super) fn reload_dataset(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
+        let job = self.jobs.get(hash).filter(|job| job.obstacles.paused.is_some());
         let (Some(job), Some(time)) = (job, now.time()) else { return };
         let cost = job.cost.as_ref();
         let query = ApprovalQuery { job: &job.job, epsilon: job.epsilon, cost, loaded: None };
@@ -33,7 +32,7 @@ impl Engine {
         let version = version.to_owned();
         let (dataset, was) = (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
         let hidden = self.hidden(&job.manifest().spec);
-        let Some(job) = self.jobs.get_mut(slot) else { return };
+        let Some(job) = self.jobs.get_mut(hash) else { return };
         if job.gives_up_table() {
             return;
         }
@@ -66,7 +65,7 @@ impl Engine {
                     "{problem}. The node tries again by itself, at first after a minute and in the end once an hour"
                 );
                 // For `status`, which says why the job stands still.
-                self.defer(now, slot, &Deferral::unreadable(local), out);
+                self.defer(now, hash, &Deferral::unreadable(local), out);
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::data_dir::DataDir;
 use crate::records::{Kind, Records};
 use crate::session::timestamp;
 use crate::storage::{DatasetRow, Source};
-use crate::{declared, duplicates, version};
+use crate::{aside, declared, duplicates, version};
 
 /// From which account a new dataset pays.
 #[derive(Debug, Clone)]
@@ -33,6 +33,12 @@ pub(super) async fn add(
     terms: &BudgetSource,
 ) -> anyhow::Result<bool> {
     let storage = dir.storage().await?;
+    // Files are read before the daemon pauses.
+    let content = duplicates::content_hash(path);
+    let content = content.with_context(|| format!("reading {}", path.display()))?;
+    let compared = storage.datasets().await?;
+    let mut copies = duplicates::duplicates_of(path, &content, &compared);
+    let _book = aside::take_book(dir.path(), "dataset add").await?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         bail!(
             "{name} is withdrawn since {}, and no job uses it again: choose another name",
@@ -40,8 +46,6 @@ pub(super) async fn add(
         );
     }
     let mut book = Book::replay(&storage.book().await?)?;
-    let content = duplicates::content_hash(path);
-    let content = content.with_context(|| format!("reading {}", path.display()))?;
     let row = DatasetRow {
         name: name.to_owned(),
         path: path.to_str().context("the path is not UTF-8")?.to_owned(),
@@ -69,7 +73,10 @@ pub(super) async fn add(
         return Ok(false);
     }
     // The same records under two names must not have two budgets.
-    for (other, how) in duplicates::duplicates_of(path, &content, &known) {
+    if known != compared {
+        copies = duplicates::duplicates_of(path, &content, &known);
+    }
+    for (other, how) in copies {
         if !shares(&book, terms, &other.name) {
             bail!(
                 "{} {how}, as {}: one table has one budget. A second name for it is possible with \

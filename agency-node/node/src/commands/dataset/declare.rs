@@ -22,6 +22,7 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
         i64::MAX
     );
     let storage = dir.storage().await?;
+    let book = crate::aside::take_book(dir.path(), "dataset declare").await?;
     let mut row = find(&storage.datasets().await?, name)?.clone();
     if let Some(withdrawn) = storage.withdrawn().await?.get(name) {
         bail!("{name} is withdrawn since {}: no job uses it again", withdrawn.since());
@@ -46,12 +47,6 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
         println!("{name} has {records} declared records already");
     }
     row.declared_records = records;
-    let rows = row.records().ok().and_then(|records| records.check().ok());
-    if let Some(rows) = rows
-        && let Some(remark) = add::remark_on(name, records, rows)
-    {
-        eprintln!("warning: {remark}");
-    }
     if let Some(text) = storage.cards().await?.get(name) {
         let published = DatasetCard::from_canonical(text)?;
         if published.facts.records != records {
@@ -59,6 +54,14 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
             let corrected = DatasetCard { facts, ..published };
             println!("{}", card::publish_card(&storage, &corrected, &now).await?);
         }
+    }
+    // The daemon does not wait while the table is read.
+    drop(book);
+    let rows = row.records().ok().and_then(|records| records.check().ok());
+    if let Some(rows) = rows
+        && let Some(remark) = add::remark_on(name, records, rows)
+    {
+        eprintln!("warning: {remark}");
     }
     Ok(())
 }
@@ -70,7 +73,7 @@ async fn unfinished(storage: &Storage, dataset: &str) -> anyhow::Result<Vec<Stri
         let spec = Manifest::from_canonical(manifest).ok()?.spec;
         (spec.dataset == dataset).then_some(spec.name)
     };
-    // A question ends with the daemon that was answering it.
+    // A question has counted its sums already, or has ended with its daemon.
     let mut names: Vec<String> = open
         .iter()
         .filter(|job| !job.is_question())

@@ -1,0 +1,72 @@
+//! Whether there is room for one more job that trains: by their number, their memory and disk, and the budget.
+//!
+//! What is in the way ends by itself, so the answer is *busy*, and the aggregator asks again. Public numbers only.
+
+use tributary_job::Job;
+use tributary_wire::session::RefusalCode;
+
+use super::Engine;
+use super::deferral::Deferral;
+use crate::policy::{Refusal, resources};
+
+impl Engine {
+    /// How many jobs that train this node takes at once.
+    pub fn takes_at_once(&self) -> u32 {
+        self.setup.policy.max_training_jobs
+    }
+
+    /// Refuses a job that trains if as many are in progress as the policy allows.
+    pub(super) fn check_number(&self, job: &Job) -> Result<(), Refusal> {
+        let held = &self.jobs.training;
+        if job.spec().is_question() || held.len() < self.takes_at_once() as usize {
+            return Ok(());
+        }
+        let names: Vec<&str> = held.iter().map(|held| held.job.spec().name.as_str()).collect();
+        Err(Refusal::new(RefusalCode::Busy, format!("in job {}", names.join(" and "))))
+    }
+
+    /// The same, and if it does not fit beside them. Each counts with all that it needs in a round: the aggregator may let
+    /// their attempts overlap.
+    pub(super) fn check_room(&self, job: &Job) -> Result<(), Refusal> {
+        self.check_number(job)?;
+        if job.spec().is_question() {
+            return Ok(());
+        }
+        let together = |mib: fn(&Job) -> u64| {
+            let held = self.jobs.training.iter().map(|held| mib(&held.job));
+            held.fold(mib(job), u64::saturating_add)
+        };
+        let policy = &self.setup.policy;
+        for (what, needed, most) in [
+            ("memory", together(resources::most_memory_mib), policy.max_memory_mib),
+            ("disk", together(resources::disk_mib), policy.max_disk_mib),
+        ] {
+            if needed > most {
+                let text =
+                    format!("{needed} MiB of {what} with the jobs in progress, at most {most}");
+                return Err(Refusal::new(RefusalCode::Busy, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts off a refusal for lack of budget, the dataset's or a study's, while another job that trains has a reservation
+    /// there: what that leaves unused comes back.
+    pub(super) fn unless_reserved(&self, job: &Job, refusal: Deferral) -> Deferral {
+        let account = |job: &Job| self.book.account_of(&job.spec().dataset).map(str::to_owned);
+        let is_in_the_way = |held: &Job| match refusal.code {
+            RefusalCode::BudgetSpent => true,
+            RefusalCode::UnknownStudy => held.spec().study == job.spec().study,
+            _ => false,
+        };
+        let mut held = self.jobs.training.iter().map(|held| &held.job);
+        if job.spec().is_question()
+            || !held.any(|held| is_in_the_way(held) && account(held) == account(job))
+        {
+            return refusal;
+        }
+        let local = format!("{}. This is decided when the job in progress is over", refusal.local);
+        let public = Refusal::new(RefusalCode::Busy, "in another job on the same budget");
+        Deferral { local, ..public.into() }
+    }
+}

@@ -1,0 +1,251 @@
+//! Several jobs that train at one node: each has what is its own, and together they keep to its limits.
+
+use std::collections::VecDeque;
+
+use tributary_job::Job;
+use tributary_secagg::{NodeSet, ServerMessage, ServerRound};
+use tributary_wire::Text;
+use tributary_wire::session::{
+    FromNode, Hello, JobAnswer, JobEnd, JobOutcome, RefusalCode, ToNode,
+};
+
+use crate::book::{Book, BudgetLimit};
+use crate::engine::{Engine, job_cost};
+use crate::fixtures::wire::charges;
+use crate::fixtures::{Federation, JOB, identity, now, policy, sends, stored_jobs, withdrawal};
+use crate::policy::{EXAMPLE, Policy, resources};
+
+/// From now on another job like the first, which is returned.
+fn next(federation: &mut Federation, nonce: &str) -> Job {
+    federation.change(|manifest| manifest.nonce = nonce.into());
+    federation.job.clone()
+}
+
+/// Everybody is in two jobs.
+fn two() -> (Federation, [Job; 2]) {
+    let mut federation = Federation::new(JOB).taking_two().accepted();
+    let jobs = [federation.job.clone(), next(&mut federation, "01")];
+    (federation.accepted(), jobs)
+}
+
+fn two_at_most() -> Policy {
+    Policy { max_training_jobs: 2, ..policy() }
+}
+
+fn end(federation: &mut Federation, job: &Job) {
+    let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
+    let end = JobEnd { job: job.hash().0, outcome, text, certificate: None };
+    federation.give(0, ToNode::JobEnd(end));
+}
+
+fn refusal(answer: JobAnswer) -> (RefusalCode, String) {
+    let JobAnswer::Refused { code, text } = answer else { panic!("accepted") };
+    (code, text.into_string())
+}
+
+fn hello(federation: &mut Federation) -> Hello {
+    let FromNode::Hello(hello) = federation.engines[0].hello("test") else { panic!("no hello") };
+    hello
+}
+
+/// The jobs of which the first agency speaks when it looks again, and whether it says yes.
+fn said(federation: &mut Federation) -> Vec<([u8; 32], bool)> {
+    let answer = |frame| match frame {
+        FromNode::JobReply(reply) => (reply.job, reply.answer == JobAnswer::Accepted),
+        other => panic!("an answer expected: {other:?}"),
+    };
+    federation.reconsider(0).into_iter().map(answer).collect()
+}
+
+#[test]
+fn attempts_of_two_jobs_may_overlap_frame_by_frame() {
+    let (mut federation, jobs) = two();
+    let mut rounds = jobs.clone().map(|job| {
+        federation.job = job.clone();
+        let (facts, view) = (federation.agree(1), federation.view(0));
+        let opened = ServerRound::open(&federation.server(), &facts, view, NodeSet::full(5));
+        let (server, out) = opened.unwrap();
+        (job, server, VecDeque::from(sends(out)))
+    });
+    while rounds.iter().any(|(_, _, queue)| !queue.is_empty()) {
+        for (job, server, queue) in &mut rounds {
+            let Some((node, message)) = queue.pop_front() else { continue };
+            federation.job = job.clone();
+            for answer in federation.tell(usize::from(node.0), &message) {
+                queue.extend(sends(server.handle(node, answer).unwrap()));
+            }
+        }
+    }
+    assert!(rounds.iter().all(|(_, server, _)| server.survivors() == Some(&NodeSet::full(5))));
+    assert_eq!(federation.reports, []);
+    let charged: Vec<_> = charges(&federation.book(0)).into_iter().map(|c| c.job).collect();
+    assert_eq!(charged, jobs.map(|job| job.hash().to_string()));
+}
+
+#[test]
+fn a_frame_of_one_job_under_the_name_of_the_other_gets_nothing() {
+    let (mut federation, [first, _]) = two();
+    let second = std::mem::replace(&mut federation.job, first);
+    let (facts, view) = (federation.agree(1), federation.view(0));
+    let (_, out) = ServerRound::open(&federation.server(), &facts, view, NodeSet::full(5)).unwrap();
+    federation.job = second;
+    federation.agree(1);
+    assert!(federation.tell(0, &sends(out).remove(0).1).is_empty());
+    assert!(federation.reports.len() == 1 && !federation.engines[0].in_attempt());
+}
+
+#[test]
+fn a_job_too_many_is_asked_for_again_when_another_is_over() {
+    let (mut federation, [first, _]) = two();
+    next(&mut federation, "02");
+    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy and toy".into()));
+    end(&mut federation, &first);
+    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(Policy::parse(EXAMPLE).unwrap().max_training_jobs, 2);
+    for wrong in [0, 17] {
+        let error = Policy::parse(&format!("max_training_jobs = {wrong}\n{EXAMPLE}")).unwrap_err();
+        assert!(error.contains("from 1 to 16"), "{error}");
+    }
+}
+
+#[test]
+fn memory_and_disk_count_over_all_jobs() {
+    let job = Federation::new(JOB).job;
+    let (memory, disk) = (resources::most_memory_mib(&job), resources::disk_mib(&job));
+    for (what, max_memory_mib, max_disk_mib) in
+        [("memory", 2 * memory - 1, 2 * disk), ("disk", 2 * memory, 2 * disk - 1)]
+    {
+        let mut federation = Federation::new(JOB).accepted();
+        federation.engines[0].set_policy(Policy { max_memory_mib, max_disk_mib, ..two_at_most() });
+        next(&mut federation, "01");
+        let (code, text) = refusal(federation.answer(0));
+        assert!(code == RefusalCode::Busy && text.contains(what), "{code}: {text}");
+        let (max_memory_mib, max_disk_mib) = (2 * memory, 2 * disk);
+        federation.engines[0].set_policy(Policy { max_memory_mib, max_disk_mib, ..two_at_most() });
+        assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    }
+}
+
+#[test]
+fn reservations_count_together_and_a_job_waits_for_what_another_may_leave() {
+    let mut federation = Federation::new(JOB);
+    let (first, cost) = (federation.job.clone(), job_cost(&federation.job).unwrap().unwrap());
+    // The smallest of these budgets that holds one such job.
+    let limits = (1..200).filter_map(|tenths| BudgetLimit::new(f64::from(tenths) / 10.0, 1e-6));
+    let limit = limits.step_by(3).find(|limit| limit.holds(&cost)).unwrap();
+    let mut book = Book::replay(&[]).unwrap();
+    book.register("d", limit, &now().0, &identity(1)).unwrap();
+    federation.engines[0] = Engine::new(federation.setup(0), book);
+    let mut federation = federation.taking_two();
+    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    next(&mut federation, "01");
+    let (code, text) = refusal(federation.answer(0));
+    assert!(code == RefusalCode::Busy && text.contains("budget"), "{code}: {text}");
+    assert_eq!(federation.engines[0].book().account("d").unwrap().open.len(), 1);
+    end(&mut federation, &first);
+    assert_eq!(federation.answer(0), JobAnswer::Accepted, "nothing was charged");
+}
+
+#[test]
+fn a_restart_resumes_both_and_the_hello_begins_with_the_one_that_runs() {
+    let (mut federation, jobs) = two();
+    let facts = [(0, 1), (1, 2)].map(|(job, epoch)| {
+        federation.job = jobs[job].clone();
+        federation.agree(epoch)
+    });
+    assert_eq!(hello(&mut federation).training_jobs, 2);
+    // Under a policy that takes one by now.
+    federation.restart(0);
+    for (runs, other) in [(0, 1), (1, 0)] {
+        federation.job = jobs[runs].clone();
+        let server = federation.attempt(0, &facts[runs], NodeSet::full(5));
+        assert_eq!(server.survivors(), Some(&NodeSet::full(5)));
+        let hello = hello(&mut federation);
+        let named = hello.resume.iter().chain(&hello.other_jobs).map(|job| (job.job, job.epoch));
+        let expected = [runs, other].map(|job| (jobs[job].hash().0, Some(job as u32 + 1)));
+        assert_eq!(named.collect::<Vec<_>>(), expected);
+        assert_eq!((hello.training_jobs, hello.waiting_jobs), (1, vec![jobs[other].hash().0]));
+    }
+}
+
+#[test]
+fn a_job_that_cannot_be_resumed_holds_up_no_other_that_can() {
+    let (mut federation, _) = two();
+    let mut stored = stored_jobs(&federation.persisted[0]);
+    stored.sort_by_key(|job| job.hash() == federation.job.hash().0);
+    stored[0].epoch = Some(vec![1, 2, 3]);
+    let mut engine = Engine::new(federation.setup(0), Book::replay(&federation.book(0)).unwrap());
+    assert!(engine.resume(&stored[0]).is_err() && engine.resume(&stored[1]).is_ok());
+    federation.engines[0] = engine;
+    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(hello(&mut federation).waiting_jobs, [stored[0].hash()]);
+}
+
+#[test]
+fn what_stops_a_job_stops_all_that_it_concerns() {
+    let (mut federation, jobs) = two();
+    let all = |goes_on| jobs.iter().map(|job| (job.hash().0, goes_on)).collect::<Vec<_>>();
+    federation.engines[0].suspend("no policy at x");
+    assert_eq!(said(&mut federation), all(false));
+    federation.engines[0].set_policy(two_at_most());
+    assert_eq!(said(&mut federation), all(true));
+    federation.engines[0].set_withdrawals(vec![withdrawal("d")]);
+    assert_eq!(said(&mut federation), all(false));
+    let engine = &federation.engines[0];
+    assert!(engine.job().is_none() && engine.book().account("d").unwrap().open.is_empty());
+}
+
+#[test]
+fn as_many_offers_wait_as_can_be_taken_and_no_more_are_accepted() {
+    for (allowed, second) in [(2, true), (1, false)] {
+        let mut federation = Federation::new(JOB).taking_two();
+        federation.engines[0].suspend("no policy at x");
+        let jobs = ["01", "02", "03"].map(|nonce| {
+            let job = next(&mut federation, nonce);
+            assert_eq!(refusal(federation.answer(0)).0, RefusalCode::NotApproved);
+            job.hash().0
+        });
+        federation.engines[0].set_policy(Policy { max_training_jobs: allowed, ..policy() });
+        assert_eq!(said(&mut federation), [(jobs[1], true), (jobs[2], second)]);
+    }
+}
+
+#[test]
+fn a_session_is_replaced_within_an_attempt_only_before_the_upload() {
+    let (mut federation, _) = two();
+    assert!(federation.engines[0].may_reconnect(true), "the jobs wait for others");
+    let (facts, view) = (federation.agree(1), federation.view(0));
+    assert!(!federation.engines[0].may_reconnect(false), "an attempt may be on its way");
+    let opened = ServerRound::open(&federation.server(), &facts, view, NodeSet::full(5));
+    let (mut server, out) = opened.unwrap();
+    let (mut queue, mut chances) = (VecDeque::from(sends(out)), 0);
+    while let Some((node, message)) = queue.pop_front() {
+        for answer in federation.tell(usize::from(node.0), &message) {
+            queue.extend(sends(server.handle(node, answer).unwrap()));
+        }
+        if node.0 == 0 && federation.engines[0].may_reconnect(true) {
+            assert!(matches!(message, ServerMessage::UploadGrant(_)));
+            assert!(hello(&mut federation).resume.unwrap().upload.is_some());
+            chances += 1;
+        }
+    }
+    assert_eq!((chances, server.survivors()), (1, Some(&NodeSet::full(5))));
+}
+
+#[test]
+fn a_book_that_a_command_has_added_to_is_taken_and_no_other() {
+    let (mut federation, _) = two();
+    let mut entries = federation.book(0);
+    let limit = BudgetLimit::new(1.0, 1e-6).unwrap();
+    let register = |entries: &[_]| {
+        Book::replay(entries).unwrap().register("e", limit, &now().0, &identity(1)).unwrap()
+    };
+    let engine = &mut federation.engines[0];
+    let mut other = entries[..2].to_vec();
+    assert!(engine.take_changes(&other, Default::default()).is_err(), "shorter");
+    other.push(register(&other));
+    assert!(engine.take_changes(&other, Default::default()).is_err(), "as long, and another");
+    entries.push(register(&entries));
+    engine.take_changes(&entries, Default::default()).unwrap();
+    assert!(engine.book().account("e").is_some() && engine.training_jobs().len() == 2);
+}

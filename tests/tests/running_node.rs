@@ -1,0 +1,112 @@
+//! What an agency's guide says about a node that keeps running: new data in the middle of a job, and an aggregator with an
+//! address that stays mute.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::net::TcpListener;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call;
+use tributary_tests::lossy::{LossyLine, ProxyRule};
+use tributary_tests::table::table;
+use tributary_tests::{Federation, SOON, eventually};
+
+const CARD: &str = "title = \"Visits of the new year\"\ndescription = \"Visits of patients\"\n\
+                    contact = { name = \"Office\", email = \"data@isle.example\" }\n\
+                    terms = { permission = \"GRU\" }\n";
+
+/// Gives the agency `isle` these addresses of the aggregator.
+fn point_at(federation: &mut Federation, addresses: [String; 2]) {
+    let (url, list) = (format!("{:?}", federation.aggregator.url()), format!("{addresses:?}"));
+    federation.node("isle").edit("node.toml", |text| text.replace(&url, &list));
+}
+
+/// Runs the commands of the guide's first fence at the agency `isle`.
+fn follow_guide(federation: &mut Federation) {
+    let files = federation.root().to_owned();
+    fs::write(files.join("visits-2027.csv"), table(20, 300)).unwrap();
+    fs::write(files.join("returns-2027.csv"), table(21, 200)).unwrap();
+    fs::write(files.join("mapping.toml"), "missing = [\"NA\"]\n").unwrap();
+    fs::write(files.join("card.toml"), CARD).unwrap();
+    let page = tributary_tests::root().join("deploy/docs/agency/running.md");
+    let page = fs::read_to_string(page).unwrap();
+    let fence = page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
+    let fence = fence.replace("/srv/data", ".").replace("agency-node", "\"$AGENCY_NODE\"");
+    let mut command = Command::new("bash");
+    command.args(["-euc", &fence]).current_dir(files);
+    command.env("AGENCY_NODE", binaries::path(Program::AgencyNode));
+    call(command.env("TRIBUTARY_NODE_DIR", federation.node("isle").dir())).ok();
+}
+
+#[test]
+fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
+    // No round can do without any of them.
+    let mut federation = Federation::enrolled(&["north", "east", "isle"]);
+    let mute = TcpListener::bind("127.0.0.1:0").unwrap();
+    // Late, so that the job lasts.
+    let line = LossyLine::to(federation.aggregator.address());
+    line.delay(Duration::from_millis(20));
+    point_at(&mut federation, [format!("https://{}", mute.local_addr().unwrap()), line.url()]);
+    federation.serve_nodes();
+    let job = federation.aggregator.submit(&federation.job(400));
+    federation.aggregator.wait_for_round(&job, 1);
+    follow_guide(&mut federation);
+    eventually("the card is in the catalogue", SOON, || {
+        let found = federation.aggregator.call(&["catalogue", "search", "visits"]).ok();
+        if found.contains("Visits of the new year") { Ok(()) } else { Err(found) }
+    });
+    assert_eq!(federation.aggregator.status(&job)["state"], "training");
+    federation.aggregator.cut_short(&job);
+
+    let evidence = federation.evidence(&job);
+    assert_eq!(evidence.rounds_without("isle"), []);
+    assert!(evidence.rounds.iter().all(|round| round.attempt == 0), "no attempt was lost");
+    let isle = federation.node("isle");
+    assert!(isle.charges().iter().all(|(_, _, attempt)| *attempt == 0));
+    assert_eq!(isle.budget("visits-2027")["limit"], 3.0);
+    let starts = isle.audit().iter().filter(|entry| entry.kind == "policy-loaded").count();
+    assert_eq!(starts, 1, "it has not begun anew");
+
+    // The new dataset serves a job, from the book that the commands have written.
+    for node in &federation.nodes {
+        if node.agency() != "isle" {
+            node.add_dataset("visits-2027", &table(22, 300), &[]);
+        }
+        node.write_policy(&["toy", "visits-2027"], 3);
+    }
+    let mut job = federation.job(1);
+    job.dataset = "visits-2027".into();
+    let job = federation.aggregator.submit(&job);
+    federation.aggregator.wait_until_done(&job);
+    assert!(federation.node("isle").settled_budget("visits-2027")["spent"].as_f64() > Some(0.0));
+}
+
+#[test]
+fn a_job_goes_on_at_the_second_address_when_the_first_falls_silent() {
+    if std::env::var_os("TRIBUTARY_ALL").is_none() {
+        eprintln!("skipped: waits 12 s for a silence; set TRIBUTARY_ALL=1");
+        return;
+    }
+    let mut federation = Federation::enrolled(&["north", "east", "isle"]);
+    let lines = [(); 2].map(|()| LossyLine::to(federation.aggregator.address()));
+    lines.iter().for_each(|line| line.delay(Duration::from_millis(10)));
+    lines[1].silence(true);
+    point_at(&mut federation, [lines[0].url(), lines[1].url()]);
+    let proxy = LossyLine::proxy(ProxyRule { authorization: None });
+    let through = format!("proxy = \"http://{}\"\ndrain_seconds", proxy.address());
+    federation.node("isle").edit("node.toml", |text| text.replace("drain_seconds", &through));
+    federation.serve_nodes();
+    let job = federation.aggregator.submit(&federation.job(400));
+    federation.aggregator.wait_for_round(&job, 1);
+    lines[1].silence(false);
+    lines[0].silence(true);
+    let since = Instant::now();
+    federation.node("isle").process().wait_for_log("no sign of life for 12s", SOON);
+    let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
+    federation.aggregator.wait_for_round(&job, round + 1);
+    eprintln!("the next round was certified after {:?}", since.elapsed());
+    assert_eq!(proxy.asked().last(), Some(&format!("CONNECT {} HTTP/1.1", lines[1].address())));
+}
