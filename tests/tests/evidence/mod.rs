@@ -22,7 +22,7 @@ written by a test from the files in [tests/tests/evidence](../../../tests/tests/
 Each name leads to the test's crate; `cargo test NAME` in that folder runs it.
 ";
 
-const PARTS: [&str; 9] = [
+const PARTS: [&str; 10] = [
     include_str!("outsiders.toml"),
     include_str!("aggregator.toml"),
     include_str!("records.toml"),

@@ -95,7 +95,7 @@ fn mistakes_in_the_new_lines_are_named() {
              max_epsilon_per_year = 0.0",
             "auto.max_epsilon_per_year",
         ),
-        ("required = true", "required = true\nrequire = true", "require"),
+        ("\nrequired = true", "\nrequired = true\nrequire = true", "require"),
         ("operations = [\"statistics\", ", "operations = [\"gossip\", ", "gossip"),
     ] {
         let changed = EXAMPLE.replace(from, to);
