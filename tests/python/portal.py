@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import datetime
 import json
 import os
 import pathlib
@@ -33,9 +34,9 @@ SHORT_JOB = pathlib.Path(__file__).parents[2] / "deploy/demo/portal/delays.toml"
 
 # The sections that each role has, and how pages answer that are not for all.
 SECTIONS = {
-    "researcher/joe": ["Catalogue", "Ask", "Studies", "Jobs"],
-    "operator/bob": ["Catalogue", "Ask", "Studies", "Jobs"],
-    "auditor/eve": ["Catalogue", "Studies", "Jobs"],
+    "researcher/joe": ["Catalogue", "Ask", "Projects", "Studies", "Jobs"],
+    "operator/bob": ["Catalogue", "Ask", "Projects", "Studies", "Jobs"],
+    "auditor/eve": ["Catalogue", "Projects", "Studies", "Jobs"],
 }
 FOR_SOME = ["/ask", "/studies/new", "/models/{job}/model-card.json", "/models/{job}/release.tar"]
 EVERYWHERE = ["/catalogue", "/catalogue/b6/flights", "/studies", "/jobs", "/jobs/{job}", "/models/{job}"]
@@ -360,6 +361,26 @@ class Walk:
         operator.press("Cancel the job")
         operator.waits_for("failed")
 
+    def joins_a_project(self) -> None:
+        """A project waits at the desk until its steward decides, and only its member finds its page."""
+        until = datetime.date.today() + datetime.timedelta(days=60)
+        with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
+            file.write(f'name = "rain"\ntitle = "Rain"\npurpose = "{SCRIPT}"\nmembers = ["researcher/ada"]\n')
+            file.write(f'datasets = ["flights"]\nepsilon = 1.0\nuntil = "{until}"\n')
+            file.flush()
+            self.aggregator("project", "create", file.name)
+        self.steward.follow("Overview")
+        self.steward.waits_for("project: Rain")
+        self.steward.follow("project: Rain")
+        self.steward.page.get_by_role("main").get_by_role("button").first.click()
+        self.steward.follow("Overview")
+        self.steward.waits_for("What needs attention\n\nNothing.")
+        self.ada.follow("Projects")
+        self.ada.follow("rain")
+        self.ada.waits_for("joined by 1 of 5")
+        self.ada.reads(SCRIPT)
+        assert self.enter("researcher/joe").go("/projects/rain") == 404
+
     def keeps_out(self) -> None:
         """Every role has its own pages. A used link, somebody who was revoked and strangers have none."""
         for member, sections in SECTIONS.items():
@@ -403,7 +424,7 @@ def main() -> None:
         browser = playwright.chromium.launch(executable_path=options.browser, args=arguments)
         walk = Walk(browser, json.loads(options.federation.read_text()), options.pictures)
         steps = [walk.finds_data, walk.decides, walk.asks, walk.draws, walk.reads_a_model, walk.watches_a_job]
-        for step in [*steps, walk.keeps_out]:
+        for step in [*steps, walk.joins_a_project, walk.keeps_out]:
             start = time.monotonic()
             step()
             print(f"{step.__name__}: {time.monotonic() - start:.1f} s", flush=True)

@@ -20,8 +20,6 @@ pub struct Figures {
     pub reserved: Option<Epsilon>,
     /// What the record shows, by round.
     pub spent: Vec<f64>,
-    /// Secure rounds, if it does not end early.
-    pub rounds: u32,
     /// What its evaluations have said.
     pub evaluations: Vec<EvaluationPoint>,
     /// What is to be said of its statistics and evaluations, in sentences: which columns have no spread that shows, and
@@ -77,12 +75,12 @@ impl Figures {
         };
         let by_record = records.with(store, (&job.id, &planned), figures).await?;
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
-        let Self { reserved, rounds, .. } = Self::planned(plan)?;
-        Ok(Self { reserved, rounds, evaluations: planned.evaluation_points(sums), ..by_record })
+        let reserved = plan.epsilon()?;
+        Ok(Self { reserved, evaluations: planned.evaluation_points(sums), ..by_record })
     }
 
     fn planned(plan: &Plan) -> anyhow::Result<Self> {
-        Ok(Self { reserved: plan.epsilon()?, rounds: plan.rounds, ..Self::default() })
+        Ok(Self { reserved: plan.epsilon()?, ..Self::default() })
     }
 }
 
@@ -161,7 +159,7 @@ pub(super) mod tests {
         let (waits, runs) = (figures("waits").await, figures("runs").await);
         assert!(waits.spent.is_empty() && waits.reserved.unwrap().epsilon <= 2.0);
         let (spent, reserved) = (&runs.spent, runs.reserved.unwrap().epsilon);
-        assert_eq!((spent.len(), runs.rounds), (2, 41));
+        assert_eq!((spent.len(), runs.pace), (2, Some(0)));
         assert!(0.0 < spent[0] && spent[0] < spent[1] && spent[1] < reserved, "{spent:?}");
     }
 }

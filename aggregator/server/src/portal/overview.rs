@@ -40,7 +40,7 @@ pub struct Overview {
     pub datasets: Vec<Entry>,
     /// For operators: agencies that are not revoked, and whether each is connected.
     pub agencies: Option<Vec<(AgencyReport, bool)>>,
-    /// For operators: datasets that were withdrawn.
+    /// Datasets that were withdrawn.
     pub withdrawals: Vec<StoredWithdrawal>,
 }
 
@@ -76,10 +76,8 @@ impl Overview {
         let mut studies = studies::all(view).await?;
         studies.retain(|study| is_meant(&study.submitter));
         let datasets = catalogue::find(view, &Wanted::Words(Text::default())).await?;
-        let (agencies, withdrawals) = match has(Role::Operator) {
-            true => (Some(agencies(view.store()).await?), view.withdrawals().await?),
-            false => (None, Vec::new()),
-        };
+        let agencies = if has(Role::Operator) { Some(agencies(view.store()).await?) } else { None };
+        let withdrawals = view.withdrawals().await?;
         let others = open.saturating_sub(running.fit + waiting.fit);
         Ok(Self { of, running, waiting, others, over, studies, datasets, agencies, withdrawals })
     }

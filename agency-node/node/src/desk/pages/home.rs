@@ -71,7 +71,7 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
     let request = |for_steward: bool, word: &'static str| {
         requests().filter(move |request| request.for_steward == for_steward).map(move |request| {
             html! {
-                (badge(if for_steward { Tone::Waits } else { Tone::Plain }, word))
+                (badge(if for_steward { Tone::Waits } else { Tone::Plain }, word)) " "
                 a href={ "/requests/" (request.job) } {
                     @if request.kind != "job" { (request.kind) ": " }
                     (request.name)
@@ -80,7 +80,7 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
             }
         })
     };
-    let line = |tone, word, text: &String| html! { (badge(tone, word)) span.text { (text) } };
+    let line = |tone, word, text: &String| html! { (badge(tone, word)) " " span.text { (text) } };
     let all: Vec<Markup> = request(true, "to decide")
         .chain(broken.iter().map(|text| line(Tone::Bad, "problem", text)))
         .chain(request(false, "waits"))
@@ -163,7 +163,7 @@ mod tests {
     async fn nothing_is_said_only_while_nothing_waits() {
         let (root, dir, job) = waiting().await;
         let context = async || CommandContext::of(dir.clone()).await.unwrap();
-        let link = |word: &str, hash: &str| format!("{word}</span><a href=\"/requests/{hash}\"");
+        let link = |word: &str, hash: &str| format!("{word}</span> <a href=\"/requests/{hash}\"");
         assert!(said(&dir).await.contains(&link("to decide", &job)));
         let jane = register(&context().await, "jane").await;
         approve(&context().await, &job, &jane, time::Duration::days(30), None).await.unwrap();

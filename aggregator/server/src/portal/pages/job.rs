@@ -9,11 +9,11 @@ use tributary_job::JobSpec;
 use tributary_job::evaluation::{Interval, Measured, SQUARED_ERROR};
 use tributary_model::card::Fairness;
 use tributary_pages::rounds::{self, Reading};
-use tributary_pages::{Section, Table, scrolling};
+use tributary_pages::{Section, Table};
 use tributary_store::JobState;
 
 use super::cancel::may_cancel;
-use super::{Here, progress};
+use super::{Here, curves, progress};
 use crate::operations::OperationError;
 use crate::portal::figures::Figures;
 use crate::portal::gate::Visitor;
@@ -103,8 +103,8 @@ fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Section {
     };
     let (most, delta) = (reserved.epsilon, reserved.delta);
     let spent = figures.spent.last().map(|spent| format!("{spent:.3} of it, by the record"));
-    let drawing = (spent.is_some() && figures.rounds > 1)
-        .then(|| rounds::spent(&figures.spent, most, figures.rounds));
+    let drawing =
+        (figures.spent.len() > 1).then(|| curves::spent(&figures.spent, most).html("spent"));
     section
         .say(format!("It {promise}."))
         .facts([
@@ -151,7 +151,9 @@ fn quality(figures: &Figures) -> Markup {
                     p.note { "On records that the agencies hold out, with 95 % intervals: records and noise." }
                 }
                 @if readings.len() > 1 {
-                    (scrolling("Quality by round", &PreEscaped(rounds::held_out(&readings, measure, figures.rounds))))
+                    @let chart = curves::quality(&readings, measure);
+                    h3 { (chart.title) }
+                    (PreEscaped(chart.html("quality")))
                     details { summary { "The same as a table" } (table) }
                 } @else if !readings.is_empty() {
                     (table)

@@ -34,7 +34,7 @@ pub struct Item {
 impl Render for Item {
     fn render(&self) -> Markup {
         html! {
-            (badge(self.kind.0, self.kind.1))
+            (badge(self.kind.0, self.kind.1)) " "
             @if self.address.is_empty() { (self.title) } @else { a href=(self.address) { (self.title) } }
             @if !self.note.is_empty() { p.note { (self.note) } }
         }

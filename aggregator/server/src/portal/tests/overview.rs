@@ -1,6 +1,6 @@
 //! The first page for each role, the catalogue's entries, and the study that is offered.
 
-use tributary_store::{Commit, StoredAnswer};
+use tributary_store::{Commit, StoredAnswer, StoredWithdrawal};
 
 use super::*;
 use crate::unix_now;
@@ -32,6 +32,9 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
     queued(&site.store, "broke").await;
     let state = Some((JobState::Failed, SCRIPT.to_owned()));
     site.store.commit("broke", &Commit { state, ..Commit::default() }).await.unwrap();
+    let (agency, dataset) = ("doe".to_owned(), "stays".to_owned());
+    let gone = StoredWithdrawal { agency, dataset, at: unix_now(), signature: [0; 64] };
+    site.store.put_withdrawal(&gone).await.unwrap();
     let first = async |who: &str| site.get("/", &site.enter(who).await).await;
     let answer = format!("/answers/{}", site.asked);
 
@@ -45,6 +48,7 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
         ("Latest results of yours", "&lt;script&gt;alert(1)"),
         ("New in the last", "By nih, on "),
         ("New in the last", "By va, on "),
+        ("New in the last", "withdrawn</span> doe/stays"),
     ] {
         assert!(part(&ada, heading).contains(words), "{heading}: {words}: {ada}");
     }
@@ -67,7 +71,7 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
         }
     }
     let attention = part(&operator, "What needs attention");
-    assert!(attention.contains("</span>hud<") && !attention.contains("Approvals"), "{operator}");
+    assert!(attention.contains("</span> hud<") && !attention.contains("Approvals"), "{operator}");
     assert!(operator.contains("<b>5 of 6</b>") && !auditor.contains("needs attention"));
 
     let stranger = site.get("/", "").await;
