@@ -29,6 +29,22 @@ fn require_fips(settings: &Path) {
     fs::write(settings, format!("require_fips = true\n{text}")).unwrap();
 }
 
+/// No other build compiles these packages, so nothing else notices what `cargo update` does to them.
+#[test]
+fn the_lock_file_fits_the_fips_build() {
+    let text = fs::read_to_string(tributary_tests::root().join("Cargo.lock")).unwrap();
+    let lock: toml::Table = toml::from_str(&text).unwrap();
+    let packages = lock["package"].as_array().unwrap();
+    let package = |name| packages.iter().find(|p| p["name"].as_str() == Some(name)).unwrap();
+    let module = package("aws-lc-fips-sys")["version"].as_str();
+    assert_eq!(module, Some("0.14.6"), "deploy/docs/trust/fips.md names release and certificate");
+    let syn = |name| {
+        let needs = package(name)["dependencies"].as_array().unwrap();
+        needs.iter().filter_map(toml::Value::as_str).find(|need| need.starts_with("syn")).unwrap()
+    };
+    assert_eq!(syn("bindgen"), syn("prettyplease"), "give both the same one in Cargo.lock");
+}
+
 #[test]
 fn ordinary_daemons_do_not_start_where_fips_is_required() {
     let root = tempfile::tempdir().unwrap();
