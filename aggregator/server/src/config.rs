@@ -1,5 +1,6 @@
 //! `aggregator.toml`. Unknown fields are refused.
 
+mod cluster;
 mod objects;
 mod portal;
 mod sign_in;
@@ -18,6 +19,7 @@ use tributary_transport::{AgencyName, ForeignName};
 
 use crate::lifetime::Lifetime;
 
+pub use cluster::ClusterConfig;
 pub use portal::PortalConfig;
 pub use sign_in::SignInConfig;
 pub use store::StoreConfig;
@@ -49,6 +51,9 @@ pub struct Config {
     /// Where the state is kept; in `aggregator.db` if it is left out.
     #[serde(default, skip_serializing_if = "StoreConfig::is_default")]
     pub store: StoreConfig,
+    /// For one of several processes on one PostgreSQL; it is the only one if this is left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterConfig>,
     /// How much of the machine jobs may use.
     #[serde(default)]
     pub capacity: CapacityConfig,
@@ -182,6 +187,9 @@ impl Config {
         }
         if let Some(sign_in) = &config.sign_in {
             sign_in.check(config.portal.is_some())?;
+        }
+        if let Some(cluster) = &config.cluster {
+            cluster.check(config.store.database.is_some())?;
         }
         let t = config.timeouts;
         let all = [t.gather_seconds, t.step_seconds, t.train_seconds, t.rejoin_seconds];

@@ -1,7 +1,7 @@
 //! The one task that owns the sessions. It passes frames on to the tasks of jobs, and says which job begins and whose turn it
 //! is. It computes nothing for a job: see [`crate::runner`].
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -25,6 +25,7 @@ mod queue;
 mod room;
 mod schedule;
 mod sessions;
+mod sharing;
 mod studies;
 mod waiting;
 mod withdrawals;
@@ -63,6 +64,10 @@ pub struct Hub {
     queue: Vec<Queued>,
     /// The same by their identifier.
     waiting: HashMap<String, waiting::Waiting>,
+    /// Jobs whose tasks have ended before they did. Their agencies' hellos are out of date.
+    left: HashSet<String>,
+    /// `None` where a file has one process.
+    sharing: Option<sharing::Sharing>,
     turns: Turns,
     askers: askers::Askers,
     /// When agencies were asked again that had been busy.
@@ -113,6 +118,8 @@ impl Hub {
             reports: mpsc::unbounded_channel(),
             queue: Vec::new(),
             waiting: HashMap::new(),
+            left: HashSet::new(),
+            sharing: None,
             turns: Turns::default(),
             askers: Default::default(),
             busy_asked: Instant::now(),
@@ -198,7 +205,7 @@ impl Hub {
         // Each task ends between two steps.
         self.jobs.clear();
         while let Some(ended) = self.tasks.join_next().await {
-            ended??;
+            self.tolerate_temporary(ended?.map(drop))?;
         }
         Ok(())
     }
@@ -208,11 +215,12 @@ impl Hub {
         self.look_at_disk().await;
         // Before the jobs that name them.
         self.offer_studies().await;
-        self.check_queue().await?;
+        // Before sessions move: the next process begins with what this one has heard.
+        self.note_books().await;
         self.show_sessions().await;
+        self.check_queue().await?;
         self.note_withdrawals().await;
         self.note_offers().await;
-        self.note_books().await;
         // Agencies do not say when they are free.
         if self.busy_asked.elapsed() >= Duration::from_millis(self.timeouts.step) {
             self.busy_asked = Instant::now();
@@ -263,6 +271,10 @@ impl Hub {
     fn tolerate_temporary(&self, done: anyhow::Result<()>) -> anyhow::Result<()> {
         let Err(error) = done else { return Ok(()) };
         let store = error.downcast_ref::<StoreError>();
+        if let Some(StoreError::NotOwner(_)) = store {
+            tracing::warn!("{error}");
+            return Ok(());
+        }
         let is_temporary = store.is_some_and(|error| error.failure_cause().is_temporary());
         if !is_temporary || *self.writer.stop.borrow() {
             return Err(error);

@@ -12,6 +12,7 @@ mod caller;
 pub mod catalogue;
 mod check;
 mod client;
+pub mod cluster;
 pub mod commands;
 pub mod config;
 mod control;

@@ -1,7 +1,6 @@
 //! `aggregator serve`: opens everything, listens, and stops in order.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -12,6 +11,7 @@ use tributary_daemon::process::{StopSignals, ignore_hangups};
 use tributary_transport::{ServerOptions, routes, with_control};
 
 use crate::audit::{Act, Actor, SERVICE};
+use crate::cluster::Member;
 use crate::control::{ControlService, Served};
 use crate::data_dir::DataDir;
 use crate::hub::{Hub, Limits};
@@ -78,7 +78,13 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         Err(error) => tracing::info!(%error, "commands on this machine open the state themselves"),
     }
     let service = Actor::new(identity.clone(), SERVICE);
-    let federation = FederationService { hub: to_hub, next_id: AtomicU64::new(0) };
+    let mut member = match store.is_shared() {
+        true => Some(Member::join(&dir, &config, &identity, trust.clone()).await?),
+        false => None,
+    };
+    let cluster = member.as_ref().map(|member| member.cluster.clone());
+    let others = cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
+    let federation = FederationService { hub: to_hub, next_id: Arc::default(), others };
     let stop = stop_signal()?;
     ignore_hangups(
         "authorities, certificates and refusals are read as they are saved, aggregator.toml at a start",
@@ -98,6 +104,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let hub =
         Hub::new(store.clone(), identity, config.timeouts.timeouts(), config.capacity.capacity())
             .with_limits(Limits::of(config.capacity.jobs, config.capacity.memory_mib))
+            .with_cluster(cluster.clone())
             .with_metrics(metrics.clone())
             .with_submissions(submitted);
     let drain = Duration::from_secs(config.timeouts.drain_seconds.into());
@@ -108,19 +115,32 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     }
     let options =
         ServerOptions { shutdown_grace: Duration::from_secs(1), ..ServerOptions::default() };
-    let serving = tributary_transport::serve(
-        listener,
-        trust.tls(),
-        with_control(routes(membership.clone(), federation), membership, control),
-        options,
-        // Sessions live as long as the hub, which ends when it has drained.
-        std::future::pending(),
-    );
+    let routes = with_control(routes(membership.clone(), federation.clone()), membership, control);
+    let listen = async |listener| {
+        // Else sessions live as long as the hub, which ends when it has drained.
+        let cut_off = async {
+            match &cluster {
+                Some(cluster) => cluster.cut_off().await,
+                None => std::future::pending().await,
+            }
+        };
+        let (tls, routes, options) = (trust.tls(), routes.clone(), options.clone());
+        anyhow::Ok(tributary_transport::serve(listener, tls, routes, options, cut_off).await?)
+    };
+    let serving = async {
+        match &mut member {
+            Some(member) => member.serve(listener, federation, listen).await,
+            None => listen(listener).await,
+        }
+    };
     // Without its hub the service must not go on taking frames.
     let outcome = tokio::select! {
-        outcome = serving => outcome.map_err(anyhow::Error::from),
+        outcome = serving => outcome,
         outcome = hub => outcome.context("the hub failed").and_then(|o| o),
     };
+    if let Some(member) = member {
+        member.leave().await;
+    }
     watch.abort();
     pages.iter().for_each(|pages| pages.abort());
     let noted = match &outcome {

@@ -8,11 +8,12 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_stream::{Stream, StreamExt, wrappers::ReceiverStream};
 use tonic::{Code, Request, Status};
-use tributary_transport::{Federation, NodeFrames, remote_of, require_agency};
+use tributary_transport::{Federation, NodeFrames, Relay, Relayed, remote_of, require_agency};
 use tributary_wire::session::{FromNode, Refused, SessionRefusalCode, ToNode, Welcome};
 use tributary_wire::v1::ServerFrame;
 use tributary_wire::{PROTOCOL_VERSION, Text};
 
+use crate::cluster::Cluster;
 use crate::hub::{FromSession, Message, frame_queue};
 
 /// Frames to a node.
@@ -26,9 +27,12 @@ const HELLO: Duration = Duration::from_secs(10);
 const WAITING_FRAMES: usize = 4;
 
 /// Carries frames between sessions and the hub.
+#[derive(Clone)]
 pub struct FederationService {
     pub(crate) hub: mpsc::Sender<Message>,
-    pub(crate) next_id: AtomicU64,
+    pub(crate) next_id: Arc<AtomicU64>,
+    /// The way to other processes, if there can be any.
+    pub(crate) others: Option<(Arc<Cluster>, Relay)>,
 }
 
 #[tonic::async_trait]
@@ -36,8 +40,20 @@ impl Federation for FederationService {
     type Frames = Frames;
 
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
-        let agency = require_agency(&request)?.to_string();
-        let address = remote_of(&request).map_or_else(|| "?".to_owned(), |from| from.to_string());
+        // One that was passed on is never passed on again: if it does not belong here, the hub ends it.
+        let (session, others) = match request.extensions().get::<Relayed>() {
+            Some(relayed) => (relayed.clone(), None),
+            None => {
+                let address = remote_of(&request).map_or("?".to_owned(), |from| from.to_string());
+                (Relayed { agency: require_agency(&request)?, address }, self.others.as_ref())
+            }
+        };
+        if let Some((cluster, relay)) = others
+            && let Some(home) = cluster.home_of(session.agency.as_str())
+        {
+            return pass_on((cluster.clone(), relay), home, &session, request.into_inner()).await;
+        }
+        let (agency, address) = (session.agency.to_string(), session.address);
         let mut incoming = request.into_inner();
         let hello = tokio::time::timeout(HELLO, incoming.message())
             .await
@@ -71,6 +87,48 @@ impl Federation for FederationService {
         let stream = ReceiverStream::new(outgoing).map(|frame| Ok(ServerFrame::from(frame)));
         Ok(Box::pin(stream))
     }
+}
+
+/// Passes a session on to the process that has the agency's jobs, until that or the node is gone.
+async fn pass_on(
+    (cluster, relay): (Arc<Cluster>, &Relay),
+    home: String,
+    session: &Relayed,
+    mut incoming: NodeFrames,
+) -> Result<Frames, Status> {
+    let ((up, upwards), (down, downwards)) = (mpsc::channel(1), mpsc::channel(1));
+    let sending = async move {
+        while let Ok(Some(frame)) = incoming.message().await {
+            if up.send(frame).await.is_err() {
+                break;
+            }
+        }
+        // What the other process has yet to say is still passed on.
+        drop(up);
+        std::future::pending::<()>().await;
+    };
+    let (relay, session) = (relay.clone(), session.clone());
+    tokio::spawn(async move {
+        let receiving = async {
+            let mut frames = relay.pass_on(&home, &session, ReceiverStream::new(upwards)).await?;
+            while let Some(frame) = frames.message().await? {
+                down.send(Ok(frame)).await.map_err(|_| Status::cancelled("the node is gone"))?;
+            }
+            Ok(())
+        };
+        let ended: Result<(), Status> = tokio::select! {
+            ended = receiving => ended,
+            () = sending => Ok(()),
+            () = down.closed() => Ok(()),
+            () = cluster.gone(&home) => Err(Status::unavailable("")),
+        };
+        if ended.is_err() {
+            let status =
+                Status::unavailable("the process that has this agency's jobs does not answer");
+            let _ = down.send(Err(status)).await;
+        }
+    });
+    Ok(Box::pin(ReceiverStream::new(downwards)))
 }
 
 /// Hands a node's frames to the hub until either side is done.

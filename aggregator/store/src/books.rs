@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{Row, query, query_as};
+use crate::sql::{Query, Row, query, query_as};
 
 /// Where an agency's budget book stood.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,8 +40,17 @@ impl Store {
 
     /// All of them, by agency.
     pub async fn books(&self) -> Result<Vec<StoredBook>, StoreError> {
-        let select = "SELECT agency, entries, mark FROM book ORDER BY agency";
-        let rows = query(select).fetch_all(&self.pool).await?;
+        self.books_by(query("SELECT agency, entries, mark FROM book ORDER BY agency")).await
+    }
+
+    /// That of one agency.
+    pub async fn book(&self, agency: &str) -> Result<Option<StoredBook>, StoreError> {
+        let select = query("SELECT agency, entries, mark FROM book WHERE agency = $1");
+        Ok(self.books_by(select.bind(agency)).await?.pop())
+    }
+
+    async fn books_by(&self, select: Query) -> Result<Vec<StoredBook>, StoreError> {
+        let rows = select.fetch_all(&self.pool).await?;
         let corrupt = || StoreError::Corrupt("where a budget book stood");
         let book = |row: &Row| {
             Ok(StoredBook {

@@ -102,7 +102,7 @@ async fn update_job(
              state = CASE WHEN state IN ('done', 'failed') THEN state
                           ELSE coalesce($1, state) END,
              progress = coalesce($3, progress), manifest = coalesce($4, manifest),
-             snapshot = coalesce($5, snapshot) WHERE id = $6",
+             snapshot = coalesce($5, snapshot) WHERE id = $6 AND term = coalesce($7, term)",
     )
     .bind(state)
     .bind(reason)
@@ -110,9 +110,11 @@ async fn update_job(
     .bind(&commit.manifest)
     .bind(&commit.snapshot)
     .bind(job)
+    .bind(commit.term)
     .execute(tx)
     .await?;
     match updated.rows_affected() {
+        0 if commit.term.is_some() => Err(StoreError::NotOwner(job.to_owned())),
         0 => Err(StoreError::UnknownJob(job.to_owned())),
         _ => Ok(()),
     }

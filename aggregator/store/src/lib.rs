@@ -20,6 +20,7 @@ pub mod model;
 mod object_rows;
 mod objects;
 pub mod origins;
+mod owners;
 pub mod parts;
 mod piecewise;
 pub mod presence;
@@ -45,6 +46,7 @@ pub use model::{
 };
 pub use objects::{BucketAccess, Credentials, Objects};
 pub use origins::{Released, StoredWithdrawal};
+pub use owners::{Ownership, Process};
 pub use parts::LargeValue;
 pub use piecewise::PiecewiseValue;
 pub use presence::Connected;

@@ -159,6 +159,8 @@ pub struct JobHead {
 /// One step of a job. `None` and empty leave what is there. `V` holds the values that are as large as the model.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Commit<V = Vec<u8>> {
+    /// Stored only while the job is in this term: see [`Store::claim`](crate::Store::claim).
+    pub term: Option<i64>,
     /// New state and reason.
     pub state: Option<(JobState, String)>,
     /// New progress JSON.
@@ -181,7 +183,7 @@ impl<V> Default for Commit<V> {
     fn default() -> Self {
         let (state, progress, manifest, snapshot) = Default::default();
         let (record, sum, certified, sources) = Default::default();
-        Self { state, progress, manifest, snapshot, record, sum, certified, sources }
+        Self { term: None, state, progress, manifest, snapshot, record, sum, certified, sources }
     }
 }
 
@@ -272,6 +274,9 @@ pub enum StoreError {
         /// What the server or the system says.
         error: String,
     },
+    /// A step of a job that another process has taken since.
+    #[error("job {0} belongs to another process now: nothing of this one is stored")]
+    NotOwner(String),
     /// A row with that key is there already.
     #[error("state database: {0}. Nothing was changed")]
     Duplicate(String),
@@ -359,9 +364,11 @@ impl StoreError {
             Self::NoState(_) | Self::OtherFederation(_) | Self::Unfit { .. } => {
                 FailureCause::Damaged
             }
-            Self::UnknownJob(_) | Self::Duplicate(_) | Self::Gone(_) | Self::Corrupt(_) => {
-                FailureCause::Operation
-            }
+            Self::UnknownJob(_)
+            | Self::NotOwner(_)
+            | Self::Duplicate(_)
+            | Self::Gone(_)
+            | Self::Corrupt(_) => FailureCause::Operation,
         }
     }
 

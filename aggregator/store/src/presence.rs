@@ -1,6 +1,6 @@
-//! Which agencies are connected, so that commands beside the service can say it.
+//! Which agencies are connected, and to which process: for commands beside the service, and for the other processes.
 //!
-//! True only while a service runs: whoever reads it has to know whether one does.
+//! In a file it is true only while a service runs: whoever reads it has to know whether one does.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -18,47 +18,92 @@ pub struct Connected {
 }
 
 impl Store {
-    /// Replaces all of it.
+    /// Replaces all of it, where a file has one process: that one has no name.
     pub async fn put_connected(&self, all: &[Connected]) -> Result<(), StoreError> {
-        let mut tx = self.pool.begin().await?;
-        query("DELETE FROM session").execute(&mut tx).await?;
-        for Connected { agency, since, software } in all {
-            query("INSERT INTO session (agency, since, software) VALUES ($1, $2, $3)")
-                .bind(agency)
-                .bind(since)
-                .bind(software)
-                .execute(&mut tx)
-                .await?;
+        self.change_connected("", all, None).await
+    }
+
+    /// Writes down sessions that have begun at a process, and forgets those of its sessions that have ended: all earlier
+    /// ones, if `left` is `None`.
+    pub async fn change_connected(
+        &self,
+        process: &str,
+        came: &[Connected],
+        left: Option<&[String]>,
+    ) -> Result<(), StoreError> {
+        let mut tx = self.pool.begin_rows().await?;
+        if left.is_none() {
+            query("DELETE FROM session WHERE process = $1").bind(process).execute(&mut tx).await?;
+        }
+        for agency in left.unwrap_or_default() {
+            let delete = query("DELETE FROM session WHERE agency = $1 AND process = $2");
+            delete.bind(agency).bind(process).execute(&mut tx).await?;
+        }
+        for Connected { agency, since, software } in came {
+            let upsert = query(
+                "INSERT INTO session (agency, since, software, process) VALUES ($1, $2, $3, $4)
+                 ON CONFLICT (agency) DO UPDATE SET since = excluded.since,
+                     software = excluded.software, process = excluded.process",
+            );
+            upsert.bind(agency).bind(since).bind(software).bind(process).execute(&mut tx).await?;
         }
         tx.commit().await
     }
 
-    /// Who is connected, by name.
+    /// Who is connected, by name. On a server: to a process whose lease holds.
     pub async fn connected(&self) -> Result<Vec<Connected>, StoreError> {
-        let rows = query("SELECT agency, since, software FROM session ORDER BY agency")
-            .fetch_all(&self.pool)
-            .await?;
-        each(&rows, |(agency, since, software)| Ok(Connected { agency, since, software }))
+        Ok(self.connected_to().await?.into_iter().map(|(connected, _)| connected).collect())
+    }
+
+    /// The same, each with its process.
+    pub async fn connected_to(&self) -> Result<Vec<(Connected, String)>, StoreError> {
+        let whose = match self.is_shared() {
+            true => format!("IN (SELECT name FROM process WHERE until > {})", self.pool.clock()),
+            false => "= ''".to_owned(),
+        };
+        let select = format!(
+            "SELECT agency, since, software, process FROM session WHERE session.process {whose}
+             ORDER BY agency"
+        );
+        let rows = query(select).fetch_all(&self.pool).await?;
+        each(&rows, |(agency, since, software, process)| {
+            Ok((Connected { agency, since, software }, process))
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::owners::tests::{LONG, process};
 
     #[tokio::test]
-    async fn the_newest_word_replaces_the_one_before() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        let session = |agency: &str, since| Connected {
-            agency: agency.to_owned(),
-            since,
-            software: "0.1.0".to_owned(),
-        };
-        let both = [session("nasa", 5), session("nih", 7)];
-        store.put_connected(&both).await.unwrap();
-        assert_eq!(store.connected().await.unwrap(), both);
-        store.put_connected(&both[1..]).await.unwrap();
-        assert_eq!(store.connected().await.unwrap(), both[1..]);
+    async fn a_process_changes_its_own_sessions_and_they_end_with_its_lease() {
+        crate::testing::on_both(async |store| {
+            let of = |agency: &str| Connected {
+                agency: agency.to_owned(),
+                since: 5,
+                software: "0.1.0".to_owned(),
+            };
+            let at = |process: &str, agency: &str| (of(agency), process.to_owned());
+            let own = if store.is_shared() { "a" } else { "" };
+            for name in ["a", "b"] {
+                store.join(&process(name), LONG).await.unwrap();
+            }
+            let both = [of("nasa"), of("nih")];
+            store.change_connected(own, &[of("doe")], None).await.unwrap();
+            store.change_connected(own, &both, None).await.unwrap();
+            assert_eq!(store.connected().await.unwrap(), both);
+            if !store.is_shared() {
+                return;
+            }
+            // It has moved before the first process says that it has left.
+            store.change_connected("b", &[of("nih")], Some(&[])).await.unwrap();
+            store.change_connected("a", &[], Some(&["nih".to_owned()])).await.unwrap();
+            assert_eq!(store.connected_to().await.unwrap(), [at("a", "nasa"), at("b", "nih")]);
+            store.leave(&process("a")).await.unwrap();
+            assert_eq!(store.connected_to().await.unwrap(), [at("b", "nih")]);
+        })
+        .await;
     }
 }

@@ -30,6 +30,7 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (110, "projects", include_str!("../migrations/0110_projects.sql")),
     (140, "federation", include_str!("../migrations/0140_federation.sql")),
     (141, "objects", include_str!("../migrations/0141_objects.sql")),
+    (150, "owners", include_str!("../migrations/0150_owners.sql")),
 ];
 
 pub(crate) fn of_file() -> Migrator {

@@ -124,4 +124,16 @@ impl Store {
         let rows = query(select).bind(study.as_slice()).fetch_all(&self.pool).await?;
         each(&rows, |(agency, answer, until, at)| Ok(StoredAnswer { agency, answer, until, at }))
     }
+
+    /// What one agency has said, with the hashes of the studies.
+    pub async fn answers_of(
+        &self,
+        agency: &str,
+    ) -> Result<Vec<([u8; 32], StoredAnswer)>, StoreError> {
+        let select = "SELECT study, agency, answer, until, at FROM study_answer WHERE agency = $1";
+        let rows = query(select).bind(agency).fetch_all(&self.pool).await?;
+        each(&rows, |(study, agency, answer, until, at)| {
+            Ok((array(study, "study_answer.study")?, StoredAnswer { agency, answer, until, at }))
+        })
+    }
 }

@@ -32,10 +32,15 @@ impl Deref for Aggregator {
 impl Aggregator {
     /// Sets up a new one in `below/aggregator`, on a free loopback port.
     pub fn init(program: &Path, below: &Path, logs: &Path) -> Result<Self> {
-        let (address, dir) = (free_address()?, below.join("aggregator"));
-        let daemon = Daemon::new("the aggregator", program, dir, logs, "aggregator");
-        daemon.call(&["init", "--listen", &address.to_string(), "--name", "demo"])?;
-        Ok(Self { daemon, address })
+        let new = Self::at(program, below, logs, "aggregator")?;
+        new.call(&["init", "--listen", &new.address.to_string(), "--name", "demo"])?;
+        Ok(new)
+    }
+
+    /// One that is not set up yet, in `below/name`.
+    pub(crate) fn at(program: &Path, below: &Path, logs: &Path, name: &str) -> Result<Self> {
+        let daemon = Daemon::new(&format!("the {name}"), program, below.join(name), logs, name);
+        Ok(Self { daemon, address: free_address()? })
     }
 
     /// Where it listens.

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use nix::sys::signal::Signal;
+use serde_json::Value;
 
-use crate::{Aggregator, JobStatus, Node, Process, edit};
+use crate::{Aggregator, Cluster, JobStatus, Node, Postgres, Process, edit};
 
 /// How long a process may take to end after SIGTERM.
 const GRACE: Duration = Duration::from_secs(30);
@@ -19,6 +20,8 @@ const GRACE: Duration = Duration::from_secs(30);
 pub enum Who {
     /// The aggregator's.
     Aggregator,
+    /// One of several of the aggregator, by its position.
+    Member(usize),
     /// A node's, by its position.
     Node(usize),
 }
@@ -28,6 +31,8 @@ pub enum Who {
 pub struct Federation {
     /// The aggregator.
     pub aggregator: Aggregator,
+    /// Its processes, where it has several. It does not serve itself then.
+    pub cluster: Option<Cluster>,
     /// The nodes, in the order in which they enrolled.
     pub nodes: Vec<Node>,
     running: BTreeMap<Who, Process>,
@@ -46,15 +51,31 @@ impl Federation {
         trainer: &'static str,
         changes: &[(&str, &str)],
     ) -> Result<Self> {
-        for folder in [logs, &root.join("nodes")] {
-            fs::create_dir_all(folder)
-                .with_context(|| format!("cannot create {}", folder.display()))?;
-        }
+        make_folders(root, logs)?;
         let aggregator = Aggregator::init(&programs.join("aggregator"), root, logs)?;
         edit(&aggregator.dir().join("aggregator.toml"), changes)?;
         let running = BTreeMap::from([(Who::Aggregator, aggregator.serve()?)]);
         let [programs, root, logs] = [programs, root, logs].map(Path::to_owned);
-        Ok(Self { aggregator, nodes: Vec::new(), running, programs, root, logs, trainer })
+        let (cluster, nodes) = (None, Vec::new());
+        Ok(Self { aggregator, cluster, nodes, running, programs, root, logs, trainer })
+    }
+
+    /// The same with so many processes on a database of this server, and further sections of their settings.
+    pub fn cluster(
+        programs: &Path,
+        (root, logs): (&Path, &Path),
+        postgres: Postgres,
+        how: (usize, &str),
+    ) -> Result<Self> {
+        make_folders(root, logs)?;
+        let program = programs.join("aggregator");
+        let (aggregator, cluster) = Cluster::init(&program, (root, logs), postgres, how)?;
+        let members = cluster.members.iter().enumerate();
+        let running = members.map(|(i, member)| Ok((Who::Member(i), member.serve()?)));
+        let running = running.collect::<Result<_>>()?;
+        let [programs, root, logs] = [programs, root, logs].map(Path::to_owned);
+        let (cluster, nodes, trainer) = (Some(cluster), Vec::new(), "reference");
+        Ok(Self { aggregator, cluster, nodes, running, programs, root, logs, trainer })
     }
 
     /// Enrols an agency's node; `set_up` gives it a policy and data.
@@ -88,7 +109,9 @@ impl Federation {
         let program = self.programs.join("agency-node");
         let node = Node::new(agency, &program, &self.root.join("nodes"), &self.logs);
         let token = self.aggregator.token(agency)?;
-        node.enrol(&self.aggregator.url(), &token)
+        // Nodes begin with one process or another, by their names.
+        let urls = self.cluster.as_ref().map(|all| all.urls(agency.bytes().map(usize::from).sum()));
+        node.enrol(&urls.unwrap_or_else(|| self.aggregator.url()), &token)
             .and_then(|()| set_up(&node))
             .with_context(|| format!("the node of {agency} could not be set up"))?;
         Ok(node)
@@ -104,6 +127,11 @@ impl Federation {
     pub fn start(&mut self, who: Who) -> Result<()> {
         let process = match who {
             Who::Aggregator => self.aggregator.start(&mut self.aggregator.command(&["serve"]))?,
+            Who::Member(i) => {
+                let member = self.cluster.as_ref().and_then(|cluster| cluster.members.get(i));
+                let member = member.context("no such process")?;
+                member.start(&mut member.command(&["serve"]))?
+            }
             Who::Node(i) => {
                 let node = self.nodes.get(i).context("no such node")?;
                 node.start(&mut node.command(&["serve", "--trainer", self.trainer]))?
@@ -116,6 +144,29 @@ impl Federation {
     /// Kills a process without warning (SIGKILL); false if it is dead already.
     pub fn kill(&mut self, who: Who) -> Result<bool> {
         self.running.remove(&who).map_or(Ok(false), |process| process.kill().map(|()| true))
+    }
+
+    /// Stops a process without its noticing (SIGSTOP), or lets it go on.
+    pub fn freeze(&mut self, who: Who, is_frozen: bool) -> Result<()> {
+        let process = self.running.get_mut(&who).context("no such process runs")?;
+        process.signal(if is_frozen { Signal::SIGSTOP } else { Signal::SIGCONT })
+    }
+
+    /// A process's number at the operating system, while it runs.
+    pub fn id(&self, who: Who) -> Option<u32> {
+        self.running.get(&who).map(Process::id)
+    }
+
+    /// Which of several processes has a job.
+    pub fn owner(&self, job: &str) -> Result<Option<Who>> {
+        let Some(cluster) = &self.cluster else { return Ok(None) };
+        // It fails while no process serves.
+        let Ok(status) = self.aggregator.json(&["status"]) else { return Ok(None) };
+        let processes = status["processes"].as_array().context("status names no processes")?;
+        let has_it = |jobs: &Vec<Value>| jobs.iter().any(|id| id == job);
+        let owner = processes.iter().find(|process| process["jobs"].as_array().is_some_and(has_it));
+        let place = |owner: &Value| cluster.names.iter().position(|name| owner["name"] == **name);
+        Ok(owner.and_then(place).map(Who::Member))
     }
 
     /// An agency's node.
@@ -145,9 +196,9 @@ impl Federation {
 
     /// Asks every process to end, the aggregator last, and expects each to do so with exit code 0.
     pub fn stop(&mut self) -> Result<()> {
-        let aggregator = self.running.remove(&Who::Aggregator);
-        let nodes: Vec<Process> = std::mem::take(&mut self.running).into_values().collect();
-        for mut processes in [nodes, Vec::from_iter(aggregator)] {
+        let nodes = self.running.split_off(&Who::Node(0));
+        for processes in [nodes, std::mem::take(&mut self.running)] {
+            let mut processes: Vec<Process> = processes.into_values().collect();
             processes.iter_mut().try_for_each(|process| process.signal(Signal::SIGTERM))?;
             processes.into_iter().try_for_each(|process| process.expect_end(GRACE))?;
         }
@@ -161,4 +212,10 @@ impl Federation {
                 .with_context(|| format!("cannot remove {}", folder.display()))
         })
     }
+}
+
+fn make_folders(root: &Path, logs: &Path) -> Result<()> {
+    [logs, &root.join("nodes")].into_iter().try_for_each(|folder| {
+        fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))
+    })
 }

@@ -6,6 +6,7 @@
 //! them show ([`showcase`]). Whatever fails comes back as an error that shows the end of the log.
 
 mod aggregator;
+mod cluster;
 pub mod command;
 mod daemon;
 mod federation;
@@ -21,6 +22,7 @@ mod status;
 pub mod table;
 
 pub use aggregator::{Aggregator, free_address};
+pub use cluster::Cluster;
 pub use daemon::{Daemon, edit};
 pub use federation::{Federation, Who};
 pub use job::{Job, least_survivors};

@@ -13,9 +13,11 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tributary_harness::{Federation, Postgres, Who};
 use tributary_secagg::Identity;
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::memory;
 use tributary_tests::session::hello;
-use tributary_tests::{Aggregator, memory};
 use tributary_transport::{
     ClientOptions, EnrolmentToken, NodeCredentials, connect, enrol, federation_client,
 };
@@ -34,6 +36,9 @@ struct Args {
     /// Sessions.
     #[arg(long, default_value_t = 500)]
     nodes: usize,
+    /// Processes of the aggregator. Several share a PostgreSQL, and the sessions; figures are their sums.
+    #[arg(long, default_value_t = 1)]
+    aggregators: usize,
     /// Seconds that they are held.
     #[arg(long, default_value_t = 30)]
     hold: u64,
@@ -43,36 +48,42 @@ fn main() -> Result<()> {
     let args = Args::parse();
     tributary_transport::install_provider();
     let root = tempfile::tempdir()?;
-    let mut aggregator = Aggregator::init(root.path());
-    aggregator.serve();
+    let (programs, at) = (binaries::path(Program::Aggregator), root.path());
+    let programs = programs.parent().context("a folder of programs")?;
+    let mut federation = if args.aggregators > 1 {
+        let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
+        Federation::cluster(programs, (at, at), postgres, (args.aggregators, ""))?
+    } else {
+        Federation::begin(programs, at, at, "reference", &[])?
+    };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let outcome = runtime.block_on(measure(&args, &mut aggregator));
-    let code = aggregator.terminate();
-    println!("{}", outcome?);
-    ensure!(code == Some(0), "the aggregator did not stop in order: {code:?}");
+    println!("{}", runtime.block_on(measure(&args, &federation))?);
+    federation.stop()?;
     // The sessions' tasks have nothing left to do.
     runtime.shutdown_background();
     Ok(())
 }
 
-async fn measure(args: &Args, aggregator: &mut Aggregator) -> Result<serde_json::Value> {
-    let pid = aggregator.process().id();
-    let started = Instant::now();
-    let url = aggregator.url();
+async fn measure(args: &Args, federation: &Federation) -> Result<serde_json::Value> {
+    let everybody = (0..args.aggregators).map(Who::Member).chain([Who::Aggregator]);
+    let pids: Vec<u32> = everybody.filter_map(|who| federation.id(who)).collect();
+    let (aggregator, started) = (&federation.aggregator, Instant::now());
+    let url = |i| federation.cluster.as_ref().map_or(aggregator.url(), |cluster| cluster.urls(i));
     let mut credentials = Vec::new();
     for i in 0..args.nodes {
-        let token = EnrolmentToken::parse(&aggregator.token(&format!("agency-{i}")))?;
+        let token = EnrolmentToken::parse(&aggregator.token(&format!("agency-{i}"))?)?;
         let key = Identity::generate()?.verifying_key().0;
-        let enrolled = enrol(&url, &token, Some(key), "bench", &ClientOptions::default()).await?;
+        let enrolled =
+            enrol(&url(i), &token, Some(key), "bench", &ClientOptions::default()).await?;
         credentials.push(enrolled.credentials);
     }
     let enrolment = started.elapsed();
-    let before = Usage::of(pid)?;
+    let before = Usage::of_all(&pids)?;
     let opening = Instant::now();
     let places = Arc::new(Semaphore::new(AT_ONCE));
     let mut sessions = tokio::task::JoinSet::new();
-    for credentials in credentials {
-        let (places, url) = (places.clone(), url.clone());
+    for (i, credentials) in credentials.into_iter().enumerate() {
+        let (places, url) = (places.clone(), url(i));
         sessions.spawn(async move {
             let _place = places.acquire_owned().await?;
             open(&url, &credentials).await
@@ -83,14 +94,14 @@ async fn measure(args: &Args, aggregator: &mut Aggregator) -> Result<serde_json:
         held.push(session??);
     }
     let connecting = opening.elapsed();
-    let connected = Usage::of(pid)?;
+    let connected = Usage::of_all(&pids)?;
     tokio::time::sleep(Duration::from_secs(args.hold)).await;
-    let after = Usage::of(pid)?;
+    let after = Usage::of_all(&pids)?;
     let open = held.iter().filter(|session| !session.is_finished()).count();
     ensure!(open == args.nodes, "{} of {} sessions were lost", args.nodes - open, args.nodes);
     let per_node = after.resident.saturating_sub(before.resident) / args.nodes.max(1) as u64;
     Ok(serde_json::json!({
-        "bench": "idle", "nodes": args.nodes, "hold_s": args.hold,
+        "bench": "idle", "nodes": args.nodes, "aggregators": pids.len(), "hold_s": args.hold,
         "enrol_s": enrolment.as_secs_f64(), "connect_s": connecting.as_secs_f64(),
         "rss_bytes_before": before.resident, "rss_bytes_connected": connected.resident,
         "rss_bytes_after": after.resident, "rss_bytes_per_node": per_node,
@@ -140,6 +151,17 @@ struct Usage {
 }
 
 impl Usage {
+    fn of_all(pids: &[u32]) -> Result<Self> {
+        pids.iter().try_fold(Self { resident: 0, peak: 0, cpu: 0.0 }, |sum, pid| {
+            let Self { resident, peak, cpu } = Self::of(*pid)?;
+            Ok(Self {
+                resident: sum.resident + resident,
+                peak: sum.peak + peak,
+                cpu: sum.cpu + cpu,
+            })
+        })
+    }
+
     fn of(pid: u32) -> Result<Self> {
         let size = |what: &str| {
             memory(&pid.to_string(), what).with_context(|| format!("no {what} in /proc"))

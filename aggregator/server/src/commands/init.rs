@@ -65,6 +65,7 @@ impl Init {
             metrics: None,
             certificate_lifetime: Lifetime::DEFAULT,
             store: StoreConfig::default(),
+            cluster: None,
             capacity: CapacityConfig::default(),
             timeouts: TimeoutConfig::default(),
             pki: Vec::new(),

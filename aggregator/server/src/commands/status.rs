@@ -6,7 +6,7 @@ use anyhow::bail;
 use serde_json::json;
 use tributary_daemon::disk::{self, DiskCause};
 use tributary_pages::{Section, Table, in_lines};
-use tributary_store::{Agency, Certificate, Connected, JobState};
+use tributary_store::{Agency, Certificate, Connected, JobState, Process, Store};
 use tributary_value::calendar::utc;
 
 use crate::config::Config;
@@ -14,7 +14,7 @@ use crate::data_dir::DataDir;
 use crate::running::{self, Service};
 use crate::status::{JobStatus, stays_away};
 use crate::view::View;
-use crate::{arrange, check, release, unix_now};
+use crate::{arrange, check, cluster, release, unix_now};
 
 /// Jobs that are over of which people hear: the newest.
 const OVER: usize = 10;
@@ -25,6 +25,8 @@ struct Overview {
     /// The database, and the place of its objects.
     kept: (String, Option<String>),
     service: Option<Service>,
+    /// Those on a server, of this machine or of others, each with its jobs.
+    processes: Vec<(Process, Vec<String>)>,
     agencies: Vec<Agency>,
     /// Members that cannot connect with any certificate that is known here.
     shut_out: BTreeSet<String>,
@@ -43,10 +45,9 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let store = dir.store().await?;
     let mut jobs = arrange::statuses(&View::whole(&store)).await?;
     jobs.retain(|job| !job.retired);
-    let connected = match &service {
-        Some(_) => store.connected().await?,
-        None => Vec::new(),
-    };
+    let processes = processes(&store).await?;
+    let is_served = service.is_some() || !processes.is_empty();
+    let connected = if is_served { store.connected().await? } else { Vec::new() };
     let config = dir.config()?;
     let agencies = store.agencies().await?;
     let shut_out = shut_out(&store.certificates().await?, unix_now());
@@ -55,8 +56,18 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let problem = problem.map(|problem| problem.to_string());
     let away = store.away().await?;
     let kept = (store.name(), store.objects_place());
-    let overview =
-        Overview { config, kept, service, agencies, shut_out, away, connected, problem, jobs };
+    let overview = Overview {
+        config,
+        kept,
+        service,
+        processes,
+        agencies,
+        shut_out,
+        away,
+        connected,
+        problem,
+        jobs,
+    };
     if json {
         println!("{}", overview.to_json());
     } else {
@@ -66,7 +77,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             release_key.unwrap_or_else(|error| Some(format!("not usable: {error:#}")));
         print!("{}", in_lines(&overview.sections(&key.to_string(), release_key.as_deref())));
     }
-    if overview.service.is_some() {
+    if is_served {
         return match overview.problem {
             Some(problem) => {
                 bail!("{problem}. Jobs stand still until then, and go on by themselves")
@@ -86,7 +97,41 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     )
 }
 
+/// The processes on a server, each with its jobs.
+async fn processes(store: &Store) -> anyhow::Result<Vec<(Process, Vec<String>)>> {
+    if !store.is_shared() {
+        return Ok(Vec::new());
+    }
+    let owned = store.owners().await?;
+    let with_jobs = |process: Process| {
+        let own = owned.iter().filter(|job| job.owner.as_ref() == Some(&process.name));
+        let own = own.map(|job| job.job.clone()).collect();
+        (process, own)
+    };
+    Ok(store.processes().await?.into_iter().map(with_jobs).collect())
+}
+
 impl Overview {
+    /// Whether any process serves, here or elsewhere.
+    fn is_served(&self) -> bool {
+        self.service.is_some() || !self.processes.is_empty()
+    }
+
+    fn with_processes(&self, section: Section) -> Section {
+        if self.processes.is_empty() {
+            return section;
+        }
+        let row = |(process, jobs): &(Process, Vec<String>)| {
+            [process.name.clone(), utc(process.since), process.software.clone(), jobs.join(", ")]
+        };
+        let table = Table::of_words("Processes", ["process", "since", "version", "jobs"]);
+        let all: Vec<Process> = self.processes.iter().map(|(process, _)| process.clone()).collect();
+        section
+            .say(format!("{} processes on the database", all.len()))
+            .table(table.rows(self.processes.iter().map(row)))
+            .warn(cluster::warnings(&all))
+    }
+
     /// Where web pages are, if there are any.
     fn portal(&self) -> Option<String> {
         self.config.portal.as_ref().map(|portal| portal.address(&self.config.hosts))
@@ -98,10 +143,15 @@ impl Overview {
             let revoked = a.revoked_at.is_some();
             json!({"name": a.name, "revoked": revoked, "connected_since": since(&a.name)})
         };
+        let process = |(process, jobs): &(Process, Vec<String>)| {
+            let Process { name, since, software, .. } = process;
+            json!({"name": name, "since": since, "software": software, "jobs": jobs})
+        };
         json!({
             "serving": self.service.is_some(),
             "problem": self.problem,
             "service": self.service,
+            "processes": self.processes.iter().map(process).collect::<Vec<_>>(),
             "listen": self.config.listen,
             "store": {"database": self.kept.0, "objects": self.kept.1},
             "portal": self.portal(),
@@ -114,6 +164,7 @@ impl Overview {
         let state = match (&self.service, &self.problem) {
             (Some(_), None) => "serving",
             (Some(_), Some(_)) => "cannot write its state",
+            (None, _) if self.is_served() => "not running on this machine",
             (None, _) => "not running",
         };
         let since = |Service { process, since, .. }: &Service| {
@@ -136,13 +187,16 @@ impl Overview {
         let earlier = self.jobs.iter().filter(is_over).count().saturating_sub(OVER);
         let runs = self.jobs.iter().any(|job| job.state == JobState::Training);
         let jobs = Section::new("Jobs")
-            .say_all((self.service.is_some() && !runs).then_some("no job runs"))
+            .say_all((self.is_served() && !runs).then_some("no job runs"))
             .say_all(
                 (earlier > 0).then(|| format!("{earlier} earlier jobs: `aggregator job list`")),
             );
         let newest = self.jobs.iter().filter(is_over).skip(earlier);
         let shown = newest.chain(self.jobs.iter().filter(|job| !is_over(job)));
-        [service, self.members(), jobs].into_iter().chain(shown.map(JobStatus::section)).collect()
+        [self.with_processes(service), self.members(), jobs]
+            .into_iter()
+            .chain(shown.map(JobStatus::section))
+            .collect()
     }
 
     /// Who is enrolled, and who of them is there.
@@ -150,7 +204,7 @@ impl Overview {
         let enrolled = || self.agencies.iter().filter(|a| a.revoked_at.is_none());
         let section =
             Section::new("Agencies").say(format!("{} agencies enrolled", enrolled().count()));
-        if self.service.is_none() {
+        if !self.is_served() {
             return section;
         }
         let row = |c: &Connected| [c.agency.clone(), utc(c.since), c.software.clone()];
@@ -206,6 +260,7 @@ mod tests {
             kept: Default::default(),
             connected: service.iter().map(|_| connected.clone()).collect(),
             service,
+            processes: Vec::new(),
             agencies: vec![agency("nasa"), agency("nih")],
             shut_out: BTreeSet::new(),
             away: BTreeMap::new(),

@@ -38,6 +38,15 @@ impl KnownBooks {
     pub(super) fn is_away(&self, agency: &str) -> bool {
         self.away.contains(agency)
     }
+
+    /// Takes what the store has, unless this process has heard more.
+    pub(super) fn read_again(&mut self, agency: &str, stored: Option<StoredBook>) {
+        if let Some(StoredBook { entries, mark, .. }) = stored
+            && !self.unwritten.contains(agency)
+        {
+            self.known.insert(agency.to_owned(), BookMark { entries, mark });
+        }
+    }
 }
 
 impl Hub {
@@ -49,6 +58,7 @@ impl Hub {
         &mut self,
         agency: &str,
     ) -> Result<Option<BookMark>, StoreError> {
+        self.read_again(agency).await?;
         if !self.books.is_read {
             for StoredBook { agency, entries, mark } in self.store.books().await? {
                 self.books.known.entry(agency).or_insert(BookMark { entries, mark });

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use tokio::sync::mpsc;
 use tributary_job::JobHash;
-use tributary_store::{JobState, StoreError};
+use tributary_store::{Job, JobState, Store, StoreError};
 use tributary_wire::Text;
 use tributary_wire::session::{Hello, JobEnd, JobOutcome, ToNode};
 
@@ -19,14 +19,44 @@ pub(super) fn end_of(job: [u8; 32]) -> ToNode {
 /// The jobs that have begun here, by hash: read from the store when a node first names one that does not run. After a
 /// restart hundreds may, and rounds would wait if all jobs were read for each of them.
 #[derive(Debug, Default)]
-pub(super) struct BegunJobs(Option<HashMap<[u8; 32], String>>);
+pub(super) struct BegunJobs {
+    known: Option<HashMap<[u8; 32], String>>,
+    /// Jobs that may have begun in another process since.
+    unread: BTreeSet<String>,
+}
 
 impl BegunJobs {
-    /// One more begins.
+    /// One more has begun.
     pub(super) fn add(&mut self, hash: [u8; 32], id: &str) {
-        if let Some(known) = &mut self.0 {
+        if let Some(known) = &mut self.known {
             known.insert(hash, id.to_owned());
         }
+    }
+
+    /// One more may have, whose hash is not known here.
+    pub(super) fn add_unread(&mut self, id: &str) {
+        if self.known.is_some() {
+            self.unread.insert(id.to_owned());
+        }
+    }
+
+    /// Another process may have begun and ended any.
+    pub(super) fn forget(&mut self) {
+        *self = Self::default();
+    }
+
+    async fn find(&mut self, store: &Store, hash: &[u8; 32]) -> Result<Option<&str>, StoreError> {
+        let hashed = |job: Job| Some((JobHash::of(job.manifest?.as_bytes()).0, job.id));
+        let known = match self.known.take() {
+            Some(known) => known,
+            None => store.jobs().await?.into_iter().filter_map(hashed).collect(),
+        };
+        let known = self.known.insert(known);
+        while let Some(id) = self.unread.first().filter(|_| !known.contains_key(hash)) {
+            known.extend(store.job(id).await?.and_then(hashed));
+            self.unread.pop_first();
+        }
+        Ok(known.get(hash).map(String::as_str))
     }
 }
 
@@ -36,18 +66,7 @@ impl Hub {
         &mut self,
         hash: &[u8; 32],
     ) -> Result<Option<JobState>, StoreError> {
-        let known = match self.begun.0.take() {
-            Some(known) => known,
-            None => {
-                let jobs = self.store.jobs().await?.into_iter();
-                let hashed = jobs.filter_map(|job| {
-                    let manifest = job.manifest?;
-                    Some((JobHash::of(manifest.as_bytes()).0, job.id))
-                });
-                hashed.collect()
-            }
-        };
-        let Some(id) = self.begun.0.insert(known).get(hash) else { return Ok(None) };
+        let Some(id) = self.begun.find(&self.store, hash).await? else { return Ok(None) };
         Ok(self.store.job_state(id).await?.map(|(state, _)| state))
     }
 
@@ -103,7 +122,7 @@ mod tests {
     use super::*;
     use tributary_round::{Capacity, Timeouts};
     use tributary_secagg::Identity;
-    use tributary_store::{Commit, Store};
+    use tributary_store::Commit;
     use tributary_wire::PROTOCOL_VERSION;
 
     #[tokio::test]

@@ -72,7 +72,7 @@ impl Hub {
         let ((commands, heard), (shown, view)) =
             (mpsc::unbounded_channel(), watch::channel(View::OPENING));
         let context = Context {
-            writer: self.writer.clone(),
+            writer: self.writer_of(&id),
             timeouts: self.timeouts,
             capacity: self.capacity,
             reports: self.reports.0.clone(),
@@ -132,6 +132,9 @@ impl Hub {
             for session in sessions.filter(|session| !heard.contains(&session.id)) {
                 let _ = session.frames.try_send(ended_jobs::end_of(hash));
             }
+        }
+        if hash.is_some() && !matches!(exit, Ok(Exit::Over(_))) {
+            self.left.insert(job.id.clone());
         }
         // Whoever was busy with it is free.
         let shares = |other: &&mut Begun| job.spec.agencies.iter().any(|name| other.has(name));

@@ -1,4 +1,4 @@
-//! Tells the store who is connected, so that `aggregator status` can say it. Knows no jobs.
+//! Tells the store who is connected, so that `aggregator status` and the other processes know. Knows no jobs.
 
 use std::collections::HashMap;
 
@@ -6,43 +6,37 @@ use tributary_store::Connected;
 
 use super::Hub;
 
-/// What the store was told.
+/// Number of each agency's session that the store has; `None` while it has those of an earlier process.
 #[derive(Debug, Default)]
-pub(super) struct Shown {
-    /// Number of each agency's session, and since when it is open, Unix seconds.
-    sessions: HashMap<String, (u64, i64)>,
-    /// Whether the store has it; what an earlier process wrote is wrong.
-    told: bool,
-}
+pub(super) struct Shown(Option<HashMap<String, u64>>);
 
 impl Hub {
-    /// Writes down who is connected, where that has changed. Nothing depends on it: what cannot be written
-    /// is tried again.
+    /// Writes down what has changed. What cannot be written is tried again.
     pub(super) async fn show_sessions(&mut self) {
-        let shown = &self.shown;
-        let known = |agency: &String, id: u64| {
-            shown.sessions.get(agency).filter(|(known, _)| *known == id).map(|(_, since)| *since)
-        };
-        let same = shown.sessions.len() == self.sessions.len()
-            && self.sessions.iter().all(|(agency, session)| known(agency, session.id).is_some());
-        if same && shown.told {
-            return;
-        }
-        let now = crate::unix_now();
-        let sessions = self.sessions.iter().map(|(agency, session)| {
-            (agency.clone(), (session.id, known(agency, session.id).unwrap_or(now)))
-        });
-        let sessions: HashMap<_, _> = sessions.collect();
-        let connected = self.sessions.iter().map(|(agency, session)| Connected {
+        let shown = self.shown.0.as_ref();
+        let process = self.sharing.as_ref().map_or("", |sharing| &sharing.cluster.name);
+        let is_new = |agency: &String, id| shown.and_then(|shown| shown.get(agency)) != Some(&id);
+        let came = self.sessions.iter().filter(|(agency, session)| is_new(agency, session.id));
+        let came = came.map(|(agency, session)| Connected {
             agency: agency.clone(),
-            since: sessions.get(agency).map_or(now, |(_, since)| *since),
+            since: crate::unix_now(),
             software: session.hello.software_version.to_string(),
         });
-        let connected: Vec<Connected> = connected.collect();
-        let told = self.store.put_connected(&connected).await;
-        if let Err(error) = &told {
-            tracing::debug!(%error, "who is connected is not written down yet");
+        let came: Vec<Connected> = came.collect();
+        let left = shown.map(|shown| {
+            let left = shown.keys().filter(|agency| !self.sessions.contains_key(*agency));
+            left.cloned().collect::<Vec<_>>()
+        });
+        if came.is_empty() && left.as_ref().is_some_and(Vec::is_empty) {
+            return;
         }
-        self.shown = Shown { sessions, told: told.is_ok() };
+        match self.store.change_connected(process, &came, left.as_deref()).await {
+            Ok(()) => {
+                let all =
+                    self.sessions.iter().map(|(agency, session)| (agency.clone(), session.id));
+                self.shown.0 = Some(all.collect());
+            }
+            Err(error) => tracing::debug!(%error, "who is connected is not written down yet"),
+        }
     }
 }

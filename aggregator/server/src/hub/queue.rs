@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 
 use tributary_job::{JobSpec, Manifest};
-use tributary_store::{Commit, FailureCause, JobState, Queued};
+use tributary_store::{Commit, FailureCause, JobState, Queued, StoreError};
 
 use super::Hub;
 use super::waiting::Waiting;
@@ -13,15 +13,18 @@ use crate::runner::messages::Opening;
 
 impl Hub {
     pub(super) async fn check_queue(&mut self) -> anyhow::Result<()> {
+        let here = self.share().await?;
+        let is_here = |id: &str| here.as_ref().is_none_or(|here| here.contains(id));
         let mut queue = self.store.queue().await?;
         let open: HashSet<&str> = queue.iter().map(|job| job.id.as_str()).collect();
-        self.waiting.retain(|id, _| open.contains(id.as_str()));
+        self.waiting.retain(|id, _| open.contains(id.as_str()) && is_here(id));
+        self.left.retain(|id| open.contains(id.as_str()));
         self.jobs.iter_mut().for_each(|job| job.tick(open.contains(job.id.as_str())));
         if self.draining {
             return Ok(());
         }
         let runs: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
-        queue.retain(|job| !runs.contains(job.id.as_str()));
+        queue.retain(|job| !runs.contains(job.id.as_str()) && is_here(&job.id));
         // One that has begun goes first, whoever was put before it.
         for job in queue.iter().filter(|job| job.state == JobState::Training) {
             self.take_up(&job.id).await?;
@@ -43,6 +46,10 @@ impl Hub {
         let Some(job) = job else { return Ok(()) };
         match serde_json::from_str::<Manifest>(job.manifest.as_deref().unwrap_or_default()) {
             Ok(manifest) => {
+                // Their nodes come again, and say how far they are.
+                if self.left.remove(id) {
+                    manifest.spec.agencies.iter().for_each(|agency| drop(self.close(agency)));
+                }
                 self.start(job.id.clone(), manifest.spec, None, Opening::Restore(Box::new(job)));
             }
             Err(error) => self.fail(id, format!("its manifest cannot be read: {error}")).await?,
@@ -90,8 +97,9 @@ impl Hub {
         let news: Vec<_> = news.map(|(id, job)| (id.clone(), job.reason.clone())).collect();
         for (id, reason) in news {
             let state = Some((JobState::Waiting, reason.clone()));
-            match self.writer.commit(&id, &Commit { state, ..Commit::default() }).await {
+            match self.writer_of(&id).commit(&id, Commit { state, ..Commit::default() }).await {
                 Ok(()) => self.waiting.entry(id).and_modify(|job| job.said = reason),
+                Err(error @ StoreError::NotOwner(_)) => return Err(error.into()),
                 // Other jobs have nothing to do with it.
                 Err(error) if error.failure_cause() == FailureCause::Operation => {
                     self.fail(&id, error.to_string()).await?;
@@ -105,6 +113,6 @@ impl Hub {
 
     async fn fail(&mut self, id: &str, reason: String) -> anyhow::Result<()> {
         self.waiting.remove(id);
-        Ok(self.writer.fail(id, reason).await?)
+        Ok(self.writer_of(id).fail(id, reason).await?)
     }
 }

@@ -59,6 +59,16 @@ pub(super) struct KnownStudy {
 }
 
 impl KnownStudies {
+    /// Takes an answer that the store has, unless this process has heard a newer one.
+    pub(super) fn read_again(&mut self, study: &[u8; 32], answer: StoredAnswer) {
+        let place = self.places.get(study).copied();
+        let place =
+            place.filter(|place| !self.unwritten.contains(&(*place, answer.agency.clone())));
+        if let Some(known) = place.and_then(|place| self.all.get_mut(place)) {
+            known.said.insert(answer.agency.clone(), answer);
+        }
+    }
+
     /// The offers of the project and of the study that a job names.
     pub(super) fn offers_for(&self, spec: &JobSpec) -> Vec<ToNode> {
         let charter = spec.project.as_deref().and_then(|project| {

@@ -6,7 +6,7 @@ use tributary_round::bridge::frame_bytes;
 use tributary_round::record::KIND_ABORT;
 use tributary_round::{DurableUpdate, Effect};
 use tributary_secagg::NodeIndex;
-use tributary_store::{CertifiedState, Commit, FailureCause, JobState};
+use tributary_store::{CertifiedState, Commit, FailureCause, JobState, StoreError};
 use tributary_wire::session::ToNode;
 
 use super::Runner;
@@ -67,7 +67,7 @@ impl Runner {
             self.progress_at = Instant::now();
         }
         let sources = std::mem::take(&mut self.sources.new);
-        if !self.commit(&Commit { sources, ..commit_of(update)? }).await? {
+        if !self.commit(Commit { sources, ..commit_of(update)? }).await? {
             return Ok(());
         }
         if let Some((complete, reason)) = finished {
@@ -94,12 +94,13 @@ impl Runner {
     ///
     /// # Errors
     /// If nothing may go on.
-    pub(super) async fn commit(&mut self, commit: &Commit<StoredBlob>) -> anyhow::Result<bool> {
+    pub(super) async fn commit(&mut self, commit: Commit<StoredBlob>) -> anyhow::Result<bool> {
         self.clock.rest();
         let stored = self.context.writer.commit(&self.id, commit).await;
         self.clock.stored();
         let reason = match stored {
             Ok(()) => return Ok(true),
+            Err(error @ StoreError::NotOwner(_)) => return Err(error.into()),
             Err(error) if error.failure_cause() != FailureCause::Operation => {
                 return Err(error.into());
             }
@@ -133,7 +134,7 @@ impl Runner {
         let text = serde_json::to_string(&self.coordinator.progress())?;
         if self.progress_said != text {
             self.progress_said.clone_from(&text);
-            self.commit(&Commit { progress: Some(text), ..Commit::default() }).await?;
+            self.commit(Commit { progress: Some(text), ..Commit::default() }).await?;
         }
         Ok(())
     }

@@ -70,6 +70,10 @@ pub(crate) enum Command {
     GoOn,
     /// No further attempt begins in this process.
     Drain,
+    /// It is to go on in another process: as soon as that loses nothing, unless the other has it already.
+    Leave {
+        at_once: bool,
+    },
     #[cfg(test)]
     Later(std::time::Duration),
 }

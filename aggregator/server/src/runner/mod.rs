@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 use tributary_round::bridge::Bridge;
 use tributary_round::{Coordinator, Event};
 use tributary_secagg::NodeIndex;
-use tributary_store::JobState;
+use tributary_store::{JobState, StoreError};
 use tributary_wire::session::FromNode;
 
 use crate::blocking;
@@ -45,6 +45,8 @@ struct Runner {
     progress_said: String,
     progress_at: Instant,
     is_over: bool,
+    /// Whether it ends here when no attempt runs.
+    is_leaving: bool,
 }
 
 /// Runs a job until it is over, or the hub lets go of its commands.
@@ -66,7 +68,14 @@ pub(crate) async fn run(
     while !job.is_over {
         job.show(&view, handled, is_about_turn);
         job.clock.rest();
-        let Some(command) = commands.recv().await else { return Ok(Exit::Stopped) };
+        let command = match job.is_leaving && job.coordinator.rests() {
+            true => return Ok(Exit::Stopped),
+            false => commands.recv().await,
+        };
+        let Some(command) = command.filter(|c| !matches!(c, Command::Leave { at_once: true }))
+        else {
+            return Ok(Exit::Stopped);
+        };
         job.clock.wake();
         (handled, is_about_turn) = (handled + 1, command.is_about_turn());
         job.obey(command).await?;
@@ -92,6 +101,7 @@ impl Runner {
             progress_said: String::new(),
             progress_at: now,
             is_over: false,
+            is_leaving: false,
         }
     }
 
@@ -141,6 +151,13 @@ impl Runner {
                 self.coordinator.drain();
                 Ok(())
             }
+            // Elsewhere it would have to be asked again.
+            Command::Leave { .. } if self.is_question() && !self.coordinator.is_offered() => Ok(()),
+            Command::Leave { .. } => {
+                self.coordinator.drain();
+                self.is_leaving = true;
+                Ok(())
+            }
             #[cfg(test)]
             Command::Later(time) => {
                 self.clock.skip(time);
@@ -180,6 +197,7 @@ impl Runner {
     async fn check_cancelled(&mut self) -> anyhow::Result<()> {
         match self.context.writer.store.job_state(&self.id).await {
             Ok(Some((JobState::Failed, reason))) => self.handle(Event::Cancelled(reason)).await,
+            Ok(Some((JobState::Done, _))) => Err(StoreError::NotOwner(self.id.clone()).into()),
             // The next tick looks again.
             Err(error) if !error.failure_cause().is_temporary() => Err(error.into()),
             _ => Ok(()),

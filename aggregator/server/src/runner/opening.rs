@@ -120,7 +120,7 @@ impl Runner {
         let job = self.coordinator.job();
         let (hash, manifest) = (job.hash().to_string(), Some(job.text().to_owned()));
         let state = Some((JobState::Training, String::new()));
-        if !self.commit(&Commit { state, manifest, ..first }).await? {
+        if !self.commit(Commit { state, manifest, ..first }).await? {
             return Ok(());
         }
         tracing::info!(job = %self.id, "job begins");

@@ -30,6 +30,8 @@ pub(crate) struct Writer {
     pub(crate) scratch_folder: Arc<ScratchFolder>,
     /// True once the service is to stop.
     pub(crate) stop: watch::Receiver<bool>,
+    /// The term in which this process has the job, where there are several.
+    term: Option<i64>,
     /// How many wait for the store.
     stalled: Arc<AtomicUsize>,
     /// SQLite has one writer, and lets the others sleep and try again: here they stand in line.
@@ -49,7 +51,12 @@ impl Writer {
     pub(crate) fn new(store: Store, identity: Arc<Identity>, metrics: Arc<Metrics>) -> Self {
         let (scratch_folder, stop) = (scratch::folder(&store), watch::channel(false).1);
         let (stalled, line) = (Arc::default(), Arc::default());
-        Self { store, identity, metrics, scratch_folder, stop, stalled, line }
+        Self { store, identity, metrics, scratch_folder, stop, term: None, stalled, line }
+    }
+
+    /// For the steps of a job in this term.
+    pub(crate) fn in_term(self, term: Option<i64>) -> Self {
+        Self { term, ..self }
     }
 
     /// Makes a step of a job durable, as soon as the store takes it.
@@ -59,9 +66,10 @@ impl Writer {
     pub(crate) async fn commit(
         &self,
         job: &str,
-        commit: &Commit<StoredBlob>,
+        commit: Commit<StoredBlob>,
     ) -> Result<(), StoreError> {
-        self.insist(|| self.store.commit_piecewise(job, commit)).await
+        let commit = Commit { term: self.term, ..commit };
+        self.insist(|| self.store.commit_piecewise(job, &commit)).await
     }
 
     /// Appends to the aggregator's own record, in the same way.
@@ -74,7 +82,7 @@ impl Writer {
     pub(crate) async fn fail(&self, id: &str, reason: String) -> Result<(), StoreError> {
         tracing::error!(job = %id, %reason, "job failed");
         let state = Some((JobState::Failed, reason.clone()));
-        self.commit(id, &Commit { state, ..Commit::default() }).await?;
+        self.commit(id, Commit { state, ..Commit::default() }).await?;
         self.note(Act::JobEnded { job: id.to_owned(), complete: false, reason }).await
     }
 
@@ -89,7 +97,7 @@ impl Writer {
     {
         let (mut said, mut stalled) = (None::<Instant>, None);
         loop {
-            let turn = self.line.lock().await;
+            let turn = if self.store.is_shared() { None } else { Some(self.line.lock().await) };
             let error = match write().await {
                 Err(error) if error.failure_cause().is_temporary() => error,
                 done => return done,

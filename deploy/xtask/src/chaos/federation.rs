@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use tributary_harness::{Who, call, edit, least_survivors, table};
+use tributary_harness::{Postgres, Who, call, edit, least_survivors, table};
 
 use super::draw::Victim;
 use super::job::{AGENCIES, DATASET};
@@ -25,17 +25,25 @@ pub struct Federation {
     logs: PathBuf,
     /// Who is to be started again, and when.
     due: Vec<(Instant, Who)>,
+    /// Processes of the aggregator are killed in turn.
+    turn: usize,
 }
 
 impl Federation {
     /// Sets everything up below `work` and starts it.
-    pub fn start(programs: &Path, work: &Path, logs: &Path) -> Result<Self> {
+    pub fn start(programs: &Path, work: &Path, logs: &Path, aggregators: usize) -> Result<Self> {
         let short = [
             ("step_seconds = 30", "step_seconds = 2"),
             ("train_seconds = 900", "train_seconds = 20"),
         ];
-        let mut processes =
-            tributary_harness::Federation::begin(programs, work, logs, "reference", &short)?;
+        let mut processes = if aggregators == 1 {
+            tributary_harness::Federation::begin(programs, work, logs, "reference", &short)?
+        } else {
+            let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
+            let timeouts = format!("[timeouts]\n{}\n{}\n", short[0].1, short[1].1);
+            let how = (aggregators, timeouts.as_str());
+            tributary_harness::Federation::cluster(programs, (work, logs), postgres, how)?
+        };
         for (seed, agency) in (0..).zip(AGENCIES) {
             let file = work.join(format!("{agency}.csv"));
             fs::write(&file, table::table(seed, RECORDS))
@@ -50,17 +58,29 @@ impl Federation {
         }
         processes.serve_nodes()?;
         let (work, logs) = (work.to_owned(), logs.to_owned());
-        Ok(Self { processes, simulate: programs.join("simulate"), work, logs, due: Vec::new() })
+        Ok(Self {
+            processes,
+            simulate: programs.join("simulate"),
+            work,
+            logs,
+            due: Vec::new(),
+            turn: 0,
+        })
     }
 
     /// Kills; whoever is hit is started again after the pause. Returns how many died.
     pub fn kill(&mut self, victim: Victim, pause: Duration) -> Result<u32> {
         let back = Instant::now() + pause;
         let nodes = (0..self.processes.nodes.len()).map(Who::Node);
+        let members = self.processes.cluster.as_ref().map(|cluster| cluster.members.len());
+        let centre = members.map_or(vec![Who::Aggregator], |n| (0..n).map(Who::Member).collect());
         let hit: Vec<Who> = match victim {
-            Victim::Aggregator => vec![Who::Aggregator],
+            Victim::Aggregator => {
+                self.turn += 1;
+                vec![centre[self.turn % centre.len()]]
+            }
             Victim::Node(i) => vec![Who::Node(i)],
-            Victim::All => std::iter::once(Who::Aggregator).chain(nodes).collect(),
+            Victim::All => centre.into_iter().chain(nodes).collect(),
         };
         let mut killed = 0;
         for who in hit {

@@ -12,6 +12,7 @@ mod job;
 mod model;
 mod run;
 mod summary;
+mod takeover;
 
 use std::fs;
 use std::path::PathBuf;
@@ -33,6 +34,10 @@ pub struct ChaosArgs {
     /// Processes to kill.
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub kills: u32,
+    /// Processes of the aggregator. Several share a PostgreSQL, and the one that has the job is also frozen, or stays dead
+    /// until another has taken it.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
+    pub aggregators: u8,
     /// What is killed when follows from this number, as far as the machine keeps time.
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub seed: u64,
@@ -67,7 +72,8 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
 
     ui::heading("Chaos");
     let work = out.join("federation");
-    let mut federation = Federation::start(&programs, &work, &out.join("logs"))?;
+    let mut federation =
+        Federation::start(&programs, &work, &out.join("logs"), args.aggregators.into())?;
     let mut summary = Summary::new(args.seed);
     println!(
         "  a first job runs undisturbed: the models of the others are checked against its model"

@@ -13,6 +13,7 @@ use super::federation::Federation;
 use super::job::{self, DATASET};
 use super::model;
 use super::summary::Summary;
+use super::takeover;
 use crate::support::interrupt;
 
 /// Without a finished round for this long after the last kill, something is stuck.
@@ -78,6 +79,14 @@ pub fn disturbed(
         }
         if summary.kills < args.kills && Instant::now() >= next {
             let victim = draw.victim(federation.processes.nodes.len());
+            // One in five of the aggregator's, since each takes a quarter of a minute.
+            if args.aggregators > 1 && victim == Victim::Aggregator && draw.below(5) == 0 {
+                federation.revive(true)?;
+                let freeze = summary.takeover_seconds.len().is_multiple_of(2);
+                let seconds = takeover::force(&mut federation.processes, &id, freeze)?;
+                summary.takeover_seconds.extend(seconds);
+                continue;
+            }
             let killed = federation.kill(victim, draw.millis(DEAD))?;
             summary.kills += killed;
             match victim {

@@ -17,6 +17,8 @@ pub struct Summary {
     pub kills_of_the_aggregator: u32,
     /// Moments at which every process died at once.
     pub kills_of_all_at_once: u32,
+    /// Besides: how long the job stood still each time that its process was frozen, or killed for good, in turn.
+    pub takeover_seconds: Vec<f64>,
     /// Disturbed jobs.
     pub runs: u32,
     /// Certified rounds in them.
@@ -54,9 +56,12 @@ impl Summary {
 
     /// The main figures.
     pub fn in_a_line(&self) -> String {
+        let (count, longest) =
+            (self.takeover_seconds.len(), self.takeover_seconds.iter().copied().reduce(f64::max));
+        let takeovers = longest.map(|most| format!("; {count} takeovers, the longest {most:.1} s"));
         format!(
             "{} kills ({} of the aggregator, {} times all at once) in {} jobs, {} rounds and {} paid \
-             attempts: {} wrong sums, {} lost rounds, {} overcharged, {} undercharged",
+             attempts: {} wrong sums, {} lost rounds, {} overcharged, {} undercharged{}",
             self.kills,
             self.kills_of_the_aggregator,
             self.kills_of_all_at_once,
@@ -66,7 +71,8 @@ impl Summary {
             self.wrong_sums,
             self.lost_rounds,
             self.overcharged,
-            self.undercharged
+            self.undercharged,
+            takeovers.unwrap_or_default()
         )
     }
 

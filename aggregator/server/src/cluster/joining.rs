@@ -1,0 +1,114 @@
+//! A process joins those on its database, if it fits them: in its settings and in its keys.
+
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use tokio::time::{Instant, sleep};
+use tributary_daemon::release_key::ReleaseKey;
+use tributary_model::provenance::sha256;
+use tributary_store::{Process, Store};
+
+use super::{Cluster, LEASE, RENEWAL};
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::trust::Trust;
+use crate::{release, unix_now};
+
+/// Takes a lease. Returns also what describes this process at any later moment: its keys may change while it runs.
+///
+/// # Errors
+/// If it and another process are not both of a cluster, or it lacks the others' key for releases.
+pub(super) async fn join(
+    dir: &DataDir,
+    config: &Config,
+    store: &Store,
+    trust: Arc<Trust>,
+) -> anyhow::Result<(Arc<Cluster>, impl Fn() -> Process + Clone + use<>)> {
+    let (is_alone, since) = (config.cluster.is_none(), unix_now());
+    let name = config.cluster.as_ref().map_or_else(|| place(dir), |own| own.address.clone());
+    let others = others(store, &name, is_alone).await?;
+    if !is_alone {
+        share_release_key(dir, &others)?;
+    }
+    let (run, dir) = (store.clock().await?, dir.clone());
+    let describe = move || Process {
+        name: name.clone(),
+        run,
+        is_alone,
+        since,
+        software: env!("CARGO_PKG_VERSION").to_owned(),
+        authority: sha256(trust.authorities().trusted_pem().as_bytes()),
+        release_key: release::key::fingerprint(&dir).ok().flatten().unwrap_or_default(),
+    };
+    let own = describe();
+    store.join(&own, LEASE).await?;
+    let others = others.into_iter().map(|other| other.name).collect();
+    Ok((Cluster::new(own.name, others), describe))
+}
+
+/// In what processes differ that have to be alike, and what to do.
+pub(crate) fn warnings(processes: &[Process]) -> Vec<String> {
+    let Some(oldest) = processes.iter().min_by_key(|process| process.since) else {
+        return Vec::new();
+    };
+    let mut warnings = Vec::new();
+    for Process { name, authority, release_key, .. } in processes {
+        let first = &oldest.name;
+        if *authority != oldest.authority {
+            warnings.push(format!(
+                "{name} and {first} trust other authorities: copy the files ca*.pem from where they were changed last"
+            ));
+        }
+        if *release_key != oldest.release_key {
+            warnings.push(format!(
+                "{name} and {first} differ in release-key.pem: copy the published one to both"
+            ));
+        }
+    }
+    warnings
+}
+
+/// The other processes, once none is left that cannot work beside this one: it may just have been killed.
+async fn others(store: &Store, name: &str, is_alone: bool) -> anyhow::Result<Vec<Process>> {
+    let until = Instant::now() + LEASE + RENEWAL;
+    loop {
+        let mut others = store.processes().await?;
+        others.retain(|other| other.name != name);
+        let Some(other) = others.iter().find(|other| is_alone || other.is_alone) else {
+            return Ok(others);
+        };
+        if Instant::now() >= until {
+            bail!(
+                "{} is served by the process {}. Stop that one, or give both a section [cluster]",
+                store.name(),
+                other.name
+            );
+        }
+        tracing::info!(process = %other.name, "waiting for the lease of another process to end");
+        sleep(RENEWAL).await;
+    }
+}
+
+/// A process would make a key of its own with its first release. So the first makes it now, and others must have that.
+fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
+    let (own, path) = (release::key::fingerprint(dir)?, dir.release_key());
+    let mut theirs = others.iter().filter(|other| !other.release_key.is_empty());
+    if let Some(other) = theirs.clone().next()
+        && !theirs.any(|other| Some(&other.release_key) == own.as_ref())
+    {
+        let what = if own.is_some() { "is not the key" } else { "is missing. It is the key" };
+        bail!(
+            "{} {what} with which {} signs releases: copy it from there",
+            path.display(),
+            other.name
+        );
+    }
+    ReleaseKey::load_or_create(&path).map(drop).context("the key for releases")
+}
+
+/// Machine and folder: no two processes have both in common, and after a restart they are the same.
+fn place(dir: &DataDir) -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let folder = dir.path().canonicalize().unwrap_or_else(|_| dir.path().to_owned());
+    format!("{}:{}", host.trim(), folder.display())
+}

@@ -1,0 +1,100 @@
+//! What the service does as one of the processes on a server: it keeps its lease, takes sessions from the others, and
+//! listens for agencies only while it may have jobs.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use anyhow::Context;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tributary_secagg::Identity;
+use tributary_store::{Process, Store};
+use tributary_transport::{Federation, Relay};
+
+use super::{Cluster, RENEWAL, joining};
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::trust::Trust;
+
+/// A process that has joined.
+pub(crate) struct Member {
+    pub(crate) cluster: Arc<Cluster>,
+    /// With `[cluster]`.
+    pub(crate) relay: Option<Relay>,
+    listener: Option<TcpListener>,
+    own: Process,
+    /// Connections of its own, so that no job's step is in the way of the lease.
+    store: Store,
+    lease: JoinHandle<anyhow::Result<()>>,
+}
+
+impl Member {
+    /// # Errors
+    /// If its address is not this machine's, or it does not fit the others.
+    pub(crate) async fn join(
+        dir: &DataDir,
+        config: &Config,
+        identity: &Identity,
+        trust: Arc<Trust>,
+    ) -> anyhow::Result<Self> {
+        let (mut relay, mut listener) = (None, None);
+        if let Some(settings) = &config.cluster {
+            let at = settings.listen.map_or(settings.address.clone(), |at| at.to_string());
+            listener = Some(TcpListener::bind(&at).await.with_context(|| {
+                format!("listening on {at} for other processes; is [cluster] that of this machine?")
+            })?);
+            relay = Some(Relay::new(&identity.to_pkcs8())?);
+        }
+        let store = dir.store().await?;
+        let (cluster, describe) = joining::join(dir, config, &store, trust).await?;
+        let (own, kept, at) = (describe(), cluster.clone(), store.clone());
+        let lease = tokio::spawn(async move { kept.keep_lease(&at, describe).await });
+        Ok(Self { cluster, relay, listener, own, store, lease })
+    }
+
+    /// Takes sessions from the others and has `serve` listen for agencies, until something goes wrong. `serve` ends when
+    /// [`Cluster::cut_off`] returns, and is called again when the lease is back.
+    pub(crate) async fn serve(
+        &mut self,
+        first: TcpListener,
+        federation: impl Federation,
+        serve: impl AsyncFn(TcpListener) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        if let Some((relay, listener)) = self.relay.clone().zip(self.listener.take()) {
+            tokio::spawn(relay.serve(listener, federation));
+        }
+        let (address, mut listener) = (first.local_addr()?, first);
+        loop {
+            let once = async {
+                serve(listener).await?;
+                tracing::error!("this process takes no connections until its lease is renewed");
+                self.cluster.back().await;
+                anyhow::Ok(listen_again(address).await)
+            };
+            listener = tokio::select! {
+                next = once => next?,
+                ended = &mut self.lease => return ended?,
+            };
+        }
+    }
+
+    /// Lets the others take its jobs at once.
+    pub(crate) async fn leave(self) {
+        self.lease.abort();
+        // Else they wait for the lease to end.
+        let _ = tokio::time::timeout(RENEWAL, self.store.leave(&self.own)).await;
+    }
+}
+
+async fn listen_again(address: SocketAddr) -> TcpListener {
+    loop {
+        match TcpListener::bind(address).await {
+            Ok(listener) => {
+                tracing::info!(listen = %address, "this process takes connections again");
+                return listener;
+            }
+            Err(error) => tracing::warn!(%error, "listening on {address} again"),
+        }
+        tokio::time::sleep(RENEWAL).await;
+    }
+}

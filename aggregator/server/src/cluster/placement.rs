@@ -1,0 +1,139 @@
+//! Which process is to have which job, and which agency.
+//!
+//! Jobs that are linked by common agencies form a group, and a group belongs to one process, with the sessions of all its
+//! agencies: so turns, and all that is known of a node, stay in one place. Every process works this out by itself from
+//! the same rows. Must not know: the store, sessions and clocks.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+/// A job that is not over.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OpenJob<'a> {
+    pub(crate) agencies: &'a [String],
+    pub(crate) is_question: bool,
+    pub(crate) has_begun: bool,
+    /// The process that has it, if its lease holds.
+    pub(crate) owner: Option<&'a str>,
+}
+
+/// Where everything belongs.
+#[derive(Debug, Default)]
+pub(crate) struct Placement<'a> {
+    /// Places of jobs, with the process that is to have them.
+    pub(crate) groups: Vec<(&'a str, Vec<usize>)>,
+    /// The process that is to have an agency's session; any, if it is not in here.
+    pub(crate) homes: HashMap<&'a str, &'a str>,
+}
+
+/// `jobs` are the oldest first; `sessions` says which process has an agency's now.
+pub(crate) fn place<'a>(
+    processes: &[&'a str],
+    jobs: &[OpenJob<'a>],
+    sessions: &HashMap<&'a str, &'a str>,
+) -> Placement<'a> {
+    let mut load: HashMap<&str, usize> = HashMap::new();
+    for owner in jobs.iter().filter(|job| !job.is_question).filter_map(|job| job.owner) {
+        *load.entry(owner).or_default() += 1;
+    }
+    let mut placement = Placement { groups: Vec::new(), homes: sessions.clone() };
+    for group in groups(jobs) {
+        let members = || group.iter().map(|place| &jobs[*place]);
+        let agencies = || members().flat_map(|job| job.agencies);
+        let begun = members().filter(|job| job.has_begun);
+        // What runs stays where it is.
+        let keeper = begun.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
+            let training = members().filter(|job| !job.is_question).count();
+            // A question is over sooner than its agencies have moved.
+            let cost = |process: &&'a str| {
+                let there = agencies().filter(|name| sessions.get(name.as_str()) == Some(process));
+                let busy = load.get(process).filter(|_| training > 0);
+                (busy.copied().unwrap_or(0), Reverse(there.count()), *process)
+            };
+            let chosen = processes.iter().copied().min_by_key(cost)?;
+            *load.entry(chosen).or_default() += training;
+            Some(chosen)
+        });
+        let Some(keeper) = keeper else { continue };
+        placement.homes.extend(agencies().map(|agency| (agency.as_str(), keeper)));
+        // Until a job is handed over, its attempt has its agencies.
+        for job in begun {
+            let Some(owner) = job.owner.filter(|owner| *owner != keeper) else { continue };
+            placement.homes.extend(job.agencies.iter().map(|agency| (agency.as_str(), owner)));
+        }
+        placement.groups.push((keeper, group));
+    }
+    placement
+}
+
+/// Places of jobs that are linked by common agencies, by union and find; the group of the oldest job first.
+fn groups(jobs: &[OpenJob]) -> Vec<Vec<usize>> {
+    fn oldest(parents: &mut [usize], mut job: usize) -> usize {
+        while parents[job] != job {
+            parents[job] = parents[parents[job]];
+            job = parents[job];
+        }
+        job
+    }
+    let mut parents: Vec<usize> = (0..jobs.len()).collect();
+    let mut first_with: HashMap<&str, usize> = HashMap::new();
+    for (place, job) in jobs.iter().enumerate() {
+        for agency in job.agencies {
+            let first = *first_with.entry(agency).or_insert(place);
+            let (one, other) = (oldest(&mut parents, first), oldest(&mut parents, place));
+            parents[one.max(other)] = one.min(other);
+        }
+    }
+    let mut groups: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    for place in 0..jobs.len() {
+        groups.entry(oldest(&mut parents, place)).or_default().push(place);
+    }
+    groups.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of jobs as `agencies state owner`, where agencies are letters and the state is `waits`, `asks` or `runs`: the keeper
+    /// of each, and the homes of the agencies `a` to `f`. All have sessions at `B` but the last.
+    fn placed(jobs: &[&'static str]) -> (String, String) {
+        let words: Vec<Vec<&str>> = jobs.iter().map(|job| job.split(' ').collect()).collect();
+        let rosters = words.iter().map(|job| job[0].chars().map(String::from).collect::<Vec<_>>());
+        let rosters: Vec<_> = rosters.collect();
+        let jobs = words.iter().zip(&rosters).map(|(job, agencies)| OpenJob {
+            agencies,
+            is_question: job[1] == "asks",
+            has_begun: job[1] == "runs",
+            owner: job.get(2).copied(),
+        });
+        let jobs: Vec<_> = jobs.collect();
+        let all = ["a", "b", "c", "d", "e", "f"];
+        let sessions = all[..5].iter().map(|agency| (*agency, "B")).collect();
+        let Placement { groups, homes } = place(&["A", "B"], &jobs, &sessions);
+        let keeper = |job| groups.iter().find(|(_, jobs)| jobs.contains(&job)).unwrap().0;
+        let home = |agency| homes.get(agency).copied().unwrap_or("-");
+        ((0..jobs.len()).map(keeper).collect(), all.map(home).concat())
+    }
+
+    #[test]
+    fn jobs_are_spread_and_those_with_a_common_agency_stay_together() {
+        for (jobs, keepers, homes) in [
+            (&[][..], "", "BBBBB-"),
+            (&["ab waits", "cd waits", "ef waits"], "BAB", "BBAABB"),
+            (&["ab runs A", "de waits", "cd waits", "bc waits"], "AAAA", "AAAAA-"),
+            // A question goes where its agencies are, however busy that process is.
+            (&["ab runs B", "cd asks"], "BB", "BBBBB-"),
+            (&["ab runs B", "cd waits"], "BA", "BBAAB-"),
+            // Its owner is gone.
+            (&["ab runs B", "cd runs"], "BA", "BBAAB-"),
+            // A new job links two groups: the agencies of the younger one follow once it is handed over.
+            (&["ab runs A", "cd runs B", "bce waits"], "AAA", "AABBA-"),
+            (&["ab runs A", "cd runs", "bce waits A"], "AAA", "AAAAA-"),
+            // Taken in a race, and not begun: it takes no agency away from one that runs.
+            (&["bc waits B", "ab runs A"], "AA", "AAABB-"),
+        ] {
+            assert_eq!(placed(jobs), (keepers.to_owned(), homes.to_owned()), "{jobs:?}");
+        }
+    }
+}

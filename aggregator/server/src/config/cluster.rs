@@ -1,0 +1,59 @@
+//! `[cluster]` of `aggregator.toml`.
+
+use std::net::SocketAddr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One of several processes on one database.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterConfig {
+    /// Where the other processes reach this one, as `host:port`; it is its name, too. Agencies need not reach it.
+    pub address: String,
+    /// Where it listens for them, if that is not `address` itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listen: Option<SocketAddr>,
+}
+
+impl ClusterConfig {
+    /// What is wrong, in words.
+    pub(super) fn check(&self, has_server: bool) -> Result<(), String> {
+        if !has_server {
+            return Err(
+                "[cluster]: several processes need PostgreSQL: set `database` under [store]".into(),
+            );
+        }
+        let (host, port) = self.address.rsplit_once(':').unwrap_or_default();
+        let is_any = self.address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
+        let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
+        if is_any
+            || host.is_empty()
+            || !host.chars().all(is_host)
+            || port.parse().unwrap_or(0_u16) == 0
+        {
+            return Err(format!(
+                "[cluster] address: {:?} is no address under which others reach this process, such as \"10.1.0.11:7444\"",
+                self.address
+            ));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_one_that_others_can_use() {
+        let at = |address: &str| ClusterConfig { address: address.to_owned(), listen: None };
+        for good in ["10.1.0.11:7444", "[fd00::1]:7444", "aggregator-0.internal:1"] {
+            assert_eq!(at(good).check(true), Ok(()));
+            assert!(at(good).check(false).unwrap_err().contains("PostgreSQL"));
+        }
+        for bad in ["0.0.0.0:7444", "[::]:1", "host", ":1", "host:0", "https://host:1", ""] {
+            assert!(at(bad).check(true).unwrap_err().contains("such as"), "{bad}");
+        }
+    }
+}

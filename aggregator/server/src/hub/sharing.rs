@@ -1,0 +1,179 @@
+//! The hub beside those of other processes: it takes the jobs that are to be here, hands over those that are not, and sends
+//! away the agencies of those.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tributary_job::{JobSpec, Manifest};
+use tributary_store::{Ownership, StoreError};
+
+use super::Hub;
+use crate::cluster::Cluster;
+use crate::cluster::placement::{OpenJob, Placement, place};
+use crate::runner::messages::Command;
+use crate::runner::storing::Writer;
+
+/// Between two looks that are further apart, a whole job may have come and gone.
+const GAP: Duration = Duration::from_secs(2);
+
+/// What the hub knows of the jobs of all processes.
+#[derive(Debug)]
+pub(super) struct Sharing {
+    pub(super) cluster: Arc<Cluster>,
+    /// The terms in which this process has taken its jobs.
+    terms: HashMap<String, i64>,
+    /// Of each job that is not over: its agencies, and whether it is a question.
+    rosters: HashMap<String, (Vec<String>, bool)>,
+    /// Those of them that were seen to have begun.
+    begun: HashSet<String>,
+    /// When they were looked at last.
+    looked: Instant,
+}
+
+impl Hub {
+    /// Shares the jobs with the other processes of a database.
+    pub fn with_cluster(self, cluster: Option<Arc<Cluster>>) -> Self {
+        let new = |cluster| Sharing {
+            cluster,
+            terms: HashMap::new(),
+            rosters: HashMap::new(),
+            begun: HashSet::new(),
+            looked: Instant::now(),
+        };
+        Self { sharing: cluster.map(new), ..self }
+    }
+
+    /// Writes for a job for as long as no other process has taken it.
+    pub(super) fn writer_of(&self, job: &str) -> Writer {
+        // No job has a term below 0.
+        let term = self.sharing.as_ref().map(|own| own.terms.get(job).copied().unwrap_or(-1));
+        self.writer.clone().in_term(term)
+    }
+
+    /// The jobs that may begin or be taken up here: this process has them, and all that they are linked with. `None` where
+    /// a file has one process.
+    pub(super) async fn share(&mut self) -> Result<Option<HashSet<String>>, StoreError> {
+        let Some(mut sharing) = self.sharing.take() else { return Ok(None) };
+        let here = self.share_by(&mut sharing).await;
+        self.sharing = Some(sharing);
+        here.map(Some)
+    }
+
+    async fn share_by(&mut self, sharing: &mut Sharing) -> Result<HashSet<String>, StoreError> {
+        // Owners first: whoever has taken a job had its lease before.
+        let owned = self.store.owners().await?;
+        let (processes, connected) =
+            (self.store.processes().await?, self.store.connected_to().await?);
+        self.keep_up(sharing, &owned).await?;
+        let Sharing { cluster, terms, rosters, .. } = sharing;
+        let names: Vec<&str> = processes.iter().map(|process| process.name.as_str()).collect();
+        let open = owned.iter().map(|job| {
+            let (agencies, is_question) =
+                rosters.get(&job.job).map_or((&[][..], false), |r| (&r.0, r.1));
+            let owner = job.owner.as_deref().filter(|owner| names.contains(owner));
+            OpenJob { agencies, is_question, has_begun: job.has_begun, owner }
+        });
+        let open: Vec<OpenJob> = open.collect();
+        let sessions =
+            connected.iter().map(|(at, process)| (at.agency.as_str(), process.as_str())).collect();
+        let Placement { groups, homes } = place(&names, &open, &sessions);
+
+        let mut here = HashSet::new();
+        // Until its own lease is renewed it has no say.
+        if !names.contains(&cluster.name.as_str()) {
+            return Ok(here);
+        }
+        for (keeper, group) in groups {
+            let jobs = || group.iter().map(|place| (&owned[*place], open[*place].owner));
+            for (job, owner) in jobs() {
+                let is_own = owner == Some(cluster.name.as_str());
+                let is_free = owner.is_none() && (job.owner.is_none() || cluster.may_take_over());
+                if keeper != cluster.name {
+                    if is_own && self.has_handed_over(&job.job) {
+                        self.store.give_up(&job.job, job.term).await?;
+                        terms.remove(&job.job);
+                    }
+                } else if !terms.contains_key(&job.job)
+                    && (is_own || is_free)
+                    && !self.draining
+                    && let Some(term) = self.store.claim(job, &cluster.name).await?
+                {
+                    if let Some(from) = job.owner.as_ref().filter(|_| !is_own) {
+                        tracing::warn!(job = %job.job, %from, "taken over from a process that is gone");
+                    }
+                    terms.insert(job.job.clone(), term);
+                }
+            }
+            if keeper == cluster.name && jobs().all(|(job, _)| terms.contains_key(&job.job)) {
+                here.extend(jobs().map(|(job, _)| job.job.clone()));
+            }
+        }
+        let elsewhere = homes.into_iter().filter(|(_, home)| *home != cluster.name);
+        let elsewhere: HashMap<_, _> =
+            elsewhere.map(|(a, home)| (a.to_owned(), home.to_owned())).collect();
+        for (agency, process) in &elsewhere {
+            // Its node comes again, says where it stands, and is passed on.
+            if self.close(agency).is_some() {
+                tracing::info!(%agency, %process, "its session moves to another process");
+            }
+        }
+        cluster.elsewhere.send_replace(elsewhere);
+        Ok(here)
+    }
+
+    /// Forgets what is over, reads what is new, and stops what another process has taken.
+    async fn keep_up(&mut self, own: &mut Sharing, owned: &[Ownership]) -> Result<(), StoreError> {
+        let open: HashMap<&str, &Ownership> = owned.iter().map(|job| (&*job.job, job)).collect();
+        if std::mem::replace(&mut own.looked, Instant::now()).elapsed() > GAP {
+            self.begun.forget();
+        }
+        for (id, _) in own.rosters.extract_if(|id, _| !open.contains_key(id.as_str())) {
+            if !own.begun.remove(&id) {
+                self.begun.add_unread(&id);
+            }
+        }
+        own.terms.retain(|id, term| open.get(id.as_str()).is_some_and(|job| job.term == *term));
+        for job in &mut self.jobs {
+            if open.contains_key(job.id.as_str()) && !own.terms.contains_key(&job.id) {
+                job.tell(Command::Leave { at_once: true });
+            }
+        }
+        for Ownership { job: id, has_begun, .. } in owned {
+            if *has_begun && own.begun.insert(id.clone()) {
+                self.begun.add_unread(id);
+            }
+            if own.rosters.contains_key(id) {
+                continue;
+            }
+            let Some(job) = self.store.job(id).await? else { continue };
+            let manifest =
+                job.manifest.and_then(|text| serde_json::from_str::<Manifest>(&text).ok());
+            let spec = manifest.map(|manifest| manifest.spec);
+            let spec = spec.or_else(|| JobSpec::from_toml(&job.specification).ok());
+            // Whoever takes one that cannot be read ends it.
+            let roster = spec.map(|spec| (spec.agencies.clone(), spec.is_question()));
+            own.rosters.insert(id.clone(), roster.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    /// Whether a job has no task here. One that has is asked to end it between two attempts.
+    fn has_handed_over(&mut self, id: &str) -> bool {
+        let Some(job) = self.jobs.iter_mut().find(|job| job.id == id) else { return true };
+        job.tell(Command::Leave { at_once: false });
+        false
+    }
+
+    /// An agency that has no session here may have told another process more than this one knows.
+    pub(super) async fn read_again(&mut self, agency: &str) -> Result<(), StoreError> {
+        if self.sharing.is_none() || self.sessions.contains_key(agency) {
+            return Ok(());
+        }
+        self.books.read_again(agency, self.store.book(agency).await?);
+        for (study, answer) in self.store.answers_of(agency).await? {
+            self.studies.read_again(&study, answer);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,198 @@
+//! Which processes serve the state, and which of them has which job.
+//!
+//! A process holds a lease by the database's clock, and its jobs may be taken once that has ended. Nothing rests on clocks
+//! but progress: whoever takes a job raises its term, which [`Commit::term`](crate::Commit::term) is held against.
+
+use std::time::Duration;
+
+use crate::Store;
+use crate::model::StoreError;
+use crate::sql::{each, query, query_scalar};
+
+/// A process of the aggregator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Process {
+    /// Its address, or where it runs if it has none. The same after a restart.
+    pub name: String,
+    /// Another number with each start.
+    pub run: i64,
+    /// Whether it can neither take sessions from others nor pass any on.
+    pub is_alone: bool,
+    /// When it started, Unix seconds.
+    pub since: i64,
+    /// Version of its software.
+    pub software: String,
+    /// Fingerprint of the authorities that it trusts.
+    pub authority: String,
+    /// Fingerprint of its key for releases; empty if it has none.
+    pub release_key: String,
+}
+
+/// Who has a job that is not over.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Ownership {
+    /// The job.
+    pub job: String,
+    /// Whether it has begun.
+    pub has_begun: bool,
+    /// The process that took it last, unless that has given it up. Its lease may have ended.
+    pub owner: Option<String>,
+    /// How often it was taken.
+    pub term: i64,
+}
+
+impl Store {
+    /// Gives a process a lease, in the place of an earlier one of its name.
+    pub async fn join(&self, process: &Process, lease: Duration) -> Result<(), StoreError> {
+        self.lease(process, lease, "").await.map(drop)
+    }
+
+    /// Extends its lease, also one that has ended; false if another one of its name has joined since.
+    pub async fn renew(&self, process: &Process, lease: Duration) -> Result<bool, StoreError> {
+        self.lease(process, lease, "WHERE process.run = excluded.run").await
+    }
+
+    /// Ends its lease: others need not wait to take its jobs.
+    pub async fn leave(&self, process: &Process) -> Result<(), StoreError> {
+        let delete = query("DELETE FROM process WHERE name = $1 AND run = $2");
+        delete.bind(&process.name).bind(process.run).execute(&self.pool).await.map(drop)
+    }
+
+    /// Those whose leases hold, by name.
+    pub async fn processes(&self) -> Result<Vec<Process>, StoreError> {
+        let select = format!(
+            "SELECT name, run, is_alone, since, software, authority, release_key FROM process
+             WHERE until > {} ORDER BY name",
+            self.pool.clock()
+        );
+        let rows = query(select).fetch_all(&self.pool).await?;
+        each(&rows, |(name, run, is_alone, since, software, authority, release_key)| {
+            Ok(Process { name, run, is_alone, since, software, authority, release_key })
+        })
+    }
+
+    /// Of all jobs that wait or train, oldest first: cheap enough to ask all the time.
+    pub async fn owners(&self) -> Result<Vec<Ownership>, StoreError> {
+        let select = "SELECT id, state, owner, term FROM job WHERE state IN ('waiting', 'training')
+                      ORDER BY submitted_at, id";
+        let rows = query(select).fetch_all(&self.pool).await?;
+        each(&rows, |(job, state, owner, term): (_, String, _, _)| {
+            Ok(Ownership { job, has_begun: state == "training", owner, term })
+        })
+    }
+
+    /// Takes a job for a process, and returns its new term. `None` if it is not in the term that was seen any more, another
+    /// process has it whose lease holds, or a step of it is being stored: nobody waits here for one that is frozen.
+    pub async fn claim(&self, seen: &Ownership, name: &str) -> Result<Option<i64>, StoreError> {
+        let skip = if self.is_shared() { "FOR UPDATE SKIP LOCKED" } else { "" };
+        let claim = format!(
+            "UPDATE job SET owner = $1, term = term + 1
+             WHERE id = (SELECT id FROM job WHERE id = $2 {skip}) AND term = $3 AND NOT EXISTS (
+                 SELECT 1 FROM process WHERE name = job.owner AND name <> $1 AND until > {})
+             RETURNING term",
+            self.pool.clock()
+        );
+        let claim = query_scalar(claim).bind(name).bind(&seen.job).bind(seen.term);
+        claim.fetch_optional(&self.pool).await
+    }
+
+    /// Gives up a job that is still in this term.
+    pub async fn give_up(&self, job: &str, term: i64) -> Result<(), StoreError> {
+        let update = "UPDATE job SET owner = NULL, term = term + 1 WHERE id = $1 AND term = $2";
+        query(update).bind(job).bind(term).execute(&self.pool).await.map(drop)
+    }
+
+    async fn lease(&self, of: &Process, lease: Duration, only: &str) -> Result<bool, StoreError> {
+        let upsert = format!(
+            "INSERT INTO process (name, run, is_alone, since, software, authority, release_key, until)
+             VALUES ($1, $2, $3, $4, $5, $6, $7, {} + $8)
+             ON CONFLICT (name) DO UPDATE SET run = excluded.run, is_alone = excluded.is_alone,
+                 since = excluded.since, software = excluded.software, authority = excluded.authority,
+                 release_key = excluded.release_key, until = excluded.until {only}",
+            self.pool.clock()
+        );
+        let upsert = query(upsert).bind(&of.name).bind(of.run).bind(i64::from(of.is_alone));
+        let upsert = upsert.bind(of.since).bind(&of.software).bind(&of.authority);
+        let millis = i64::try_from(lease.as_millis()).unwrap_or(i64::MAX);
+        let done = upsert.bind(&of.release_key).bind(millis).execute(&self.pool).await?;
+        Ok(done.rows_affected() > 0)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::testing::on_both;
+    use crate::{Commit, JobState};
+
+    pub(crate) const LONG: Duration = Duration::from_secs(600);
+
+    pub(crate) fn process(name: &str) -> Process {
+        let (name, text) = (name.to_owned(), String::new);
+        let (software, authority, release_key) = (text(), text(), text());
+        Process { name, run: 1, is_alone: false, since: 5, software, authority, release_key }
+    }
+
+    #[tokio::test]
+    async fn a_late_owner_changes_nothing() {
+        on_both(async |store| {
+            store.submit("j", "n", "spec", "local", 1, None).await.unwrap();
+            let seen = async || store.owners().await.unwrap().remove(0);
+            let step = |term, line: &str| Commit {
+                term: Some(term),
+                record: vec![(0, line.to_owned())],
+                state: Some((JobState::Training, line.to_owned())),
+                ..Commit::default()
+            };
+            store.join(&process("a"), LONG).await.unwrap();
+            assert_eq!(store.claim(&seen().await, "a").await.unwrap(), Some(1));
+            assert_eq!(store.claim(&seen().await, "b").await.unwrap(), None, "its lease holds");
+            assert!(store.renew(&process("a"), Duration::ZERO).await.unwrap());
+            assert_eq!(store.claim(&seen().await, "b").await.unwrap(), Some(2));
+            // It is back, and its job is gone.
+            assert!(store.renew(&process("a"), LONG).await.unwrap());
+            let late = store.commit("j", &step(1, "late")).await;
+            assert!(matches!(late, Err(StoreError::NotOwner(_))), "{late:?}");
+            store.give_up("j", 1).await.unwrap();
+            store.commit("j", &step(2, "new")).await.unwrap();
+            assert_eq!(store.record("j").await.unwrap(), ["new"]);
+            assert_eq!(seen().await.owner.as_deref(), Some("b"));
+            store.give_up("j", 2).await.unwrap();
+            assert!(
+                store.commit("j", &Commit { term: Some(2), ..Commit::default() }).await.is_err()
+            );
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn of_many_who_take_a_job_one_gets_it() {
+        on_both(async |store| {
+            store.submit("j", "n", "spec", "local", 1, None).await.unwrap();
+            let mut takers = tokio::task::JoinSet::new();
+            let seen = store.owners().await.unwrap().remove(0);
+            for name in 0..40 {
+                let (store, seen) = (store.clone(), seen.clone());
+                takers.spawn(async move { store.claim(&seen, &name.to_string()).await.unwrap() });
+            }
+            assert_eq!(takers.join_all().await.into_iter().flatten().collect::<Vec<_>>(), [1]);
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_process_that_starts_again_takes_the_place_of_the_one_before() {
+        on_both(async |store| {
+            let (before, again) = (process("a"), Process { run: 2, ..process("a") });
+            for process in [&before, &again] {
+                store.join(process, LONG).await.unwrap();
+            }
+            assert!(!store.renew(&before, LONG).await.unwrap());
+            store.leave(&before).await.unwrap();
+            assert_eq!(store.processes().await.unwrap(), std::slice::from_ref(&again));
+            store.leave(&again).await.unwrap();
+            assert_eq!(store.processes().await.unwrap(), []);
+        })
+        .await;
+    }
+}

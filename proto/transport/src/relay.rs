@@ -1,0 +1,233 @@
+//! Sessions that one process of an aggregator passes on to another, over mutual TLS on a port of its own.
+//!
+//! Both ends derive one authority from a secret that every process of the federation has, and trust no other: no certificate
+//! of a member gets in, and a change of the members' authority does not concern it. The receiver believes what the sender
+//! says of whose session it is. Knows nothing of what is in a frame.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::hkdf;
+use http::Uri;
+use hyper::body::Incoming;
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rustls::server::WebPkiClientVerifier;
+use rustls::version::TLS13;
+use rustls::{ClientConfig, ServerConfig};
+use rustls_pki_types::{PrivatePkcs8KeyDer, ServerName};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_stream::Stream;
+use tonic::body::Body;
+use tonic::transport::Endpoint;
+use tonic::{Request, Status, Streaming};
+use tower::ServiceExt as _;
+use tributary_wire::AgencyName;
+use tributary_wire::v1::{NodeFrame, ServerFrame};
+use zeroize::Zeroizing;
+
+use crate::credentials::CredentialsError;
+use crate::services::federation_client;
+use crate::sessions::{Federation, FederationServer};
+use crate::{tls, verify};
+
+/// The name in every process's certificate.
+const NAME: &str = "relay.tributary.invalid";
+
+/// Headers: whose session it is, and where it comes from.
+const AGENCY: &str = "tributary-agency";
+const ADDRESS: &str = "tributary-address";
+
+/// An Ed25519 key in PKCS#8 up to its seed (RFC 8410, section 7).
+const BEFORE_SEED: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+
+/// For a connection up to the end of TLS. The processes are near each other.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Between two pings, and for the answer to one.
+const PING: Duration = Duration::from_secs(20);
+
+/// Handshakes at a time.
+const HANDSHAKES: usize = 256;
+
+/// A session that another process passes on; in the extensions of its request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Relayed {
+    /// Whose it is, by the certificate that the other process has checked.
+    pub agency: AgencyName,
+    /// Where its node connects from.
+    pub address: String,
+}
+
+/// Both ends.
+#[derive(Debug, Clone)]
+pub struct Relay {
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
+}
+
+impl Relay {
+    /// For the processes that have this secret.
+    ///
+    /// # Errors
+    /// If the cryptographic library fails.
+    pub fn new(secret: &[u8]) -> Result<Self, CredentialsError> {
+        Self::derive(secret).map_err(|error| CredentialsError::Mismatch(error.to_string()))
+    }
+
+    /// Takes sessions from other processes, for as long as it is polled.
+    pub async fn serve(self, listener: TcpListener, federation: impl Federation) {
+        let (federation, places) = (Arc::new(federation), Arc::new(Semaphore::new(HANDSHAKES)));
+        while let Ok(place) = places.clone().acquire_owned().await {
+            let Ok((socket, from)) = listener.accept().await else {
+                // Out of descriptors, as a rule.
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                continue;
+            };
+            let _ = socket.set_nodelay(true);
+            let handshake = TlsAcceptor::from(self.server.clone()).accept(socket);
+            let service = FederationServer(federation.clone());
+            tokio::spawn(async move {
+                let Ok(Ok(stream)) = timeout(PATIENCE, handshake).await else {
+                    return tracing::debug!(%from, "not a process of this aggregator");
+                };
+                drop(place);
+                let call = move |request| service.clone().oneshot(named(request));
+                let mut server = http2::Builder::new(TokioExecutor::new());
+                server.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PING);
+                let service = hyper::service::service_fn(call);
+                // A broken connection ends its session, which says so.
+                let _ = server.serve_connection(TokioIo::new(stream), service).await;
+            });
+        }
+    }
+
+    /// Passes a session on to the process at `to` (`host:port`); returns what that sends to the node. Each has a connection
+    /// of its own, so that a slow node holds up no other.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` if that process does not answer, and its own refusal.
+    pub async fn pass_on(
+        &self,
+        to: &str,
+        session: &Relayed,
+        frames: impl Stream<Item = NodeFrame> + Send + 'static,
+    ) -> Result<Streaming<ServerFrame>, Status> {
+        let away = |error: &dyn std::fmt::Debug| {
+            tracing::warn!(process = %to, ?error, "a session cannot be passed on");
+            Status::unavailable("the process that has this agency's jobs does not answer yet")
+        };
+        let (tls, target) = (TlsConnector::from(self.client.clone()), to.to_owned());
+        let connect = tower::service_fn(move |_: Uri| {
+            let (tls, target) = (tls.clone(), target.clone());
+            async move {
+                let socket = TcpStream::connect(target).await?;
+                socket.set_nodelay(true)?;
+                let name = ServerName::try_from(NAME).map_err(std::io::Error::other)?;
+                tls.connect(name, socket).await.map(TokioIo::new)
+            }
+        });
+        let endpoint = Endpoint::from_static("http://relay").connect_timeout(PATIENCE);
+        let endpoint = endpoint.http2_keep_alive_interval(PING).keep_alive_timeout(PING);
+        let channel = endpoint.connect_with_connector(connect).await.map_err(|e| away(&e))?;
+        let mut request = Request::new(frames);
+        for (header, text) in [(AGENCY, session.agency.as_str()), (ADDRESS, &session.address)] {
+            request.metadata_mut().insert(header, text.parse().map_err(|e| away(&e))?);
+        }
+        Ok(federation_client(channel).session(request).await?.into_inner())
+    }
+
+    fn derive(secret: &[u8]) -> Result<Self, Box<dyn std::error::Error>> {
+        let mut seed = Zeroizing::new([0; 32]);
+        let key = hkdf::Salt::new(hkdf::HKDF_SHA256, b"tributary relay").extract(secret);
+        key.expand(&[b"authority"], hkdf::HKDF_SHA256)?.fill(&mut *seed)?;
+        let document = Zeroizing::new([BEFORE_SEED, &*seed].concat());
+        let key = Zeroizing::new(KeyPair::try_from(&PrivatePkcs8KeyDer::from(&document[..]))?);
+        let mut authority = CertificateParams::default();
+        authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        let roots = verify::store(vec![authority.self_signed(&*key)?.der().clone()])?;
+
+        let own = Zeroizing::new(KeyPair::generate()?);
+        let issuer = Issuer::from_params(&authority, &*key);
+        let mut leaf = CertificateParams::new([NAME.to_owned()])?;
+        leaf.distinguished_name.push(rcgen::DnType::CommonName, NAME);
+        let chain = vec![leaf.signed_by(&*own, &issuer)?.der().clone()];
+        let own = || PrivatePkcs8KeyDer::from(own.serialize_der()).into();
+
+        let others = WebPkiClientVerifier::builder_with_provider(roots.clone(), tls::provider());
+        let server = ServerConfig::builder_with_provider(tls::provider())
+            .with_protocol_versions(&[&TLS13])?
+            .with_client_cert_verifier(others.build()?)
+            .with_single_cert(chain.clone(), own())?;
+        let client = ClientConfig::builder_with_provider(tls::provider())
+            .with_protocol_versions(&[&TLS13])?
+            .with_root_certificates(roots)
+            .with_client_auth_cert(chain, own())?;
+        Ok(Self { server: Arc::new(server), client: Arc::new(client) })
+    }
+}
+
+/// With what its headers say of it. One that says nothing has no identity, and is refused for that.
+fn named(request: http::Request<Incoming>) -> http::Request<Body> {
+    let mut request = request.map(Body::new);
+    let header = |name: &str| request.headers().get(name)?.to_str().ok();
+    let agency = header(AGENCY).and_then(|name| name.parse().ok());
+    if let Some((agency, address)) = agency.zip(header(ADDRESS).map(str::to_owned)) {
+        request.extensions_mut().insert(Relayed { agency, address });
+    }
+    request
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_wire::Text;
+    use tributary_wire::session::{FromNode, ToNode};
+
+    use super::*;
+    use crate::NodeFrames;
+
+    /// Answers a node's first frame with whose session it is.
+    struct Echo;
+
+    #[tonic::async_trait]
+    impl Federation for Echo {
+        type Frames = tokio_stream::Once<Result<ServerFrame, Status>>;
+
+        async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
+            let Relayed { agency, address } = request.extensions().get().cloned().unwrap();
+            request.into_inner().message().await?.unwrap();
+            let text = Text::clipped(format!("{agency} at {address}"));
+            Ok(tokio_stream::once(Ok(ToNode::Idle { text }.into())))
+        }
+    }
+
+    #[tokio::test]
+    async fn sessions_pass_between_those_who_have_the_secret_and_no_others() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let to = listener.local_addr().unwrap().to_string();
+        tokio::spawn(Relay::new(b"ours").unwrap().serve(listener, Echo));
+        let session = Relayed { agency: "nih".parse().unwrap(), address: "10.0.0.7:5".into() };
+        let pass = async |relay: Relay| {
+            relay.pass_on(&to, &session, tokio_stream::once(FromNode::Heartbeat.into())).await
+        };
+        let mut frames = pass(Relay::new(b"ours").unwrap()).await.unwrap();
+        let expected = ToNode::Idle { text: Text::clipped("nih at 10.0.0.7:5") };
+        assert_eq!(frames.message().await.unwrap(), Some(expected.into()));
+        assert!(pass(Relay::new(b"theirs").unwrap()).await.is_err());
+        // A stranger who believes us, and shows a certificate of its own or none.
+        let (ours, theirs) = (Relay::new(b"ours").unwrap(), Relay::new(b"theirs").unwrap());
+        let bare = ClientConfig::builder_with_provider(tls::provider());
+        let bare = bare.with_safe_default_protocol_versions().unwrap();
+        let bare =
+            bare.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
+        for shown in [&*theirs.client, &bare] {
+            let mut client = (*ours.client).clone();
+            client.client_auth_cert_resolver = shown.client_auth_cert_resolver.clone();
+            assert!(pass(Relay { client: Arc::new(client), ..ours.clone() }).await.is_err());
+        }
+    }
+}

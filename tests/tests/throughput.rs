@@ -1,0 +1,79 @@
+//! How many rounds a second one aggregator certifies, by the number of jobs that train at once. A measurement, which asserts
+//! no time: see "Many jobs" in `deploy/docs/reference/results.md`.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use tributary_harness::{Federation, Job, Node, Who, edit, table};
+use tributary_tests::lossy::LossyLine;
+use tributary_tests::{binaries, eventually, memory};
+
+const JOBS: usize = 10;
+const AGENCIES: usize = 10;
+
+/// Between a node and the aggregator. Nodes mostly wait then, as they do where each has a machine.
+const ROUND_TRIP: Duration = Duration::from_millis(200);
+
+/// For how long rounds run while nobody looks at them.
+const WATCHED: Duration = Duration::from_secs(15);
+
+#[test]
+#[ignore = "a measurement, for optimised programs on an idle machine"]
+fn many_jobs() {
+    let folder = tempfile::tempdir().unwrap();
+    let (root, programs) = (folder.path(), binaries::folder());
+    let mut federation = Federation::begin(&programs, root, root, "reference", &[]).unwrap();
+    let (url, line) = (federation.aggregator.url(), LossyLine::to(federation.aggregator.address()));
+    line.delay(ROUND_TRIP / 2);
+    let file = root.join("toy.csv");
+    fs::write(&file, table::table(1, 300)).unwrap();
+    let set_up = |node: &Node| {
+        edit(&node.dir().join("node.toml"), &[(&url, &line.url())])?;
+        node.allow(&["toy"], 3)?;
+        node.add_dataset("toy", &file, &[])
+    };
+    let names: Vec<String> = (0..JOBS * AGENCIES).map(|i| format!("a{i}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    names.chunks(AGENCIES).for_each(|some| federation.enrol_all(some, set_up).unwrap());
+    (0..names.len()).for_each(|node| federation.start(Who::Node(node)).unwrap());
+
+    let process = federation.id(Who::Aggregator).unwrap().to_string();
+    let look = |running: bool| {
+        let status = federation.aggregator.json(&["status"]).unwrap();
+        let rounds =
+            status["jobs"].as_array().unwrap().iter().map(|job| job["round"].as_u64().unwrap());
+        let rounds: Vec<u64> = rounds.collect();
+        let has_begun = running || rounds.iter().all(|round| *round > 1);
+        let seen = (rounds.iter().sum::<u64>() as f64, Instant::now(), ticks(&process));
+        has_begun.then_some(seen).ok_or(status["jobs"].to_string())
+    };
+    let mut rosters = names.chunks(AGENCIES);
+    println!("jobs  rounds a second  aggregator: memory, processor time a round");
+    for (more, jobs) in [(1, 1), (1, 2), (3, 5), (5, JOBS)] {
+        for roster in rosters.by_ref().take(more) {
+            let job = Job { hidden: "[42]".into(), ..Job::new(roster.iter().copied(), 900) };
+            fs::write(root.join("job.toml"), job.to_toml()).unwrap();
+            federation.aggregator.submit(&root.join("job.toml")).unwrap();
+        }
+        let first = eventually("all jobs train", Duration::from_secs(300), || {
+            std::thread::sleep(Duration::from_secs(1));
+            look(false)
+        });
+        std::thread::sleep(WATCHED);
+        let last = look(true).unwrap();
+        let (rounds, megabytes) =
+            (last.0 - first.0, memory(&process, "VmRSS:").unwrap() / 1_000_000);
+        let (rate, millis) =
+            (rounds / (last.1 - first.1).as_secs_f64(), 10.0 * (last.2 - first.2) / rounds);
+        println!("{jobs:4}  {rate:15.2}  {megabytes} MB, {millis:.0} ms");
+    }
+}
+
+/// Processor time of a process, in ticks of 10 ms: fields 14 and 15 of proc_pid_stat(5).
+fn ticks(process: &str) -> f64 {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
+    let fields = stat.rsplit_once(") ").unwrap().1.split(' ').skip(11).take(2);
+    fields.map(|ticks| ticks.parse::<f64>().unwrap()).sum()
+}
