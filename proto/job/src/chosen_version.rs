@@ -1,7 +1,7 @@
 //! Which version of the manifest a job gets: by what it has, what its agencies know, and whether their counts fit.
 
 use crate::operation::Operation;
-use crate::plan::Plan;
+use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
 use crate::spec::JobSpec;
 use crate::version::{Version, has_parts, has_target, news};
 
@@ -21,6 +21,9 @@ impl Version {
             return Self::TWELVE;
         }
         if spec.query.is_some() {
+            if is_known(&Self::TWELVE) && declared.iter().any(|rows| *rows > MAX_RECORDS_PER_NODE) {
+                return Self::TWELVE;
+            }
             return Some(Self::WITH_DAYS)
                 .filter(is_known)
                 .unwrap_or(Self::usual_for(spec, goes_on));

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::plan::OperationPlan;
 use crate::plan::tests::JOB;
-use crate::plan::{MAX_RECORDS_PER_NODE, OperationPlan};
 use crate::spec::PrivacyMode;
 
 /// A job that has every kind of release that measures records, with this unit.
@@ -144,4 +144,22 @@ proptest! {
             prop_assert_eq!(said(planned, agencies, true), None);
         }
     }
+}
+
+#[test]
+fn a_question_is_over_as_many_rows_as_fit_the_lanes_where_all_know_version_12() {
+    let agencies = ["a", "b", "c"].map(str::to_owned);
+    let spec = JobSpec::question(crate::query::tests::spec(), "d", &agencies, 1e-6).unwrap();
+    let derive = |rows: u64, known: u32| {
+        let version = Version::known_for(&spec, &[5, rows, 5], false, known);
+        Plan::derive(&spec, &[5, rows, 5], version, false, [0; 32]).map(|_| version.number())
+    };
+    assert_eq!(derive(MAX_RECORDS_PER_NODE, 12).unwrap(), 10);
+    assert_eq!(derive(100_000_000, 12).unwrap(), 12);
+    assert!(derive(100_000_000, 11).unwrap_err().to_string().contains("b declares"));
+    for too_many in [1 << 30, u64::MAX] {
+        assert!(derive(too_many, 12).is_err(), "{too_many}");
+    }
+    let trains = job(PrivacyMode::Record, 3);
+    assert!(Plan::expected(&trains, &[100_000_000; 3], false).is_err());
 }

@@ -56,7 +56,7 @@ impl Plan {
             .family()
             .forest()
             .map(|trees| Growth::new(trees, &spec.data, &spec.training));
-        let most = max_records_per_node(spec);
+        let most = max_records_per_node(spec, version);
         if let Some((agency, n)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n > most) {
             return Err(PlanError::Size(format!(
                 "{agency} declares {n} records; at most {most} are supported"
@@ -121,8 +121,13 @@ impl Plan {
 }
 
 /// Most records that one node may hold for a job.
-pub fn max_records_per_node(spec: &JobSpec) -> u64 {
-    if spec.data.text.is_some() { MAX_WINDOWS_PER_NODE } else { MAX_RECORDS_PER_NODE }
+fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
+    match &spec.data.text {
+        // Lanes have 31 bits and a sign.
+        _ if spec.is_question() && version.counts_large_tables() => (1 << 31) - 1,
+        Some(_) => MAX_WINDOWS_PER_NODE,
+        None => MAX_RECORDS_PER_NODE,
+    }
 }
 
 /// Refuses a model that is too large, before anything of its size is made.

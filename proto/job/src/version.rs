@@ -169,6 +169,13 @@ impl Version {
         self >= Self::TWELVE
     }
 
+    /// Whether a question may be over more records than a job may train on. Its sums are whole numbers, so the rounding that
+    /// limits training does not concern it; they only have to fit the lanes.
+    #[must_use]
+    pub fn counts_large_tables(self) -> bool {
+        self >= Self::TWELVE
+    }
+
     /// Whether a job may go on from another job's model.
     #[must_use]
     pub fn goes_on(self) -> bool {

@@ -1,7 +1,6 @@
 //! The release that real agencies would make of a question: from the same job and its plan.
 
 use tributary_dp::Release;
-use tributary_job::plan::MAX_RECORDS_PER_NODE;
 use tributary_job::query::QuerySpec;
 use tributary_job::{JobSpec, Plan};
 use tributary_sql::DELTA;
@@ -22,12 +21,6 @@ pub(super) fn release(
         return Err(settings(format!(
             "{agencies} agencies: in a sum over fewer than three, one that works with the aggregator would see another's \
              part. --noise 0 answers exactly, and protects nothing"
-        )));
-    }
-    if let Some(most) = rows.iter().max().filter(|rows| **rows > MAX_RECORDS_PER_NODE) {
-        return Err(settings(format!(
-            "an agency has {most} rows, and real ones have {MAX_RECORDS_PER_NODE} at most. --noise 0 answers exactly, and \
-             protects nothing"
         )));
     }
     // No number depends on names, and folders and files may have any.
