@@ -84,10 +84,10 @@ pub struct Connect {
     ca_file: Option<PathBuf>,
     /// The aggregator, https://HOST:PORT. Several addresses of it have commas between them. With --portal the web pages
     /// say where it is, unless this does.
-    #[arg(long, value_name = "URL", required_unless_present = "portal")]
+    #[arg(long, value_name = "URL")]
     aggregator: Option<String>,
     /// File with the one-time token from the central team; `-` reads standard input.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", requires = "aggregator")]
     token_file: Option<PathBuf>,
     /// The folder to create; later commands take it with --identity.
     #[arg(long, value_name = "DIR")]

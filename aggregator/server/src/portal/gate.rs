@@ -139,7 +139,7 @@ fn framed(portal: &Portal, visitor: &Visitor, address: &str, mut response: Respo
     };
     let tells_the_way_in = address == "/" || sheet.status == StatusCode::UNAUTHORIZED;
     if portal.organisation.is_some() && visitor.0.is_none() && tells_the_way_in {
-        sheet.main = html! { (organisation::invitation(address)) (sheet.main) };
+        sheet.main = html! { (organisation::invitation(address, None)) (sheet.main) };
     }
     let sections = sections(portal, visitor);
     let name = visitor.member().map(Member::to_string).unwrap_or_default();

@@ -158,9 +158,12 @@ fn vouched(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), Problem> 
     if fresh.is_some() {
         return visitor.person();
     }
+    // Whoever has chosen a role that may do less stays in it.
+    let kept = visitor.0.as_ref().filter(|session| session.who.is_vouched);
+    let kept = kept.and_then(|session| role(&session.who.member));
     let main = html! {
         p { "A command gets its certificate from somebody who has just signed in." }
-        (invitation(PAGE))
+        (invitation(PAGE, kept))
     };
     Err(Problem::saying(StatusCode::FORBIDDEN, TITLE, main))
 }

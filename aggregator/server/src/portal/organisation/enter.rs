@@ -143,7 +143,7 @@ fn refused(organisation: &Organisation, refusal: &Refusal, next: &str) -> Proble
     let main = html! {
         p.problem { (refusal.to_string()) }
         p { "For help, ask " (organisation.sign_in.settings().contact) "." }
-        (invitation(next))
+        (invitation(next, None))
     };
     Problem::saying(status, "You are not signed in", main)
 }

@@ -54,9 +54,10 @@ pub fn routes(organisation: Option<Arc<Organisation>>) -> Router<Arc<Portal>> {
         .layer(Extension(organisation))
 }
 
-/// The way in for somebody who wants to see the page at `next`. A link: browsers let our forms lead to no other site.
-pub fn invitation(next: &str) -> Markup {
-    html! { p { strong { a href=(address(next, None)) { "Sign in with your organisation" } } } }
+/// The way in for somebody who wants to see the page at `next`, perhaps in one of several roles. A link: browsers let our
+/// forms lead to no other site.
+pub fn invitation(next: &str, role: Option<Role>) -> Markup {
+    html! { p { strong { a href=(address(next, role)) { "Sign in with your organisation" } } } }
 }
 
 /// Where a sign-in begins that ends on the page at `next`.

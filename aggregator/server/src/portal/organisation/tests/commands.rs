@@ -65,7 +65,8 @@ async fn codes_are_not_guessed_nor_allowed_by_an_old_session() {
     let (member, now) = (ada.member().to_owned(), unix_now());
     let old = StoredSession { member, since: now - 3600, ends_at: now + 3600, is_vouched: true };
     scene.store.put_session(&Secret::of("old").hash("session"), &old).await.unwrap();
-    typed(&scene, "tributary-portal=old", &code, "allow").await.says("has just signed in");
+    let again = typed(&scene, "tributary-portal=old", &code, "allow").await;
+    again.says("/sign-in?next=/connect&amp;role=researcher");
     typed(&scene, &ada.session(), "1234", "").await.says("eight letters");
     for _ in 0..MAX_WRONG {
         assert_eq!(typed(&scene, &ada.session(), "BBBB-BBBB", "allow").await.status(), 404);
