@@ -108,3 +108,13 @@ groups:
           description: >-
             Run `aggregator ca rotate`, and `aggregator ca retire` once `aggregator ca status` has every agency ready.
             After the end everybody needs a new token.
+
+      - alert: TributaryAggregatorFollowFails
+        expr: tributary_aggregator_follow_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has not taken its notices for a quarter of an hour"
+          description: >-
+            Nothing is lost: it is tried again. The log says why it fails. `aggregator follow test` tries it now, and
+            `aggregator follow list` shows how much is due.

@@ -103,3 +103,13 @@ groups:
           description: >-
             Jobs that do not fit will be refused, and the limit cannot be raised. Show the data stewards `agency-node
             budget show`. What a running job has reserved does not count as left.
+
+      - alert: TributaryNodeFollowFails
+        expr: tributary_node_follow_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has not taken its notices for a quarter of an hour"
+          description: >-
+            Nothing is lost: it is tried again. The log says why it fails. `agency-node follow test` tries it now, and
+            `agency-node follow list` shows how much is due.

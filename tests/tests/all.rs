@@ -28,6 +28,7 @@ mod lost_node;
 mod monitoring;
 mod network;
 mod notebook;
+mod notices;
 mod observe;
 mod packages;
 mod portal;

@@ -48,11 +48,12 @@ fn watched() -> (Federation, SocketAddr, SocketAddr) {
     assert_eq!(federation.aggregator.terminate(), Some(0));
     let config = federation.aggregator.dir().join("aggregator.toml");
     let text = std::fs::read_to_string(&config).unwrap();
-    std::fs::write(&config, format!("metrics = \"{central}\"\n{text}")).unwrap();
+    let follow = "[[follow]]\nto = \"file:copy.jsonl\"\n";
+    std::fs::write(&config, format!("metrics = \"{central}\"\n{text}\n{follow}")).unwrap();
     // As a service is started: nobody said that there are to be no colours.
     federation.aggregator.serve_with(&[("NO_COLOR", "")]);
     let line = format!("metrics = \"{local}\"\n");
-    federation.nodes[0].edit("node.toml", |t| format!("{line}{t}"));
+    federation.nodes[0].edit("node.toml", |t| format!("{line}{t}\n{follow}"));
     (federation, central, local)
 }
 

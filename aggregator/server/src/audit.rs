@@ -2,7 +2,8 @@
 //! Hash-chained and signed with the key that agencies pin. What rounds did is in each job's record.
 //!
 //! An entry is written once the act is done, so a crash between the two leaves an act without an entry:
-//! what it did is still in the database. Nothing that a stranger can cause without a valid token is
+//! what it did is still in the database. What nobody waits for, such as a job's end, is found there and
+//! gets its entry later ([`crate::notices`]). Nothing that a stranger can cause without a valid token is
 //! written, and nothing that is secret.
 
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use anyhow::{Context, ensure};
 use serde::Serialize;
 use tributary_ledger::{Chain, Entry, Head, verify_lines};
 use tributary_secagg::{Identity, VerifyingKey};
-use tributary_store::{Store, StoreError};
+use tributary_store::{Occasion, Store, StoreError, UnnotedAnswer};
 use tributary_value::calendar::utc;
 
 use crate::data_dir::DataDir;
@@ -19,6 +20,9 @@ use crate::unix_now;
 
 /// Who acts where nobody asked for it.
 pub const SERVICE: &str = "service";
+
+/// Begins the name of the condition that an agency is away.
+pub(crate) const AWAY: &str = "away ";
 
 /// What was done.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -200,6 +204,41 @@ pub enum Act {
         /// Why not, or what came of it.
         reason: String,
     },
+    /// A job has got no further for a while.
+    JobWaits {
+        /// Its identifier.
+        job: String,
+        /// Where: `queue`, `offer` or `rounds`.
+        stage: &'static str,
+        /// For what.
+        reason: String,
+    },
+    /// An agency has withdrawn a dataset.
+    DatasetWithdrawn {
+        /// The agency.
+        agency: String,
+        /// The dataset.
+        dataset: String,
+    },
+    /// An agency has had no session for a while.
+    AgencyAway {
+        /// The agency.
+        agency: String,
+        /// When that was first seen, RFC 3339.
+        since: String,
+    },
+    /// Such an agency has a session again.
+    AgencyBack {
+        /// The agency.
+        agency: String,
+    },
+    /// A certificate is about to end, and has not been renewed.
+    CertificateEnds {
+        /// A member, the authority or the web pages.
+        whose: String,
+        /// When, RFC 3339.
+        ends: String,
+    },
     /// A model was given out.
     ModelReleased {
         /// Of which job.
@@ -239,6 +278,30 @@ pub enum Act {
     },
 }
 
+impl Act {
+    /// What it is about, where that gets one entry however many find it.
+    pub(crate) fn occasion(&self) -> Option<Occasion> {
+        Some(match self {
+            Self::JobEnded { job, .. } => Occasion::JobEnd(job.clone()),
+            Self::AccessDecided { study, agency, answer } => {
+                let study = hex::decode(study).ok()?.try_into().ok()?;
+                let (agency, answer) = (agency.clone(), (*answer).to_owned());
+                Occasion::Answer(UnnotedAnswer { study, agency, answer })
+            }
+            Self::DatasetWithdrawn { agency, dataset } => {
+                Occasion::Withdrawal(agency.clone(), dataset.clone())
+            }
+            Self::JobWaits { job, stage, .. } => Occasion::Begins(format!("waits {stage} {job}")),
+            Self::AgencyAway { agency, .. } => Occasion::Begins(format!("{AWAY}{agency}")),
+            Self::AgencyBack { agency } => Occasion::Ends(format!("{AWAY}{agency}")),
+            Self::CertificateEnds { whose, ends } => {
+                Occasion::Begins(format!("ends {ends} {whose}"))
+            }
+            _ => return None,
+        })
+    }
+}
+
 /// Whoever acts, with the key that signs the record.
 #[derive(Clone)]
 pub struct Actor {
@@ -266,12 +329,13 @@ impl Actor {
         &self.by
     }
 
-    /// Appends an entry.
+    /// Appends an entry, unless its occasion has one.
     ///
     /// # Errors
     /// If it cannot be made durable.
     pub async fn note(&self, store: &Store, event: Act) -> Result<(), StoreError> {
         const CORRUPT: StoreError = StoreError::Corrupt("the aggregator's own record");
+        let occasion = event.occasion();
         let mut body = serde_json::to_value(event).map_err(|_| CORRUPT)?;
         let fields = body.as_object_mut().ok_or(CORRUPT)?;
         let kind = fields.remove("what").ok_or(CORRUPT)?;
@@ -291,7 +355,7 @@ impl Actor {
             let entry = entry.map_err(|_| CORRUPT)?;
             Ok((entry.sequence, entry.to_line().map_err(|_| CORRUPT)?))
         };
-        store.append_own(make).await
+        store.append_own_once(occasion.as_ref(), make).await
     }
 }
 

@@ -7,12 +7,13 @@ use std::net::{SocketAddr, TcpListener};
 
 use anyhow::{Context, bail, ensure};
 use tributary_daemon::file_modes::{self, FoundFile};
+use tributary_daemon::follow;
 use tributary_store::Store;
 
 use crate::config::Config;
 use crate::data_dir::{DataDir, unwritable};
 use crate::sign_in::SignIn;
-use crate::{release, running};
+use crate::{notices, release, running};
 
 /// Checks a data directory; returns warnings. Nothing is changed, and no database is migrated.
 ///
@@ -40,6 +41,9 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     if let Some(Err(why)) = SignIn::of(config, dir.path())?.map(|own| own.try_provider()) {
         warnings.push(format!("nobody can sign in by [sign_in] now: {why}"));
     }
+    let key = config.portal.as_ref().and_then(|portal| portal.key.as_ref());
+    warnings.extend(key.and_then(|key| file_modes::exposed_key(&dir.path().join(key))));
+    warnings.extend(follow::check(&notices::targets(dir, config)?));
     if let Err(error) = release::key::fingerprint(dir) {
         warnings.push(format!("no model can be released with a signature: {error:#}"));
     }

@@ -1,6 +1,7 @@
 //! `aggregator.toml`. Unknown fields are refused.
 
 mod cluster;
+mod notices;
 mod objects;
 mod portal;
 mod sign_in;
@@ -13,13 +14,16 @@ use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tributary_daemon::follow::{FollowConfig, Target};
 use tributary_daemon::settings::{self, ConfigError};
 use tributary_round::{Capacity, Timeouts};
 use tributary_transport::{AgencyName, ForeignName};
 
 use crate::lifetime::Lifetime;
+use crate::notices::meaning::KINDS;
 
 pub use cluster::ClusterConfig;
+pub use notices::NoticesConfig;
 pub use portal::PortalConfig;
 pub use sign_in::SignInConfig;
 pub use store::StoreConfig;
@@ -60,6 +64,12 @@ pub struct Config {
     /// How long each wait may take.
     #[serde(default)]
     pub timeouts: TimeoutConfig,
+    /// How long something has to last before it is news.
+    #[serde(default, skip_serializing_if = "NoticesConfig::is_default")]
+    pub notices: NoticesConfig,
+    /// Who is told what happens here, or gets a copy of the aggregator's own record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub follow: Vec<FollowConfig>,
     /// Agencies whose certificates come from an authority of their own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pki: Vec<PkiConfig>,
@@ -191,6 +201,7 @@ impl Config {
         if let Some(cluster) = &config.cluster {
             cluster.check(config.store.database.is_some())?;
         }
+        Target::all(&config.follow, &KINDS, Path::new(""))?;
         let t = config.timeouts;
         let all = [t.gather_seconds, t.step_seconds, t.train_seconds, t.rejoin_seconds];
         if all.contains(&0) {

@@ -30,6 +30,7 @@ pub mod lineage;
 mod local;
 mod membership;
 pub mod metrics;
+pub mod notices;
 mod open_settings;
 mod operation_error;
 pub mod operations;

@@ -14,6 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
+use tributary_daemon::follow::FollowMetrics;
 use tributary_daemon::metrics::{MetricSet, gauge, seconds};
 use tributary_daemon::observe::Observed;
 use tributary_daemon::process;
@@ -85,6 +86,8 @@ pub struct Metrics {
     not_after: Family<Certificate, Gauge>,
     resident: Gauge,
     peak: Gauge,
+    /// Of the targets of `[[follow]]`.
+    pub follow: FollowMetrics,
 }
 
 impl Default for Metrics {
@@ -144,6 +147,7 @@ impl Metrics {
                 "process_resident_memory_peak",
                 "The most memory of this process ever in use",
             ),
+            follow: FollowMetrics::new(&mut set),
             set,
         };
         new.writable.set(1);

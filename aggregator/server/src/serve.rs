@@ -19,6 +19,7 @@ use crate::hub::{Hub, Limits};
 use crate::local;
 use crate::membership::MembershipService;
 use crate::metrics::Metrics;
+use crate::notices;
 use crate::portal::{Listening, Portal};
 use crate::running::Running;
 use crate::service::FederationService;
@@ -90,6 +91,20 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         "authorities, certificates and refusals are read as they are saved, aggregator.toml at a start",
     )?;
     service.note(&store, Act::ServiceStarted { version: env!("CARGO_PKG_VERSION") }).await?;
+    let notices = tokio::spawn({
+        let all = (dir.clone(), config.clone(), store.clone(), identity.clone());
+        let (cluster, follow) = (cluster.clone(), metrics.follow.clone());
+        let run = move || {
+            let (dir, config, store, identity) = all.clone();
+            notices::run(dir, config, store, identity, follow.clone())
+        };
+        async move {
+            match cluster {
+                Some(cluster) => cluster.while_first(run).await,
+                None => run().await,
+            }
+        }
+    });
     tracing::info!(listen = %config.listen, "aggregator serves");
     let pages = pages.map(|(listening, settings)| {
         let (own, revocations) = (identity.clone(), trust.revocations());
@@ -142,6 +157,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         member.leave().await;
     }
     watch.abort();
+    notices.abort();
     pages.iter().for_each(|pages| pages.abort());
     let noted = match &outcome {
         Ok(()) => service.note(&store, Act::ServiceStopped).await,

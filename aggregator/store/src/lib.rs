@@ -19,10 +19,12 @@ mod members;
 pub mod model;
 mod object_rows;
 mod objects;
+pub mod occasions;
 pub mod origins;
 mod owners;
 pub mod parts;
 mod piecewise;
+mod places;
 pub mod presence;
 pub mod projects;
 pub mod queue;
@@ -45,6 +47,7 @@ pub use model::{
     TrustedAuthorities,
 };
 pub use objects::{BucketAccess, Credentials, Objects};
+pub use occasions::{JobStanding, Occasion, UnnotedAnswer};
 pub use origins::{Released, StoredWithdrawal};
 pub use owners::{Ownership, Process};
 pub use parts::LargeValue;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::Store;
 use crate::model::StoreError;
+use crate::occasions::Occasion;
 use crate::sql::{query, query_scalar};
 
 /// How often, a second apart, a server is asked what has become of a line whose answer was lost.
@@ -24,7 +25,19 @@ impl Store {
     where
         F: FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
     {
-        self.append(make).await.map_err(|error| error.in_folder(&self.folder))
+        self.append_own_once(None, make).await
+    }
+
+    /// The same, unless the occasion has had its line.
+    pub async fn append_own_once<F>(
+        &self,
+        occasion: Option<&Occasion>,
+        make: F,
+    ) -> Result<(), StoreError>
+    where
+        F: FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
+    {
+        self.append(occasion, make).await.map_err(|error| error.in_folder(&self.folder))
     }
 
     /// The lines of the aggregator's own record in order.
@@ -32,11 +45,16 @@ impl Store {
         query_scalar("SELECT line FROM own_record ORDER BY sequence").fetch_all(&self.pool).await
     }
 
-    async fn append<F>(&self, make: F) -> Result<(), StoreError>
+    async fn append<F>(&self, occasion: Option<&Occasion>, make: F) -> Result<(), StoreError>
     where
         F: FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
     {
         let mut tx = self.pool.begin().await?;
+        if let Some(occasion) = occasion
+            && !occasion.mark(&mut tx).await?
+        {
+            return tx.commit().await;
+        }
         let last = query_scalar("SELECT line FROM own_record ORDER BY sequence DESC LIMIT 1");
         let last: Option<String> = last.fetch_optional(&mut tx).await?;
         let (sequence, line) = make(last.as_deref())?;

@@ -1,7 +1,7 @@
 //! The schema of the aggregator's database, in the steps that brought it about.
 //!
 //! From number 100 on a step serves both databases. Its types are `TEXT`, `BIGINT` and `BLOB`, in capitals; every table
-//! has a primary key of columns that are `NOT NULL`.
+//! has a primary key of columns that are `NOT NULL`. A number that is added to an earlier table is an `INTEGER`.
 
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::{AssertSqlSafe, SqlSafeStr as _};
@@ -28,6 +28,7 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (98, "away", include_str!("../migrations/0098_away.sql")),
     (100, "sign in", include_str!("../migrations/0100_sign_in.sql")),
     (110, "projects", include_str!("../migrations/0110_projects.sql")),
+    (120, "follow", include_str!("../migrations/0120_follow.sql")),
     (140, "federation", include_str!("../migrations/0140_federation.sql")),
     (141, "objects", include_str!("../migrations/0141_objects.sql")),
     (150, "owners", include_str!("../migrations/0150_owners.sql")),

@@ -105,7 +105,7 @@ impl Store {
         let insert = "INSERT INTO study_answer (study, agency, answer, until, at)
              SELECT hash, $1, $2, $3, $4 FROM study WHERE hash = $5
              ON CONFLICT (study, agency) DO UPDATE SET answer = excluded.answer, until = excluded.until,
-                 at = excluded.at";
+                 at = excluded.at, noted = 0";
         let done = query(insert)
             .bind(&answer.agency)
             .bind(&answer.answer)

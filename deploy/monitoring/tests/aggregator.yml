@@ -263,3 +263,27 @@ tests:
         values: "1728000x20"
     alert_rule_test:
       - {eval_time: 20m, alertname: TributaryAggregatorAuthorityEnds, exp_alerts: []}
+
+  - name: "TributaryAggregatorFollowFails fires"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_follow_failing{target="chat",job="tributary-aggregator",instance="a"}
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: TributaryAggregatorFollowFails
+        exp_alerts:
+          - exp_labels: {job: tributary-aggregator, instance: a, target: chat, severity: warning}
+            exp_annotations:
+              summary: "chat has not taken its notices for a quarter of an hour"
+              description: >-
+                Nothing is lost: it is tried again. The log says why it fails. `aggregator follow test` tries it now, and
+                `aggregator follow list` shows how much is due.
+
+  - name: "TributaryAggregatorFollowFails is silent: it fails now and then"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_follow_failing{target="chat",job="tributary-aggregator",instance="a"}
+        values: "1x9 0 1x10"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: TributaryAggregatorFollowFails, exp_alerts: []}

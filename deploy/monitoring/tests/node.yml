@@ -242,3 +242,27 @@ tests:
         values: "3.5x70"
     alert_rule_test:
       - {eval_time: 65m, alertname: TributaryNodeBudgetLow, exp_alerts: []}
+
+  - name: "TributaryNodeFollowFails fires"
+    interval: 1m
+    input_series:
+      - series: tributary_node_follow_failing{target="chat",job="tributary-node",instance="a"}
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: TributaryNodeFollowFails
+        exp_alerts:
+          - exp_labels: {job: tributary-node, instance: a, target: chat, severity: warning}
+            exp_annotations:
+              summary: "chat has not taken its notices for a quarter of an hour"
+              description: >-
+                Nothing is lost: it is tried again. The log says why it fails. `agency-node follow test` tries it now, and
+                `agency-node follow list` shows how much is due.
+
+  - name: "TributaryNodeFollowFails is silent: it fails now and then"
+    interval: 1m
+    input_series:
+      - series: tributary_node_follow_failing{target="chat",job="tributary-node",instance="a"}
+        values: "1x9 0 1x10"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: TributaryNodeFollowFails, exp_alerts: []}

@@ -68,6 +68,8 @@ impl Init {
             cluster: None,
             capacity: CapacityConfig::default(),
             timeouts: TimeoutConfig::default(),
+            notices: Default::default(),
+            follow: Vec::new(),
             pki: Vec::new(),
             portal: None,
             sign_in: None,

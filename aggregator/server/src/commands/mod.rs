@@ -6,6 +6,7 @@ mod backup;
 mod catalogue;
 mod certificate;
 mod fairness;
+mod follow;
 mod init;
 mod job;
 mod lineage;
@@ -128,6 +129,9 @@ enum Command {
     /// The aggregator's own record of who did what and when.
     #[command(subcommand)]
     Audit(audit::Audit),
+    /// Who is told what happens here: by file, syslog, web hook, mail or a program.
+    #[command(subcommand)]
+    Follow(follow::Follow),
     /// Copy the state while the service runs, or restore a copy.
     #[command(subcommand)]
     Backup(backup::Backup),
@@ -212,6 +216,7 @@ impl Cli {
             Command::Query(query) => query.run().await,
             Command::Portal(portal) => portal.run().await,
             Command::Audit(audit) => audit.run().await,
+            Command::Follow(follow) => follow.run().await,
             Command::Backup(backup) => backup.run().await,
             Command::Store(store) => store.run().await,
             Command::Reference { file } => {

@@ -86,6 +86,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
 /// Brings the programs that tests start; whether the databases are there.
 fn install(args: &TestArgs) -> bool {
     let has_databases = setup::apt::bring_databases();
+    setup::apt::bring_syslog();
     if args.all {
         setup::apt::bring_for_long_tests();
     }

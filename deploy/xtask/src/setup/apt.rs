@@ -89,6 +89,13 @@ pub fn bring_databases() -> bool {
     are_there()
 }
 
+/// rsyslog with TLS, for the test of notices.
+pub fn bring_syslog() {
+    if !runs("dpkg", &["--status", "rsyslog-gnutls"]) {
+        bring("rsyslog, for the test of notices", &["rsyslog", "rsyslog-gnutls"]);
+    }
+}
+
 /// Installs packages for root on Debian.
 fn bring(what: &str, packages: &[&str]) {
     if !(is_root() && is_debian()) {

@@ -10,13 +10,15 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 pub struct FollowConfig {
     /// `file:PATH`, `syslog:SOCKET`, `syslog+tcp://HOST:PORT`, `syslog+tls://HOST:PORT`, a web hook `https://HOST/PATH`
-    /// (`http` to this machine alone), `mailto:ADDRESS,ADDRESS` or `command:/FULL/PATH`.
+    /// (`http` to this machine alone), an OpenTelemetry collector `otlp+https://HOST:4318`, which has the settings of a web
+    /// hook, `mailto:ADDRESS,ADDRESS` or `command:/FULL/PATH`.
     pub to: String,
     /// What logs, metrics and commands call it, and under which its place in the record is kept. Left out: `to`, of a web
     /// hook without the path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Kinds of notices, such as `waits` and `failed`. Left out: a file and syslog get the whole record, others every kind.
+    /// Kinds of notices, such as `waits` and `failed`. Left out: a file, syslog and a collector get the whole record,
+    /// others every kind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only: Option<Vec<String>>,
     /// Whether a web hook or a command gets every entry of the record, from the first on.

@@ -1,4 +1,4 @@
-//! Follows a daemon's signed record, and tells files, syslog, web hooks, mail and programs of its entries: in order, and
+//! Follows a daemon's signed record, and tells files, syslog, web hooks, collectors, mail and programs of its entries: in order, and
 //! at least once.
 //!
 //! Each target has a task of its own and a durable place in the record, which moves when the target has taken what lies
@@ -12,6 +12,7 @@ mod mail;
 mod metrics;
 mod network;
 mod notice;
+mod otlp;
 mod syslog;
 mod target;
 mod web_hook;

@@ -1,12 +1,13 @@
 //! Syslog messages (RFC 5424): datagrams to a local socket, or counted octets over TCP (RFC 6587) and TLS (RFC 5425).
 //!
-//! The protocol acknowledges nothing. So each call has a connection of its own, and counts when the server has read to
-//! its end and closed it.
+//! The protocol acknowledges nothing. So each call has a connection of its own, and counts when the server has kept it
+//! open at first, then read to its end and closed it.
 
 use std::io::{self, ErrorKind, Read, Write as _};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use rustls_pki_types::ServerName;
@@ -22,6 +23,11 @@ const OF_NOTICE: u8 = 3 * 8 + 5;
 
 /// A server has nothing to say: bytes that are read of it at most.
 const MAX_ANSWER_BYTES: u64 = 4096;
+
+const ANSWERS: &str = "it answers, so it is no syslog server of this kind";
+
+/// Shortest time in which a server may still turn a new connection away.
+const WELCOME: Duration = Duration::from_millis(200);
 
 /// The way to a syslog daemon.
 #[derive(Debug, Clone)]
@@ -111,7 +117,9 @@ fn datagrams(_: &Path, _: impl Iterator<Item = String>) -> io::Result<()> {
 }
 
 fn over_tcp(server: &Server, frames: &str) -> io::Result<()> {
-    let mut stream = connect(server)?;
+    let (began, socket) = (Instant::now(), connect(server)?);
+    let mut stream = &socket;
+    stays_open(&mut stream, &socket, began)?;
     stream.write_all(frames.as_bytes())?;
     stream.shutdown(Shutdown::Write)?;
     closed(&mut stream)?;
@@ -119,7 +127,12 @@ fn over_tcp(server: &Server, frames: &str) -> io::Result<()> {
 }
 
 fn over_tls(server: &Server, session: ClientConnection, frames: &str) -> io::Result<()> {
-    let mut stream = StreamOwned::new(session, connect(server)?);
+    let (began, socket) = (Instant::now(), connect(server)?);
+    let mut stream = StreamOwned::new(session, &socket);
+    while stream.conn.is_handshaking() || stream.conn.wants_write() {
+        stream.conn.complete_io(&mut stream.sock)?;
+    }
+    stays_open(&mut stream, &socket, began)?;
     stream.write_all(frames.as_bytes())?;
     stream.conn.send_close_notify();
     stream.flush()?;
@@ -142,11 +155,27 @@ fn connect(server: &Server) -> io::Result<TcpStream> {
     Err(last)
 }
 
+/// A server that does not want this client, or a balancer without a server, closes at once. After sending, that would look
+/// like the close of one that has read everything. The time since `began` says how far away it is.
+fn stays_open(stream: &mut impl Read, socket: &TcpStream, began: Instant) -> io::Result<()> {
+    socket.set_read_timeout(Some((2 * began.elapsed()).clamp(WELCOME, PATIENCE)))?;
+    match stream.read(&mut [0]).map_err(|error| (error.kind(), error)) {
+        Err((ErrorKind::WouldBlock | ErrorKind::TimedOut, _)) => {
+            socket.set_read_timeout(Some(PATIENCE))
+        }
+        Ok(0) | Err((ErrorKind::UnexpectedEof, _)) => {
+            Err(io::Error::other("it closes the connection at once; does it want a certificate?"))
+        }
+        Ok(_) => Err(io::Error::other(ANSWERS)),
+        Err((_, error)) => Err(error),
+    }
+}
+
 /// Waits until the server has closed its side. One that leaves something unread resets the connection instead.
 fn closed(stream: &mut impl Read) -> io::Result<()> {
     match io::copy(&mut stream.take(MAX_ANSWER_BYTES), &mut io::sink()) {
         Ok(0) => Ok(()),
-        Ok(_) => Err(io::Error::other("it answers, so it is no syslog server of this kind")),
+        Ok(_) => Err(io::Error::other(ANSWERS)),
         Err(error) => match error.kind() {
             // Many close without the last word of TLS.
             ErrorKind::UnexpectedEof => Ok(()),
@@ -183,4 +212,28 @@ fn session(
     };
     let name = ServerName::try_from(server.host.clone()).map_err(|e| format!("{server}: {e}"))?;
     ClientConnection::new(Arc::new(config), name).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_closes_before_it_has_read_has_not_been_told() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let server =
+            Server { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };
+        let mut stream = connect(&server).unwrap();
+        let (mut accepted, _) = listener.accept().unwrap();
+        let socket = stream.try_clone().unwrap();
+        stays_open(&mut stream, &socket, Instant::now()).unwrap();
+        accepted.write_all(b"2").unwrap();
+        assert_eq!(
+            stays_open(&mut stream, &socket, Instant::now()).unwrap_err().to_string(),
+            ANSWERS
+        );
+        drop(accepted);
+        let error = stays_open(&mut stream, &socket, Instant::now()).unwrap_err();
+        assert!(error.to_string().contains("closes the connection at once"), "{error}");
+    }
 }

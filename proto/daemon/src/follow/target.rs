@@ -11,6 +11,7 @@ use super::file;
 use super::mail::Mail;
 use super::network::{PATIENCE, Server};
 use super::notice::{Meaning, Notice, Sender, clipped};
+use super::otlp;
 use super::syslog::Syslog;
 use super::web_hook::WebHook;
 use crate::apart;
@@ -35,6 +36,7 @@ enum Way {
     File(PathBuf),
     Syslog(Syslog),
     WebHook(Box<WebHook>),
+    Collector(Box<WebHook>),
     Mail(Box<Mail>),
     Program(PathBuf, Vec<String>),
 }
@@ -62,6 +64,7 @@ impl Target {
         let way = Way::parse(config, dir)?;
         let name = config.name.clone().unwrap_or_else(|| match &way {
             Way::WebHook(hook) => hook.origin(),
+            Way::Collector(hook) => format!("otlp+{}", hook.origin()),
             _ => config.to.clone(),
         });
         // It is the value of a label, which nothing escapes.
@@ -71,7 +74,7 @@ impl Target {
         let kinds = match (&config.only, config.whole_record, &way) {
             (Some(_), true, _) => return Err("either `only` or `whole_record`".into()),
             (None, true, Way::Mail(_)) => return Err("the whole record is not for mail".into()),
-            (None, true, _) | (None, _, Way::File(_) | Way::Syslog(_)) => None,
+            (None, true, _) | (None, _, Way::File(_) | Way::Syslog(_) | Way::Collector(_)) => None,
             (None, false, _) => Some(known.iter().map(|&kind| kind.to_owned()).collect()),
             (Some(only), false, _) => {
                 if only.is_empty() || only.iter().any(|kind| !known.contains(&kind.as_str())) {
@@ -114,7 +117,7 @@ impl Target {
             }
             Way::File(_) | Way::Program(..) => Ok(()),
             Way::Syslog(syslog) => syslog.check(),
-            Way::WebHook(hook) => hook.check(),
+            Way::WebHook(hook) | Way::Collector(hook) => hook.check(),
             Way::Mail(mail) => mail.check(),
         }
     }
@@ -142,6 +145,9 @@ impl Target {
             }
             Way::Syslog(syslog) => syslog.send(notices, is_record, sender),
             Way::WebHook(hook) => notices.iter().try_for_each(|notice| hook.send(notice, sender)),
+            Way::Collector(hook) => notices.last().map_or(Ok(()), |last| {
+                hook.post(&last.id, &otlp::request(notices, is_record, sender))
+            }),
             Way::Mail(mail) => mail.send(notices, sender),
             Way::Program(path, arguments) => notices.iter().try_for_each(|notice| {
                 let mut command = Command::new(path);
@@ -174,6 +180,7 @@ impl Way {
             }
             "syslog+tls" => Syslog::tls(config, dir).map(Self::Syslog),
             "https" | "http" => Ok(Self::WebHook(Box::new(WebHook::parse(config, dir)?))),
+            "otlp+https" | "otlp+http" => Ok(Self::Collector(Box::new(WebHook::parse(config, dir)?))),
             "mailto" => Ok(Self::Mail(Box::new(Mail::parse(rest, config, dir)?))),
             "command" if Path::new(rest).is_absolute() => {
                 config.has_only(&["arguments"])?;
@@ -181,7 +188,7 @@ impl Way {
             }
             "command" => Err("the full path of a program has to follow `command:`".into()),
             _ => Err(
-                "`to` begins with file:, syslog:, syslog+tcp://, syslog+tls://, https://, mailto: or command:"
+                "`to` begins with file:, syslog:, syslog+tcp://, syslog+tls://, https://, otlp+https://, mailto: or command:"
                     .into(),
             ),
         }

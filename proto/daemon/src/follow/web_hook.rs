@@ -8,6 +8,7 @@ use std::sync::Arc;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use url::Url;
 use zeroize::Zeroizing;
@@ -15,6 +16,7 @@ use zeroize::Zeroizing;
 use super::config::FollowConfig;
 use super::network::{self, PATIENCE, Server};
 use super::notice::{Notice, Sender};
+use super::otlp;
 
 /// A web hook.
 #[derive(Clone)]
@@ -30,13 +32,17 @@ pub(super) struct WebHook {
 impl WebHook {
     pub(super) fn parse(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
         config.has_only(&["path_file", "token_file", "secret_file", "ca"])?;
-        let url = network::address(&config.to)?;
+        let collector = config.to.strip_prefix("otlp+");
+        let mut url = network::address(collector.unwrap_or(&config.to))?;
         let is_here = Server::of(&url, 0)?.is_here();
         if url.scheme() == "http" && !is_here {
             return Err("https, since anybody on the way to another machine reads http".into());
         }
         if config.path_file.is_some() && (url.path() != "/" || url.query().is_some()) {
             return Err("with `path_file`, `to` has scheme and host alone".into());
+        }
+        if collector.is_some() && url.path() == "/" {
+            url.set_path(otlp::PATH);
         }
         let [path, token, secret, ca] =
             [&config.path_file, &config.token_file, &config.secret_file, &config.ca]
@@ -61,20 +67,25 @@ impl WebHook {
         if let Some(text) = json.get_mut("text") {
             *text = for_chat(&format!("{}: {}", sender.name, notice.text)).into();
         }
+        self.post(&notice.id, &json)
+    }
+
+    /// `id` is the same whenever the same is sent.
+    pub(super) fn post(&self, id: &str, json: &Value) -> Result<(), String> {
         let body = json.to_string();
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let mut request = self
             .agent()?
             .post(self.address()?.as_str())
             .header("content-type", "application/json")
-            .header("webhook-id", notice.id.as_str())
+            .header("webhook-id", id)
             .header("webhook-timestamp", now.to_string());
         if let Some(file) = &self.token {
             let token = network::secret(file)?;
             request = request.header("authorization", format!("Bearer {}", token.as_str()));
         }
         if let Some(file) = &self.secret {
-            let signed = format!("{}.{now}.{body}", notice.id);
+            let signed = format!("{id}.{now}.{body}");
             let signature = STANDARD.encode(hmac::sign(&signing_key(file)?, signed.as_bytes()));
             request = request.header("webhook-signature", format!("v1,{signature}"));
         }

@@ -1,0 +1,172 @@
+//! What the state says gets one entry, whoever finds it and however often the search begins anew.
+
+use std::time::Instant;
+
+use tributary_store::{
+    Commit, Connected, JobState, NewCertificate, StoredAnswer, StoredStudy, StoredWithdrawal,
+};
+
+use super::*;
+use crate::audit::Act;
+
+const DAY: i64 = 24 * 3600;
+
+struct Scene {
+    folder: tempfile::TempDir,
+    store: Store,
+    service: Actor,
+    /// Entries that were looked at.
+    read: u64,
+}
+
+impl Scene {
+    async fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(&folder.path().join("a.db")).await.unwrap();
+        let service = Actor::new(Arc::new(Identity::generate().unwrap()), SERVICE);
+        Self { folder, store, service, read: 0 }
+    }
+
+    /// As after a start.
+    fn watch(&self) -> Watch {
+        let config = Config::parse("listen = \"127.0.0.1:7443\"\nhosts = [\"here\"]\n").unwrap();
+        Watch::new(
+            DataDir::at(self.folder.path()),
+            config,
+            self.store.clone(),
+            self.service.clone(),
+        )
+    }
+
+    async fn job(&self, id: &str, state: JobState, reason: &str) {
+        self.store.submit(id, "toy", "", "local", 1, None).await.unwrap();
+        let state = Some((state, reason.to_owned()));
+        self.store.commit(id, &Commit { state, ..Commit::default() }).await.unwrap();
+    }
+
+    async fn enrol(&self, member: &str, number: u8, ends_at: i64) {
+        let (key, issuer) = ([number; 32], "ours".to_owned());
+        let (member, serial) = (member.to_owned(), format!("{number:02}"));
+        self.store.put_token(&key, &member, 1).await.unwrap();
+        let signing_key = (!member.contains('/')).then_some(&key);
+        let certificate =
+            NewCertificate { member, serial, key, issuer, renewed_from: None, ends_at };
+        self.store.enrol(&key, signing_key, &certificate, 0).await.unwrap().unwrap();
+    }
+
+    async fn connect(&self, agencies: &[&str]) {
+        let session = |agency: &&str| Connected {
+            agency: (*agency).to_owned(),
+            since: 0,
+            software: "1".into(),
+        };
+        self.store.put_connected(&agencies.iter().map(session).collect::<Vec<_>>()).await.unwrap();
+    }
+
+    /// Kind and text of the entries since the last call.
+    async fn news(&mut self) -> Vec<String> {
+        let lines = self.store.own_lines_from(self.read, 100).await.unwrap();
+        self.read = self.store.own_length().await.unwrap();
+        let told = |line: &String| {
+            let Meaning { kind, text } = meaning::of(&serde_json::from_str(line).unwrap());
+            assert!(meaning::KINDS.contains(&kind.unwrap()));
+            format!("{}: {text}", kind.unwrap())
+        };
+        lines.iter().map(told).collect()
+    }
+}
+
+#[tokio::test]
+async fn what_a_crash_left_without_an_entry_gets_one_and_nothing_gets_two() {
+    let mut scene = Scene::new().await;
+    scene.job("a", JobState::Done, "").await;
+    scene.job("b", JobState::Failed, "no quorum").await;
+    scene.job("c", JobState::Failed, "cancelled by ada").await;
+    scene.job("d", JobState::Training, "").await;
+    let store = scene.store.clone();
+    let (text, submitter) = (String::new(), "local".to_owned());
+    store
+        .put_study(&StoredStudy { hash: [7; 32], text, submitter, at: 1, ended_at: None })
+        .await
+        .unwrap();
+    let answer = async |agency: &str, answer: &str| {
+        let answer = StoredAnswer { agency: agency.into(), answer: answer.into(), until: 0, at: 1 };
+        store.put_answer(&[7; 32], &answer).await.unwrap();
+    };
+    answer("nih", "approved").await;
+    answer("nasa", "waits").await;
+    let (agency, dataset) = ("nih".to_owned(), "stays".to_owned());
+    store
+        .put_withdrawal(&StoredWithdrawal { agency, dataset, at: 1, signature: [0; 64] })
+        .await
+        .unwrap();
+    let ended =
+        |job: &str| Act::JobEnded { job: job.into(), complete: true, reason: String::new() };
+    // The hub comes first with one, and too late with another.
+    scene.service.note(&store, ended("a")).await.unwrap();
+    let (one, other) = (scene.watch(), scene.watch());
+    tokio::try_join!(one.note_events(), other.note_events()).unwrap();
+    scene.service.note(&store, ended("b")).await.unwrap();
+    let news = scene.news().await;
+    assert_eq!(
+        news[..4],
+        [
+            "ended: job a is done",
+            "failed: job b has failed: no quorum",
+            "cancelled: job c was cancelled by ada",
+            "study-approved: nih has approved study 070707070707",
+        ]
+    );
+    assert!(
+        news.len() == 5 && news[4].starts_with("withdrawn: nih has withdrawn stays"),
+        "{news:?}"
+    );
+    answer("nih", "refused").await;
+    one.note_events().await.unwrap();
+    let news = scene.news().await;
+    assert!(news.len() == 1 && news[0].starts_with("study-declined: nih"), "{news:?}");
+}
+
+#[tokio::test]
+async fn what_lasts_is_noted_once_after_its_time_and_a_short_absence_never() {
+    let mut scene = Scene::new().await;
+    scene.enrol("nih", 1, 30 * DAY).await;
+    scene.enrol("nasa", 2, 365 * DAY).await;
+    scene.enrol("researcher/ada", 3, 7 * DAY).await;
+    scene.job("a", JobState::Waiting, "not connected: nih").await;
+    scene.job("held", JobState::Waiting, "").await;
+    scene.store.hold("held", true).await.unwrap();
+    let start = Instant::now();
+    let look = async |watch: &mut Watch, seconds: i64| {
+        let now = start + Duration::from_secs(seconds.unsigned_abs());
+        watch.note_conditions(now, seconds).await.unwrap();
+    };
+    let mut watch = scene.watch();
+    look(&mut watch, 0).await;
+    scene.connect(&["nasa"]).await;
+    look(&mut watch, 299).await;
+    assert_eq!(scene.news().await, [""; 0]);
+    scene.connect(&[]).await;
+    look(&mut watch, 300).await;
+    assert_eq!(scene.news().await, ["waits: job a waits: not connected: nih"]);
+    look(&mut watch, 600).await;
+    assert_eq!(
+        scene.news().await,
+        ["agency-away: nih has had no session since 1970-01-01T00:00:00Z"]
+    );
+    scene.connect(&["nasa"]).await;
+    let mut watch = scene.watch();
+    look(&mut watch, 700).await;
+    look(&mut watch, 6 * DAY).await;
+    assert_eq!(scene.news().await, [""; 0], "nothing twice, and nothing of a certificate for days");
+    scene.connect(&["nasa", "nih"]).await;
+    look(&mut watch, 24 * DAY).await;
+    look(&mut watch, 25 * DAY).await;
+    let ends = "certificate-ends: the certificate of nih ends at 1970-01-31T00:00:00Z";
+    assert_eq!(scene.news().await, [ends, "agency-back: nih is back"]);
+    // What is over is forgotten.
+    let state = Some((JobState::Done, String::new()));
+    scene.store.commit("a", &Commit { state, ..Commit::default() }).await.unwrap();
+    look(&mut watch, 31 * DAY).await;
+    assert!(scene.store.noted_conditions().await.unwrap().is_empty());
+}

@@ -1,0 +1,145 @@
+//! Finds in the store what the record does not say yet: what has happened without an entry, as before a crash, and what has
+//! lasted long enough.
+//!
+//! Only since when something holds is in memory: after a start agencies get their time to come back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use tributary_round::{JobPhase, Progress};
+use tributary_store::{JobStanding, JobState, Occasion, Store, StoreError};
+use tributary_value::calendar::utc;
+use tributary_wire::session::StudyAnswer;
+
+use super::certificates;
+use crate::audit::{AWAY, Act, Actor};
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::unix_now;
+
+/// How often the store is asked what has happened.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Conditions take a row for each member: they are looked at as seldom as their times allow, but this often.
+const LONGEST_LOOK_SECONDS: u32 = 30;
+
+pub(super) struct Watch {
+    dir: DataDir,
+    config: Config,
+    store: Store,
+    service: Actor,
+    /// Conditions that hold, with their entries as they were first seen, and when that was.
+    seen: BTreeMap<String, (Act, Instant)>,
+}
+
+impl Watch {
+    pub(super) fn new(dir: DataDir, config: Config, store: Store, service: Actor) -> Self {
+        Self { dir, config, store, service, seen: BTreeMap::new() }
+    }
+
+    pub(super) async fn run(mut self) -> Infallible {
+        let times = self.config.notices;
+        let every = (times.waits_seconds.min(times.away_seconds) / 4).min(LONGEST_LOOK_SECONDS);
+        let (mut due, mut has_failed) = (Instant::now(), false);
+        loop {
+            let (mut looked, now) = (self.note_events().await, Instant::now());
+            if looked.is_ok() && now >= due {
+                due = now + Duration::from_secs(every.into());
+                looked = self.note_conditions(now, unix_now()).await;
+            }
+            if let (Err(error), false) = (&looked, has_failed) {
+                tracing::warn!("the record gets its news later: {error}");
+            }
+            has_failed = looked.is_err();
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    /// Ends of jobs, decisions about studies, withdrawals.
+    pub(super) async fn note_events(&self) -> Result<(), StoreError> {
+        let mut acts = Vec::new();
+        for JobStanding { id, state, reason, .. } in self.store.unnoted_ends().await? {
+            acts.push(Act::JobEnded { job: id, complete: state == JobState::Done, reason });
+        }
+        for answer in [StudyAnswer::Approved.as_str(), StudyAnswer::Refused.as_str()] {
+            for said in self.store.unnoted_answers(answer).await? {
+                let study = hex::encode(said.study);
+                acts.push(Act::AccessDecided { study, agency: said.agency, answer });
+            }
+        }
+        for (agency, dataset) in self.store.unnoted_withdrawals().await? {
+            acts.push(Act::DatasetWithdrawn { agency, dataset });
+        }
+        for act in acts {
+            self.service.note(&self.store, act).await?;
+        }
+        Ok(())
+    }
+
+    /// Jobs that wait, agencies that are away or back, certificates that end. `unix` is `now` in Unix seconds.
+    pub(super) async fn note_conditions(
+        &mut self,
+        now: Instant,
+        unix: i64,
+    ) -> Result<(), StoreError> {
+        let connected = self.store.connected().await?.into_iter();
+        let connected: BTreeSet<String> = connected.map(|session| session.agency).collect();
+        let mut holding = certificates::ending(&self.dir, &self.config, &self.store, unix).await?;
+        for agency in self.store.agencies().await? {
+            if agency.revoked_at.is_none() && !connected.contains(&agency.name) {
+                holding.push(Act::AgencyAway { agency: agency.name, since: utc(unix) });
+            }
+        }
+        holding.extend(self.store.unheld_jobs().await?.into_iter().filter_map(waiting));
+        let mut over = self.store.noted_conditions().await?;
+        let (mut seen, mut due) = (BTreeMap::new(), Vec::new());
+        for act in holding {
+            let Some(Occasion::Begins(subject)) = act.occasion() else { continue };
+            if over.remove(&subject) {
+                continue;
+            }
+            let (first, since) = self.seen.remove(&subject).unwrap_or_else(|| (act.clone(), now));
+            // Why a job waits now, and since when an agency is away.
+            let (seconds, told) = match act {
+                Act::JobWaits { .. } => (self.config.notices.waits_seconds, act),
+                Act::AgencyAway { .. } => (self.config.notices.away_seconds, first.clone()),
+                _ => (0, act),
+            };
+            if now.saturating_duration_since(since).as_secs() >= u64::from(seconds) {
+                due.push(told);
+            }
+            seen.insert(subject, (first, since));
+        }
+        self.seen = seen;
+        for subject in over {
+            match subject.strip_prefix(AWAY).filter(|agency| connected.contains(*agency)) {
+                Some(agency) => due.push(Act::AgencyBack { agency: agency.to_owned() }),
+                None => self.store.pass_over(&Occasion::Ends(subject.clone())).await?,
+            }
+        }
+        for act in due {
+            self.service.note(&self.store, act).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The entry for a job that gets no further at the moment.
+fn waiting(job: JobStanding) -> Option<Act> {
+    if job.state == JobState::Waiting {
+        return Some(Act::JobWaits { job: job.id, stage: "queue", reason: job.reason });
+    }
+    let progress: Progress = serde_json::from_str(&job.progress).ok()?;
+    let (stage, why) = match progress.phase {
+        JobPhase::Offering => ("offer", "agencies have yet to accept it"),
+        JobPhase::Waiting => ("rounds", "too few agencies take part"),
+        _ => return None,
+    };
+    let mut reason = vec![why.to_owned()];
+    for (label, names) in [("not connected", progress.missing), ("not answered", progress.asked)] {
+        reason.extend((!names.is_empty()).then(|| format!("{label}: {}", names.join(", "))));
+    }
+    reason.extend(progress.sits_out.iter().map(|(agency, why)| format!("{agency}: {why}")));
+    Some(Act::JobWaits { job: job.id, stage, reason: reason.join("; ") })
+}

@@ -1,0 +1,143 @@
+//! What gets one entry in the aggregator's own record, whoever finds it first, and what has none yet.
+//!
+//! Must not know: what an entry says.
+
+use std::collections::BTreeSet;
+
+use crate::Store;
+use crate::model::{JobState, StoreError};
+use crate::sql::{Transaction, array, each, query, query_as, query_scalar};
+
+/// Rows of each kind that are found at a time.
+const AT_ONCE: u32 = 64;
+
+/// What an entry is about. It is marked in the transaction that appends the entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Occasion {
+    /// This job is over.
+    JobEnd(String),
+    /// What an agency says to a study.
+    Answer(UnnotedAnswer),
+    /// This agency has withdrawn this dataset.
+    Withdrawal(String, String),
+    /// A condition of this name holds.
+    Begins(String),
+    /// It holds no more.
+    Ends(String),
+}
+
+/// What an agency says to a study.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnnotedAnswer {
+    /// The study's hash.
+    pub study: [u8; 32],
+    /// The agency.
+    pub agency: String,
+    /// The answer's word.
+    pub answer: String,
+}
+
+/// Where a job stands, without what is large about it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JobStanding {
+    /// Its identifier.
+    pub id: String,
+    /// Its state.
+    pub state: JobState,
+    /// Why it failed, or what is waited for.
+    pub reason: String,
+    /// Progress as JSON.
+    pub progress: String,
+}
+
+impl Occasion {
+    /// Says whether it had no entry yet.
+    pub(crate) async fn mark(&self, tx: &mut Transaction) -> Result<bool, StoreError> {
+        let mark = match self {
+            Self::JobEnd(job) => {
+                query("UPDATE job SET end_noted = 1 WHERE id = $1 AND end_noted = 0").bind(job)
+            }
+            Self::Answer(UnnotedAnswer { study, agency, answer }) => query(
+                "UPDATE study_answer SET noted = 1
+                 WHERE study = $1 AND agency = $2 AND answer = $3 AND noted = 0",
+            )
+            .bind(study.as_slice())
+            .bind(agency)
+            .bind(answer),
+            Self::Withdrawal(agency, dataset) => {
+                query("UPDATE withdrawal SET noted = 1 WHERE agency = $1 AND dataset = $2 AND noted = 0")
+                    .bind(agency)
+                    .bind(dataset)
+            }
+            Self::Begins(subject) => {
+                query("INSERT INTO noted_condition (subject) VALUES ($1) ON CONFLICT (subject) DO NOTHING")
+                    .bind(subject)
+            }
+            Self::Ends(subject) => query("DELETE FROM noted_condition WHERE subject = $1").bind(subject),
+        };
+        Ok(mark.execute(tx).await?.rows_affected() > 0)
+    }
+}
+
+impl Store {
+    /// Marks an occasion that gets no entry.
+    pub async fn pass_over(&self, occasion: &Occasion) -> Result<(), StoreError> {
+        let mut tx = self.pool.begin().await?;
+        occasion.mark(&mut tx).await?;
+        tx.commit().await
+    }
+
+    /// Some jobs that are over without an entry, the oldest first. Like the next two, cheap enough to ask all the time.
+    pub async fn unnoted_ends(&self) -> Result<Vec<JobStanding>, StoreError> {
+        let select = "SELECT id, state, reason, progress FROM job
+             WHERE end_noted = 0 AND state IN ('done', 'failed') ORDER BY submitted_at, id LIMIT $1";
+        each(&query(select).bind(AT_ONCE).fetch_all(&self.pool).await?, standing)
+    }
+
+    /// Some answers of this word without an entry.
+    pub async fn unnoted_answers(&self, answer: &str) -> Result<Vec<UnnotedAnswer>, StoreError> {
+        let select = "SELECT study, agency, answer FROM study_answer WHERE noted = 0 AND answer = $1 LIMIT $2";
+        let rows = query(select).bind(answer).bind(AT_ONCE).fetch_all(&self.pool).await?;
+        each(&rows, |(study, agency, answer)| {
+            Ok(UnnotedAnswer { study: array(study, "study_answer.study")?, agency, answer })
+        })
+    }
+
+    /// Some withdrawals without an entry: agency and dataset.
+    pub async fn unnoted_withdrawals(&self) -> Result<Vec<(String, String)>, StoreError> {
+        let select = "SELECT agency, dataset FROM withdrawal WHERE noted = 0 LIMIT $1";
+        query_as(select).bind(AT_ONCE).fetch_all(&self.pool).await
+    }
+
+    /// The conditions that have begun and not ended.
+    pub async fn noted_conditions(&self) -> Result<BTreeSet<String>, StoreError> {
+        let select = query_scalar("SELECT subject FROM noted_condition");
+        let all: Vec<String> = select.fetch_all(&self.pool).await?;
+        Ok(all.into_iter().collect())
+    }
+
+    /// Jobs that wait or train, and that nobody holds back.
+    pub async fn unheld_jobs(&self) -> Result<Vec<JobStanding>, StoreError> {
+        let select = "SELECT job.id, job.state, job.reason, job.progress
+             FROM job LEFT JOIN arrangement ON arrangement.job = job.id
+             WHERE job.state IN ('waiting', 'training') AND coalesce(arrangement.held, 0) = 0";
+        each(&query(select).fetch_all(&self.pool).await?, standing)
+    }
+
+    /// Member, beginning and end, in Unix seconds, of the certificates that are valid at `now`, the one that ends last at
+    /// the end.
+    pub async fn valid_certificates(
+        &self,
+        now: i64,
+    ) -> Result<Vec<(String, i64, i64)>, StoreError> {
+        let select = "SELECT member, issued_at, ends_at FROM certificate
+             WHERE revoked_at IS NULL AND ends_at > $1 ORDER BY ends_at";
+        query_as(select).bind(now).fetch_all(&self.pool).await
+    }
+}
+
+fn standing(
+    (id, state, reason, progress): (String, String, String, String),
+) -> Result<JobStanding, StoreError> {
+    Ok(JobStanding { id, state: state.parse()?, reason, progress })
+}

@@ -1,0 +1,47 @@
+//! The aggregator's own record piece by piece, and how far each who follows it has come.
+
+use std::collections::BTreeMap;
+
+use crate::Store;
+use crate::model::StoreError;
+use crate::sql::{query, query_as, query_scalar};
+
+impl Store {
+    /// How many lines the record has.
+    pub async fn own_length(&self) -> Result<u64, StoreError> {
+        let select = "SELECT coalesce(max(sequence), -1) + 1 FROM own_record";
+        query_scalar(select).fetch_one(&self.pool).await
+    }
+
+    /// So many lines at most from the number `first` on.
+    pub async fn own_lines_from(&self, first: u64, most: u32) -> Result<Vec<String>, StoreError> {
+        let select = "SELECT line FROM own_record WHERE sequence >= $1 ORDER BY sequence LIMIT $2";
+        let first = i64::try_from(first).unwrap_or(i64::MAX);
+        query_scalar(select).bind(first).bind(most).fetch_all(&self.pool).await
+    }
+
+    /// The number of the next line for each target.
+    pub async fn follow_places(&self) -> Result<BTreeMap<String, u64>, StoreError> {
+        let select = query_as("SELECT target, place FROM follow_place");
+        let rows: Vec<(String, u64)> = select.fetch_all(&self.pool).await?;
+        Ok(rows.into_iter().collect())
+    }
+
+    /// Keeps a target's place, or forgets it.
+    pub async fn set_follow_place(
+        &self,
+        target: &str,
+        place: Option<u64>,
+    ) -> Result<(), StoreError> {
+        let set = match place {
+            None => query("DELETE FROM follow_place WHERE target = $1").bind(target),
+            Some(place) => query(
+                "INSERT INTO follow_place (target, place) VALUES ($1, $2)
+                 ON CONFLICT (target) DO UPDATE SET place = excluded.place",
+            )
+            .bind(target)
+            .bind(i64::try_from(place).unwrap_or(i64::MAX)),
+        };
+        set.execute(&self.pool).await.map(drop)
+    }
+}

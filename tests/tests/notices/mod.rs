@@ -1,0 +1,277 @@
+//! `[[follow]]` at both daemons, with servers by other authors, and by the settings and commands of the guide.
+
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+mod servers;
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use serde_json::Value;
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call;
+use tributary_tests::{Federation, Node, SOON, eventually};
+
+use self::servers::Servers;
+use crate::observe::{free, get};
+
+/// What chat tools, mail programs and shells would act on.
+const ACTIVE: &str = "<!channel> @all [see](there) =?utf-8?q?=0D=0ABcc:_x?= $(id)";
+
+/// The guide's code fences of a language.
+fn fences(language: &str) -> Vec<String> {
+    let page = fs::read_to_string(tributary_tests::root().join("deploy/docs/notices.md")).unwrap();
+    let all = page.split("```").skip(1).step_by(2);
+    all.filter_map(|fence| Some(fence.strip_prefix(language)?.strip_prefix('\n')?.to_owned()))
+        .collect()
+}
+
+/// The guide's targets, at the servers of the test.
+fn of_guide(servers: &Servers) -> String {
+    let at = servers.file("").display().to_string();
+    let targets = fences("toml")[0]
+        .replace("/var/log/tributary-node/", &at)
+        .replace("logs.example.gov:6514", &servers.at("tls"))
+        .replace("mail.example.gov:587", &servers.at("starttls"))
+        .replace("chat.example.gov", &servers.at("https"))
+        .replace("_file = \"", &format!("_file = \"{at}"));
+    assert_eq!(
+        targets.matches("://").count(),
+        targets.matches("://127.0.0.1:").count(),
+        "{targets}"
+    );
+    targets
+}
+
+/// Runs commands of the guide where the system trusts the servers' authority.
+fn run(fence: &str, node: &Node, servers: &Servers) -> String {
+    let lines = fence.replace("/var/log/", "");
+    let mut shell = Command::new("bash");
+    shell.args(["-euc", &format!("agency-node() {{ \"$PROGRAM\" \"$@\"; }}\n{lines}")]);
+    shell.env("PROGRAM", binaries::path(Program::AgencyNode)).env("TRIBUTARY_NODE_DIR", node.dir());
+    call(shell.env("SSL_CERT_FILE", servers.file("ca.pem")).current_dir(servers.file(""))).ok()
+}
+
+/// `[[follow]]` sections, a line each, in which `{server}` is that server's address and `~` their folder.
+fn targets(servers: &Servers, lines: &[&str]) -> String {
+    let text: String =
+        lines.iter().map(|line| format!("\n[[follow]]\n{}\n", line.replace("; ", "\n"))).collect();
+    let names = ["http", "https", "smtp", "smtps", "starttls", "tcp", "mutual"];
+    let text = names
+        .iter()
+        .fold(text, |text, name| text.replace(&format!("{{{name}}}"), &servers.at(name)));
+    text.replace("~/", &servers.file("").display().to_string())
+}
+
+#[test]
+fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_verified() {
+    let Some(servers) = Servers::start(&fences("text")[0]) else { return };
+    let mut federation = Federation::enrolled(&["north", "east", "south"]);
+    assert_eq!(federation.aggregator.terminate(), Some(0));
+    let (file, metrics) = (federation.aggregator.dir().join("aggregator.toml"), free());
+    let settings = format!("metrics = \"{metrics}\"\n{}", fs::read_to_string(&file).unwrap());
+    an_open_key_of_the_portal_is_named(&federation, &settings, &servers);
+    nothing_goes_to_a_server_that_is_not_trusted(&federation, &settings, &servers);
+    let central = targets(
+        &servers,
+        &[
+            r#"to = "http://{http}/hangs"; name = "hangs""#,
+            r#"to = "https://{https}/signed"; name = "signed"; ca = "~/ca.pem"; token_file = "~/token"; secret_file = "~/secret""#,
+            r#"to = "file:~/central-file""#,
+            r#"to = "syslog:~/socket""#,
+            r#"to = "otlp+https://{https}"; ca = "~/ca.pem""#,
+            r#"to = "syslog+tcp://{tcp}"; only = ["ended"]"#,
+            r#"to = "syslog+tls://{mutual}"; only = ["revoked"]; ca = "~/ca.pem"; client_cert = "~/client.pem"; client_key = "~/client.key""#,
+            r#"to = "mailto:a@example.gov,b@example.gov"; only = ["failed"]; smtp = "smtps://{smtps}"; from = "t@example.gov"; user = "tributary"; password_file = "~/mail-password"; ca = "~/ca.pem""#,
+        ],
+    );
+    fs::write(
+        &file,
+        format!("{settings}\n[notices]\nwaits_seconds = 1\naway_seconds = 1\n{central}"),
+    )
+    .unwrap();
+    federation.aggregator.serve();
+
+    // No node runs. The hook fails, the aggregator is killed, and its file is rotated.
+    let job = federation.aggregator.submit(&federation.job(2));
+    federation
+        .aggregator
+        .process()
+        .wait_for_log("follow: signed is not told yet: it answers 503", SOON);
+    servers.said("central-file", &["agency-away"]);
+    federation.aggregator.kill();
+    fs::rename(servers.file("central-file"), servers.file("central-file.1")).unwrap();
+    federation.aggregator.serve();
+    let told = servers.heard("signed.jsonl", &["\"waits\"", &job, "not connected"]);
+    let tried = servers.heard("tried.jsonl", &[]);
+    assert!(tried.len() == 2 && tried.iter().all(|notice| *notice == told[0]), "{tried:?}");
+    assert_eq!(servers.read("chat.jsonl"), "", "no redirect is followed");
+
+    // One node as the guide has it.
+    let key = federation.nodes[0].ask_for_approval();
+    federation.nodes[0].edit("node.toml", |text| format!("{text}\n{}", of_guide(&servers)));
+    let said = run(&fences("sh")[0], &federation.nodes[0], &servers);
+    assert_eq!(said.matches("has taken a test notice").count(), 3, "{said}");
+    servers.heard("mail.jsonl", &["stewards@example.gov", "notices arrive here"]);
+    federation.nodes[0].serve_with(&[("SSL_CERT_FILE", servers.file("ca.pem").to_str().unwrap())]);
+    federation.nodes[1..].iter_mut().for_each(Node::serve);
+    let (north, aggregator) = (&federation.nodes[0], &federation.aggregator);
+    let hash = north.wait_for_request();
+    servers.heard("mail.jsonl", &["stewards@example.gov", &hash[..12], "waits for an approval"]);
+    north
+        .call(&["requests", "approve", &hash, "--key", key.to_str().unwrap(), "--expires", "1d"])
+        .ok();
+    aggregator.wait_until_done(&job);
+    servers.said("texts", &[&format!("tcp tributary-aggregator ended: job {job} is done")]);
+    servers.heard("chat.jsonl", &["\"ended\"", &hash]);
+
+    // Others' words.
+    north.call(&["dataset", "withdraw", "--name", "toy", "--reason", ACTIVE, "--yes"]).ok();
+    let chat = servers.heard("chat.jsonl", &["\"withdrawn\""]).pop().unwrap();
+    let text = chat["text"].as_str().unwrap();
+    assert!(
+        text.contains("!channel") && !text.contains(['<', '@']) && !text.contains("]("),
+        "{text}"
+    );
+    assert_eq!(chat["entry"]["body"]["reason"], ACTIVE);
+    let mail = servers.heard("mail.jsonl", &["withdrew toy"]).pop().unwrap();
+    let subject = mail["subject"].as_str().unwrap();
+    assert!(
+        subject.contains("=0D=0A") && mail["text"].as_str().unwrap().contains(ACTIVE),
+        "{mail}"
+    );
+    servers.heard("signed.jsonl", &["north has withdrawn toy"]);
+
+    // A job that fails with its researcher's access, which the hub never sees.
+    let token =
+        aggregator.call(&["role", "token", "--role", "researcher", "--name", "ada"]).last_line();
+    tributary_files::save(&servers.file("ada.token"), token.as_bytes(), true).unwrap();
+    fs::write(servers.file("job.toml"), federation.job(2).to_toml()).unwrap();
+    let remote = |arguments: &[&str]| {
+        let mut command = Command::new(binaries::path(Program::Aggregator));
+        call(command.args(arguments).args(["--identity", "ada"]).current_dir(servers.file("")))
+    };
+    remote(&["connect", "--aggregator", &aggregator.url(), "--token-file", "ada.token"]).ok();
+    let lost = remote(&["job", "submit", "job.toml"]).last_line();
+    aggregator.call(&["role", "revoke", "researcher/ada"]).ok();
+    servers.heard(
+        "mail.jsonl",
+        &["[\"a@example.gov\", \"b@example.gov\"]", &format!("job {lost} has failed")],
+    );
+    servers.said("texts", &["mutual tributary-aggregator revoked: ", "researcher/ada"]);
+
+    let told = servers.heard("signed.jsonl", &["\"failed\"", &lost]);
+    let numbers: Vec<_> = told.iter().map(|notice| notice["entry"]["sequence"].as_u64()).collect();
+    assert!(numbers.is_sorted(), "{numbers:?}");
+    let count = |kind: &str| told.iter().filter(|notice| notice["kind"] == kind).count();
+    assert_eq!([count("enrolled"), count("ended")], [1, 1], "none of the past, none twice");
+    assert!(count("agency-away") >= 3 && count("agency-back") >= 3, "{told:?}");
+    let (_, text) = get(metrics, "/metrics");
+    let pending = "tributary_aggregator_follow_pending_entries{target=\"hangs\"} ";
+    assert!(text.contains(pending) && !text.contains(&format!("{pending}0\n")), "{text}");
+    let list = aggregator.call(&["follow", "list"]).ok();
+    let due = list
+        .lines()
+        .find_map(|line| line.strip_prefix("hangs")?.split_whitespace().next()?.parse().ok());
+    assert!(due >= Some(told.len()), "{list}");
+    copies_are_the_record(&federation, &servers);
+    let log = federation.aggregator.process().log() + &federation.nodes[0].process().log();
+    assert!(
+        !log.contains("sesame") && !log.contains("/chat/") && !log.contains("/signed"),
+        "{log}"
+    );
+}
+
+fn an_open_key_of_the_portal_is_named(federation: &Federation, settings: &str, servers: &Servers) {
+    let (certificate, key) = (servers.file("server.pem"), servers.file("server.key"));
+    let portal = format!(
+        "[portal]\nlisten = \"{}\"\ncertificate = {certificate:?}\nkey = {key:?}\n",
+        free()
+    );
+    fs::write(federation.aggregator.dir().join("aggregator.toml"), format!("{settings}\n{portal}"))
+        .unwrap();
+    for mode in [0o644, 0o600] {
+        fs::set_permissions(&key, fs::Permissions::from_mode(mode)).unwrap();
+        let checked = federation.aggregator.call(&["check-config"]);
+        let warns = checked.stderr.contains("server.key is a secret but its mode is");
+        assert!(checked.code == Some(0) && warns == (mode == 0o644), "{}", checked.stderr);
+    }
+}
+
+/// Nor a password over a connection that was to be encrypted and is not.
+fn nothing_goes_to_a_server_that_is_not_trusted(
+    federation: &Federation,
+    settings: &str,
+    servers: &Servers,
+) {
+    let mail = r#"to = "mailto:a@example.gov"; from = "t@example.gov"; user = "tributary""#;
+    let wrong = targets(
+        servers,
+        &[
+            r#"name = "hook"; to = "https://{https}/chat/T0"; ca = "~/other-ca.pem""#,
+            r#"name = "syslog"; to = "syslog+tls://{mutual}"; ca = "~/other-ca.pem""#,
+            r#"name = "nameless"; to = "syslog+tls://{mutual}"; ca = "~/ca.pem""#,
+            &format!(
+                r#"name = "mail"; {mail}; smtp = "smtps://{{smtps}}"; ca = "~/other-ca.pem"; password_file = "~/mail-password""#
+            ),
+            &format!(
+                r#"name = "plain"; {mail}; smtp = "smtp+starttls://{{smtp}}"; password_file = "~/mail-password""#
+            ),
+            &format!(
+                r#"name = "password"; {mail}; smtp = "smtp://{{smtp}}"; password_file = "~/token""#
+            ),
+            r#"name = "gone"; to = "http://{http}/chat/T0"; token_file = "~/gone""#,
+        ],
+    );
+    fs::write(federation.aggregator.dir().join("aggregator.toml"), format!("{settings}{wrong}"))
+        .unwrap();
+    let checked = federation.aggregator.call(&["check-config"]);
+    assert!(
+        checked.code == Some(0) && checked.stderr.contains("[[follow]] gone: "),
+        "{}",
+        checked.stderr
+    );
+    let said = federation.aggregator.call(&["follow", "test"]).refused(&[]);
+    for (name, why) in [
+        ("hook", "UnknownIssuer"),
+        ("syslog", "UnknownIssuer"),
+        ("nameless", "127.0.0.1"),
+        ("mail", "UnknownIssuer"),
+        ("plain", "STARTTLS"),
+        ("password", "535"),
+        ("gone", "gone"),
+    ] {
+        let line = said.lines().find_map(|line| line.split_once(&format!("{name} is not told")));
+        assert!(line.is_some_and(|(_, rest)| rest.contains(why)), "{name}: {said}");
+    }
+    assert!(!said.contains("sesame") && !said.contains("/chat/"), "{said}");
+    assert_eq!(["chat.jsonl", "mail.jsonl", "texts"].map(|name| servers.read(name)), [""; 3]);
+}
+
+fn copies_are_the_record(federation: &Federation, servers: &Servers) {
+    let (aggregator, north) = (&federation.aggregator, &federation.nodes[0]);
+    let is_copy = |record: &str, files: &[&str]| {
+        eventually(&format!("{files:?} have the record"), SOON, || {
+            let text: String = files.iter().map(|name| servers.read(name)).collect();
+            let mut seen = std::collections::BTreeSet::new();
+            let once: String =
+                text.split_inclusive('\n').filter(|line| seen.insert(*line)).collect();
+            if once.starts_with(record) { Ok(()) } else { Err(text.clone()) }
+        });
+    };
+    let record = aggregator.call(&["audit", "export"]).ok();
+    is_copy(&record, &["central-file.1", "central-file"]);
+    is_copy(&record, &["central.jsonl"]);
+    is_copy(&record, &["otlp.jsonl"]);
+    let record = north.call(&["audit", "export"]).ok();
+    is_copy(&record, &["audit.jsonl"]);
+    is_copy(&record, &["tributary.jsonl"]);
+    let last: Value = serde_json::from_str(record.lines().last().unwrap()).unwrap();
+    assert!(last["sequence"].as_u64() > Some(10), "{last}");
+    let said = run(&fences("sh")[1], north, servers);
+    assert!(
+        said.contains("copy.jsonl holds") && said.contains("the beginning of this node's record"),
+        "{said}"
+    );
+}
