@@ -12,7 +12,7 @@ CREATE TABLE process (
 
 -- Whoever takes a job adds 1 to its term, and only commits of the newest term are stored.
 ALTER TABLE job ADD COLUMN owner TEXT;
-ALTER TABLE job ADD COLUMN term BIGINT NOT NULL DEFAULT 0;
+ALTER TABLE job ADD COLUMN term INTEGER NOT NULL DEFAULT 0;
 
 -- Empty where a file has one process.
 ALTER TABLE session ADD COLUMN process TEXT NOT NULL DEFAULT '';
