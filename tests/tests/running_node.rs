@@ -1,4 +1,4 @@
-//! What an agency's guide says about a node that keeps running: new data in the middle of a job, and an aggregator with an
+//! What an agency's guide says about a node that keeps running: new data in a job, two jobs, and an aggregator with an
 //! address that stays mute.
 
 #![allow(clippy::unwrap_used)]
@@ -8,11 +8,12 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
 use tributary_tests::lossy::{LossyLine, ProxyRule};
 use tributary_tests::table::table;
-use tributary_tests::{Federation, SOON, eventually};
+use tributary_tests::{Federation, Job, SOON, eventually};
 
 const CARD: &str = "title = \"Visits of the new year\"\ndescription = \"Visits of patients\"\n\
                     contact = { name = \"Office\", email = \"data@isle.example\" }\n\
@@ -109,4 +110,29 @@ fn a_job_goes_on_at_the_second_address_when_the_first_falls_silent() {
     federation.aggregator.wait_for_round(&job, round + 1);
     eprintln!("the next round was certified after {:?}", since.elapsed());
     assert_eq!(proxy.asked().last(), Some(&format!("CONNECT {} HTTP/1.1", lines[1].address())));
+}
+
+#[test]
+fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
+    let mut federation = Federation::enrolled(&["north", "east", "isle"]);
+    let line = LossyLine::to(federation.aggregator.address());
+    line.delay(Duration::from_millis(10));
+    point_at(&mut federation, [line.url(), line.url()]);
+    federation.serve_nodes();
+    let jobs = ["one", "other"].map(|name| {
+        federation.aggregator.submit(&Job { name: name.into(), ..federation.job(400) })
+    });
+    jobs.iter().for_each(|job| federation.aggregator.wait_for_round(job, 2));
+    let isle = federation.node("isle");
+    let status: Value = serde_json::from_str(&isle.call(&["status", "--json"]).ok()).unwrap();
+    assert_eq!(status["jobs"].as_array().unwrap().len(), 2, "{status}");
+    isle.kill();
+    isle.call(&["job", "abandon"]).refused(&["name the one", "job one", "job other"]);
+    isle.serve();
+    for job in &jobs {
+        federation.aggregator.cut_short(job);
+        let rounds = federation.evidence(job).rounds.len();
+        assert!(rounds >= 5, "{rounds}");
+    }
+    federation.node("isle").settled_budget("toy");
 }
