@@ -165,7 +165,10 @@ pub enum DataError {
         problem: String,
     },
     /// More rows than the rounding-error bound covers.
-    #[error("the table has more than {limit} rows; split it into several datasets")]
+    #[error(
+        "the table has more than {limit} rows; split it into several datasets. For questions alone, declare more than that \
+         with --declared-records"
+    )]
     TooManyRows {
         /// Most rows that are covered.
         limit: usize,

@@ -17,24 +17,29 @@ use crate::source::{self, Reading, Row, Table};
 /// [`DataError`], for local eyes only.
 pub fn check_structure(path: &Path) -> Result<u64, DataError> {
     let mut table = source::open(path, Reading::of(path))?;
-    check_table(table.as_mut()).map_err(|error| error.of_file(path))
+    check_table(table.as_mut(), 0).map_err(|error| error.of_file(path))
 }
 
-/// As [`check_structure`], of any table; rows that a mapping's filter leaves out do not count.
+/// As [`check_structure`], of any table; rows that a mapping's filter leaves out do not count. It may have more if
+/// more are `declared`: no job trains on such a dataset, and questions read all rows.
 ///
 /// # Errors
 /// [`DataError`], for local eyes only.
-pub fn check_table(table: &mut dyn Table) -> Result<u64, DataError> {
-    rows(table, MAX_RECORDS_PER_NODE)
+pub fn check_table(table: &mut dyn Table, declared: u64) -> Result<u64, DataError> {
+    rows(table, limit(declared))
 }
 
 /// As [`check_table`], of a table whose rows were all read and counted before.
 ///
 /// # Errors
 /// As [`check_table`].
-pub fn check_counted(table: &dyn Table, rows: u64) -> Result<u64, DataError> {
+pub fn check_counted(table: &dyn Table, rows: u64, declared: u64) -> Result<u64, DataError> {
     check_names(table)?;
-    check_count(rows, MAX_RECORDS_PER_NODE)
+    check_count(rows, limit(declared))
+}
+
+fn limit(declared: u64) -> u64 {
+    if declared > MAX_RECORDS_PER_NODE { u64::MAX } else { MAX_RECORDS_PER_NODE }
 }
 
 fn check_names(table: &dyn Table) -> Result<(), DataError> {
@@ -89,12 +94,14 @@ mod tests {
         assert!(foreign.to_string().contains("name its encoding"), "{foreign}");
         let many = check(b"a\n1\n2\n3\n4\n").unwrap_err();
         assert!(many.to_string().contains("more than 3 rows"), "{many}");
-        let counted = |text: &[u8], rows| check_counted(&CsvTable::new(text, b',')?, rows);
+        let counted = |text: &[u8], rows| check_counted(&CsvTable::new(text, b',')?, rows, 0);
         assert_eq!(counted(b"a\n", 7).unwrap(), 7);
         assert!(matches!(counted(b"a\n", 0), Err(DataError::Empty)));
         assert!(matches!(counted(b"a,\xff\n1,2\n", 1), Err(DataError::Malformed(_))));
         let limit = MAX_RECORDS_PER_NODE + 1;
         assert!(matches!(counted(b"a\n", limit), Err(DataError::TooManyRows { .. })));
+        let declared = |rows| check_counted(&CsvTable::new(&b"a\n"[..], b',')?, limit, rows);
+        assert!(declared(limit).is_ok() && declared(limit - 1).is_err());
     }
 
     #[test]

@@ -186,22 +186,20 @@ impl Records {
     /// # Errors
     /// [`DataError`] with the line of what is wrong.
     pub fn check(&self) -> Result<u64, DataError> {
-        self.check_after(None)
+        self.check_after(None, 0)
     }
 
-    /// As [`Records::check`], without reading a file once more whose rows [`Records::survey`] has counted.
+    /// As [`Records::check`], without reading a file once more whose rows [`Records::survey`] has counted, and for a
+    /// dataset of so many `declared` records: see [`check_table`].
     ///
     /// # Errors
     /// As [`Records::check`].
-    pub fn check_after(&self, counted: Option<u64>) -> Result<u64, DataError> {
-        self.check_known(counted.filter(|_| !self.mapping.filters() && !self.is_elsewhere()))
-    }
-
-    /// The same; `counted` are the rows that the mapping lets through, where none is broken.
-    fn check_known(&self, counted: Option<u64>) -> Result<u64, DataError> {
+    pub fn check_after(&self, counted: Option<u64>, declared: u64) -> Result<u64, DataError> {
+        // Only where the mapping lets all of them through.
+        let counted = counted.filter(|_| !self.mapping.filters() && !self.is_elsewhere());
         let check = |mut table: Mapped<'_>| match counted {
-            Some(rows) => check_counted(&table, rows),
-            None => check_table(&mut table),
+            Some(rows) => check_counted(&table, rows, declared),
+            None => check_table(&mut table, declared),
         };
         let of_file = |e: DataError| e.of_file(&self.path);
         let columns: Vec<String> = self.mapping.columns().map(str::to_owned).collect();

@@ -27,7 +27,7 @@ pub enum Dataset {
     /// Register a table under a name and open its privacy budget. The budget's terms can only become stricter later.
     ///
     /// The file must be a table (CSV with a header in UTF-8, JSON lines, or Parquet) of at least one
-    /// and, after the mapping's row filter, at most 52,428,800 rows. What its cells mean is a job's to
+    /// and, after the mapping's row filter, at most 52,428,800 rows, unless it is for questions alone and more are declared. What its cells mean is a job's to
     /// define; see `dataset check`. In a folder of texts or images, files that cannot be used are listed, and all others
     /// count. Works beside the running daemon, whose jobs go on.
     Add {
@@ -226,7 +226,8 @@ impl Dataset {
                     // They are compared with it.
                     records = records.snapshot().with_context(refused)?;
                 }
-                let rows = records.check_after(counted).with_context(refused)?;
+                let rows = records.check_after(counted, declared_records.unwrap_or(0));
+                let rows = rows.with_context(refused)?;
                 let declared = match declared_records {
                     Some(0) => bail!("--declared-records must be at least 1"),
                     Some(declared) => declared,

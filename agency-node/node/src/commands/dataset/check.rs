@@ -82,7 +82,7 @@ pub(super) async fn map(dir: &DataDir, name: &str, file: Option<&Path>) -> anyho
     let counted = super::written::complete(Path::new(&row.path), &mut row.source);
     let counted = counted.with_context(stays)?;
     let records = row.records().map_err(anyhow::Error::msg)?;
-    let rows = records.check_after(counted).with_context(stays)?;
+    let rows = records.check_after(counted, row.declared_records).with_context(stays)?;
     if row.source != before.source {
         let content = duplicates::content_hash(Path::new(&row.path));
         let content = content.with_context(|| row.path.clone()).with_context(stays)?;

@@ -4,9 +4,10 @@
 //! and clamped, and a node takes part only while its own number is still the same. So it stays until the jobs that
 //! were made with it are over; what they have computed and spent goes by their manifests for good.
 
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use tributary_job::Manifest;
 use tributary_job::catalogue::DatasetCard;
+use tributary_job::plan::MAX_RECORDS_PER_NODE;
 
 use super::check::find;
 use super::{add, card};
@@ -22,6 +23,12 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
         i64::MAX
     );
     let storage = dir.storage().await?;
+    let known = find(&storage.datasets().await?, name)?.clone();
+    // Jobs could train on it from now on, and would not read all of a larger table.
+    if records <= MAX_RECORDS_PER_NODE && known.declared_records > MAX_RECORDS_PER_NODE {
+        let table = known.records().map_err(anyhow::Error::msg)?;
+        table.check().with_context(|| format!("{name} keeps its declared records"))?;
+    }
     let book = crate::aside::take_book(dir.path(), "dataset declare").await?;
     let mut row = find(&storage.datasets().await?, name)?.clone();
     if let Some(withdrawn) = storage.withdrawn().await?.get(name) {
@@ -57,7 +64,7 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     }
     // The daemon does not wait while the table is read.
     drop(book);
-    let rows = row.records().ok().and_then(|records| records.check().ok());
+    let rows = row.records().ok().and_then(|table| table.check_after(None, records).ok());
     if let Some(rows) = rows
         && let Some(remark) = add::remark_on(name, records, rows)
     {
