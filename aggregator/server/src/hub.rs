@@ -66,6 +66,8 @@ pub struct Hub {
     waiting: HashMap<String, waiting::Waiting>,
     /// Jobs whose tasks have ended before they did. Their agencies' hellos are out of date.
     left: HashSet<String>,
+    /// Jobs that cannot be taken up until somebody has mended the state and started the service again.
+    stuck: HashSet<String>,
     /// `None` where a file has one process.
     sharing: Option<sharing::Sharing>,
     turns: Turns,
@@ -119,6 +121,7 @@ impl Hub {
             queue: Vec::new(),
             waiting: HashMap::new(),
             left: HashSet::new(),
+            stuck: HashSet::new(),
             sharing: None,
             turns: Turns::default(),
             askers: Default::default(),
@@ -224,7 +227,7 @@ impl Hub {
         // Agencies do not say when they are free.
         if self.busy_asked.elapsed() >= Duration::from_millis(self.timeouts.step) {
             self.busy_asked = Instant::now();
-            self.jobs.iter_mut().for_each(|job| job.tell(Command::AskBusy));
+            self.ask_busy(|_| true);
         }
         Ok(())
     }
@@ -270,18 +273,23 @@ impl Hub {
     /// Any other error, and every one once the service is to stop.
     fn tolerate_temporary(&self, done: anyhow::Result<()>) -> anyhow::Result<()> {
         let Err(error) = done else { return Ok(()) };
-        let store = error.downcast_ref::<StoreError>();
-        if let Some(StoreError::NotOwner(_)) = store {
+        if let Some(StoreError::NotOwner(_)) = error.downcast_ref() {
             tracing::warn!("{error}");
             return Ok(());
         }
-        let is_temporary = store.is_some_and(|error| error.failure_cause().is_temporary());
-        if !is_temporary || *self.writer.stop.borrow() {
+        if !is_temporary(&error) || *self.writer.stop.borrow() {
             return Err(error);
         }
         tracing::error!("{error:#}. It is tried again");
         Ok(())
     }
+}
+
+/// Whether the same may succeed later, here or in another process.
+fn is_temporary(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<StoreError>().is_some_and(|error| {
+        matches!(error, StoreError::NotOwner(_)) || error.failure_cause().is_temporary()
+    })
 }
 
 #[cfg(test)]

@@ -162,7 +162,12 @@ fn in_line(all: &[(&Party, Place)], now: u64, longest: u64) -> Vec<usize> {
 fn gives_way(job: &Party, to: &Party, held_for: u64, timeouts: Timeouts) -> bool {
     let Some(standing) = job.standing else { return false };
     match (job.is_question, standing) {
-        (_, Standing::Away) | (false, Standing::Asking) => true,
+        (_, Standing::Away) => true,
+        // Nodes read its table, and would be late for another job's keys.
+        (false, Standing::Asking) if job.is_offered && !to.is_question => {
+            held_for >= timeouts.train
+        }
+        (false, Standing::Asking) => true,
         // Its attempt is about to begin.
         (false, Standing::Ready) => false,
         (false, Standing::Running) => {

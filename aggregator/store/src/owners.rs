@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{each, query, query_scalar};
+use crate::sql::{Query, each, query, query_scalar};
 
 /// A process of the aggregator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl Store {
     /// Ends its lease: others need not wait to take its jobs.
     pub async fn leave(&self, process: &Process) -> Result<(), StoreError> {
         let delete = query("DELETE FROM process WHERE name = $1 AND run = $2");
-        delete.bind(&process.name).bind(process.run).execute(&self.pool).await.map(drop)
+        self.change(delete.bind(&process.name).bind(process.run)).await.map(drop)
     }
 
     /// Those whose leases hold, by name.
@@ -93,13 +93,23 @@ impl Store {
             self.pool.clock()
         );
         let claim = query_scalar(claim).bind(name).bind(&seen.job).bind(seen.term);
-        claim.fetch_optional(&self.pool).await
+        let mut tx = self.pool.begin_rows().await?;
+        let term = claim.fetch_optional(&mut tx).await?;
+        tx.commit().await.map(|()| term)
     }
 
     /// Gives up a job that is still in this term.
     pub async fn give_up(&self, job: &str, term: i64) -> Result<(), StoreError> {
         let update = "UPDATE job SET owner = NULL, term = term + 1 WHERE id = $1 AND term = $2";
-        query(update).bind(job).bind(term).execute(&self.pool).await.map(drop)
+        self.change(query(update).bind(job).bind(term)).await.map(drop)
+    }
+
+    /// Whether a row has changed. Without the lock that other writes take: a frozen process may hold that for as long as a
+    /// lease lasts.
+    async fn change(&self, statement: Query) -> Result<bool, StoreError> {
+        let mut tx = self.pool.begin_rows().await?;
+        let done = statement.execute(&mut tx).await?;
+        tx.commit().await.map(|()| done.rows_affected() > 0)
     }
 
     async fn lease(&self, of: &Process, lease: Duration, only: &str) -> Result<bool, StoreError> {
@@ -114,8 +124,7 @@ impl Store {
         let upsert = query(upsert).bind(&of.name).bind(of.run).bind(i64::from(of.is_alone));
         let upsert = upsert.bind(of.since).bind(&of.software).bind(&of.authority);
         let millis = i64::try_from(lease.as_millis()).unwrap_or(i64::MAX);
-        let done = upsert.bind(&of.release_key).bind(millis).execute(&self.pool).await?;
-        Ok(done.rows_affected() > 0)
+        self.change(upsert.bind(&of.release_key).bind(millis)).await
     }
 }
 
@@ -161,6 +170,19 @@ pub(crate) mod tests {
             assert!(
                 store.commit("j", &Commit { term: Some(2), ..Commit::default() }).await.is_err()
             );
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_process_that_is_frozen_in_a_write_ends_no_other_lease() {
+        on_both(async |store| {
+            if store.is_shared() {
+                let frozen = store.pool.begin().await.unwrap();
+                store.join(&process("a"), LONG).await.unwrap();
+                // Had that waited for the lock, the server would have ended this one.
+                frozen.commit().await.unwrap();
+            }
         })
         .await;
     }

@@ -38,6 +38,15 @@ impl Coordinator {
         effects
     }
 
+    /// Its agencies' time to accept begins anew if one of them is busy: for a driver who knows with what.
+    pub fn wait_for_busy(&mut self, now: Now) {
+        if let Stage::Offering { deadline } = &mut self.stage
+            && self.members.iter().any(|member| member.busy.is_some())
+        {
+            *deadline = now.millis + self.timeouts.gather;
+        }
+    }
+
     /// Whether it is held.
     pub fn is_held(&self) -> bool {
         self.on_hold

@@ -4,7 +4,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, Id};
 use tributary_job::JobSpec;
 
-use super::{Hub, ended_jobs};
+use super::{Hub, ended_jobs, is_temporary};
 use crate::runner;
 use crate::runner::messages::{Command, Context, Exit, Link, Opening, Report, View};
 
@@ -31,6 +31,10 @@ impl Begun {
 
     pub(super) fn has(&self, agency: &str) -> bool {
         self.spec.agencies.iter().any(|named| named == agency)
+    }
+
+    fn shares_with(&self, other: &Self) -> bool {
+        other.spec.agencies.iter().any(|agency| self.has(agency))
     }
 
     pub(super) fn tell(&mut self, command: Command) {
@@ -104,6 +108,19 @@ impl Hub {
         self.jobs.iter_mut().filter(|job| job.has(agency)).for_each(|job| job.tell(command()));
     }
 
+    /// Has these jobs ask again whoever was busy.
+    pub(super) fn ask_busy(&mut self, is_meant: impl Fn(&Begun) -> bool) {
+        for place in 0..self.jobs.len() {
+            let (older, job) = (&self.jobs[..place], &self.jobs[place]);
+            if job.view().is_offered && is_meant(job) {
+                let trains = |job: &Begun| !job.spec.is_question();
+                let is_behind =
+                    trains(job) && older.iter().any(|o| trains(o) && o.shares_with(job));
+                self.jobs[place].tell(Command::AskBusy { is_behind });
+            }
+        }
+    }
+
     pub(super) fn on_report(&mut self, report: Report) {
         match report {
             Report::Changed => self.schedule(),
@@ -137,9 +154,16 @@ impl Hub {
             self.left.insert(job.id.clone());
         }
         // Whoever was busy with it is free.
-        let shares = |other: &&mut Begun| job.spec.agencies.iter().any(|name| other.has(name));
-        self.jobs.iter_mut().filter(shares).for_each(|other| other.tell(Command::AskBusy));
+        self.ask_busy(|other| other.shares_with(&job));
         self.schedule();
-        exit.map(drop)
+        match exit {
+            // If this process ended for it, so would the next one that takes it.
+            Err(error) if hash.is_none() && self.sharing.is_some() && !is_temporary(&error) => {
+                tracing::error!(job = %job.id, "the job waits, and others go on: {error:#}");
+                self.stuck.insert(job.id);
+                Ok(())
+            }
+            exit => exit.map(drop),
+        }
     }
 }

@@ -25,6 +25,7 @@ impl Hub {
         }
         let runs: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
         queue.retain(|job| !runs.contains(job.id.as_str()) && is_here(&job.id));
+        queue.retain(|job| !self.stuck.contains(&job.id));
         // One that has begun goes first, whoever was put before it.
         for job in queue.iter().filter(|job| job.state == JobState::Training) {
             self.take_up(&job.id).await?;

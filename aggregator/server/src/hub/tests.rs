@@ -171,7 +171,7 @@ impl Scene {
                 manifest_version: MANIFEST_VERSION,
                 process: None,
                 waiting_jobs: waiting_jobs.to_vec(),
-                training_jobs: 1,
+                training_jobs: 2,
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 book: None,
@@ -543,4 +543,26 @@ async fn a_job_whose_predecessor_is_lost_waits_for_a_backup_and_is_not_ended() {
     let error = run.await.unwrap_err().to_string();
     assert!(error.contains("model of job old") && error.contains("backup restore"), "{error}");
     assert_eq!(store.job_state("next").await.unwrap().unwrap().0, JobState::Training);
+}
+
+/// A node may lack the memory or the budget for both.
+#[tokio::test]
+async fn a_job_waits_for_agencies_that_are_busy_with_an_older_one_however_long_that_takes() {
+    let (mut scene, long, _) = Scene::begun().await;
+    scene.cancel("short").await;
+    scene.refuse(0, long, RefusalCode::NotApproved).await;
+    scene.told();
+    scene.hub.store.submit("second", "toy", JOB, "local", 3, None).await.unwrap();
+    scene.tick().await;
+    let [Told::Offer(second)] = scene.told()[..] else { panic!("one offer expected") };
+    for _ in 0..3 {
+        for agency in 0..AGENCIES.len() {
+            scene.refuse(agency, second, RefusalCode::Busy).await;
+        }
+        scene.hub.jobs[1].tell(Command::Later(Duration::from_secs(40)));
+        scene.hub.busy_asked -= Duration::from_secs(61);
+        scene.tick().await;
+        assert_eq!(scene.told(), [Told::Offer(second)]);
+    }
+    assert_eq!(scene.state("second").await.0, JobState::Training);
 }

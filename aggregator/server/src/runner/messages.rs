@@ -62,8 +62,11 @@ pub(crate) enum Command {
     Tick {
         is_open: bool,
     },
-    /// Whoever was busy may be free, and does not say so.
-    AskBusy,
+    /// Whoever was busy may be free, and does not say so. While an older job trains at one of its agencies, being busy is
+    /// no reason to end: the node may lack memory or budget for both.
+    AskBusy {
+        is_behind: bool,
+    },
     /// Its turn ends with the running attempt.
     Hold,
     /// It has the turn.

@@ -131,13 +131,16 @@ impl Runner {
                 self.handle(Event::Tick).await?;
                 self.show_progress().await
             }
-            Command::AskBusy if self.coordinator.is_offered() => {
+            Command::AskBusy { is_behind } if self.coordinator.is_offered() => {
+                if is_behind {
+                    self.coordinator.wait_for_busy(self.clock.now());
+                }
                 for agency in self.coordinator.away() {
                     self.arrived(&agency).await?;
                 }
                 Ok(())
             }
-            Command::AskBusy => Ok(()),
+            Command::AskBusy { .. } => Ok(()),
             Command::Hold => {
                 self.coordinator.hold();
                 Ok(())

@@ -102,21 +102,23 @@ fn questions_in_a_row_get_as_long_as_an_attempt_and_one_always_has_its_turn() {
 }
 
 #[test]
-fn a_question_that_does_not_get_on_gives_way() {
-    for (stuck, other, at) in [
-        (Standing::Away, "job", 0),
-        (Standing::Away, "q2", 0),
-        (Standing::Asking, "job", longest(TIMEOUTS)),
-        (Standing::Asking, "q2", TIMEOUTS.step / PART),
+fn a_job_that_does_not_get_on_gives_way() {
+    for (name, stuck, other, at) in [
+        ("new", Standing::Asking, "q2", 0),
+        ("new", Standing::Asking, "job", TIMEOUTS.train),
+        ("q1", Standing::Away, "job", 0),
+        ("q1", Standing::Away, "q2", 0),
+        ("q1", Standing::Asking, "job", longest(TIMEOUTS)),
+        ("q1", Standing::Asking, "q2", TIMEOUTS.step / PART),
     ] {
-        let first = toy("q1", "a", 5);
+        let first = toy(name, "a", 5);
         let mut turns = Turns::default();
         let (mut one, two) = (first.party().unwrap(), toy(other, "a", 5));
-        assert_eq!(turns.decide(0, TIMEOUTS, &[one]), [("q1".to_owned(), Step::GoOn)]);
+        assert_eq!(turns.decide(0, TIMEOUTS, &[one]), [(name.to_owned(), Step::GoOn)]);
         one.standing = Some(stuck);
         let holds = |now: &u64| {
             let steps = turns.decide(*now, TIMEOUTS, &[one, two.party().unwrap()]);
-            steps.contains(&("q1".to_owned(), Step::Hold))
+            steps.contains(&(name.to_owned(), Step::Hold))
         };
         assert_eq!((0..9000).find(holds), Some(at), "{stuck:?} {other}");
     }
