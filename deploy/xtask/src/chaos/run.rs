@@ -79,8 +79,10 @@ pub fn disturbed(
         }
         if summary.kills < args.kills && Instant::now() >= next {
             let victim = draw.victim(federation.processes.nodes.len());
-            // One in five of the aggregator's, since each takes a quarter of a minute.
-            if args.aggregators > 1 && victim == Victim::Aggregator && draw.below(5) == 0 {
+            // One for four kills of the aggregator, since each takes a quarter of a minute.
+            let is_due =
+                4 * summary.takeover_seconds.len() <= summary.kills_of_the_aggregator as usize;
+            if args.aggregators > 1 && victim == Victim::Aggregator && is_due {
                 federation.revive(true)?;
                 let freeze = summary.takeover_seconds.len().is_multiple_of(2);
                 let seconds = takeover::force(&mut federation.processes, &id, freeze)?;
