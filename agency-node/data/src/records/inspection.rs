@@ -64,7 +64,7 @@ impl Records {
         let mut report = report(Mapped::new(Box::new(watched), &self.mapping)).map_err(of_file)?;
         report.first_problem = report.first_problem.map(of_file);
         let Seen { survey, broken, .. } = seen;
-        let rows = broken.is_none().then(|| self.check_known(Some(report.rows)).ok()).flatten();
+        let rows = broken.is_none().then(|| self.check_known(Some(report.rows), 0).ok()).flatten();
         let open = self.open_columns(numbers);
         // A broken line of JSON says nothing about the others.
         let broken = broken.filter(|_| table.names().is_some());

@@ -195,8 +195,12 @@ impl Records {
     /// # Errors
     /// As [`Records::check`].
     pub fn check_after(&self, counted: Option<u64>, declared: u64) -> Result<u64, DataError> {
-        // Only where the mapping lets all of them through.
         let counted = counted.filter(|_| !self.mapping.filters() && !self.is_elsewhere());
+        self.check_known(counted, declared)
+    }
+
+    /// The same; `counted` are the rows that the mapping lets through, where none is broken.
+    fn check_known(&self, counted: Option<u64>, declared: u64) -> Result<u64, DataError> {
         let check = |mut table: Mapped<'_>| match counted {
             Some(rows) => check_counted(&table, rows, declared),
             None => check_table(&mut table, declared),

@@ -153,7 +153,7 @@ impl Hub {
                 let Some(hash) = bridge::job_of(&frame) else { return };
                 let job = self.jobs.iter_mut().find(|job| job.view().hash == Some(hash));
                 if let Some(job) = job.filter(|job| job.has(&agency)) {
-                    job.tell(Command::Frame { agency, frame, room });
+                    job.tell(Command::Frame { agency, frame: Box::new(frame), room });
                 }
             }
         }

@@ -49,7 +49,7 @@ pub(crate) enum Command {
     Disconnected(String),
     Frame {
         agency: String,
-        frame: FromNode,
+        frame: Box<FromNode>,
         /// Its place among the frames of its session that may wait.
         room: Option<OwnedSemaphorePermit>,
     },

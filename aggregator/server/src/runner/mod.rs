@@ -118,7 +118,7 @@ impl Runner {
                 self.handle(Event::Disconnected(node)).await
             }
             Command::Frame { agency, frame, room: _until_handled } => {
-                self.on_frame(&agency, frame).await
+                self.on_frame(&agency, *frame).await
             }
             Command::Card { agency, card } => {
                 self.sources.add_card(&agency, &card);
