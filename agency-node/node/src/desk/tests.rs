@@ -454,3 +454,28 @@ async fn a_card_is_looked_at_published_and_withdrawn() {
     let long = format!("{card}# {}\r\n", "a".repeat(MAX_CARD_BYTES));
     assert_eq!(status(&send("look", &long).await), 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_is_joined_for_every_version_and_left() {
+    let (root, dir, _) = waiting().await;
+    let jane = register(&read(&dir).await, "jane").await;
+    let key = root.path().join("steward.key");
+    jane.save(&key, None).unwrap();
+    let hash =
+        offer(&dir, |study| (study.project, study.charter) = (Some("cardio".into()), true)).await;
+    let (site, address) = (Site::enter(&dir, Some(key)).await, format!("/requests/{hash}"));
+    assert!(site.get("/requests").await.contains("project: cardio ("));
+    let page = site.get(&address).await;
+    assert!(page.contains("What it means to join") && !page.contains("name=\"version\""), "{page}");
+    check_form(&page, &address);
+    let state = async || {
+        let context = read(&dir).await;
+        studies::find(&context, &hash).await.unwrap().unwrap().state(&context).state
+    };
+    let answer = site.form(&address, &[("what", "approve"), ("valid", "30d")]).await;
+    assert!(answer.contains("jane approved the project cardio"), "{answer}");
+    std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();
+    assert_eq!(state().await, "approved");
+    site.form(&address, &[("what", "revoke"), ("reason", "other plans")]).await;
+    assert_eq!(state().await, "denied");
+}

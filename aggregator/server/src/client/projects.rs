@@ -34,7 +34,7 @@ impl Client {
         let chosen = projects::choose(&all, wanted, dataset, agencies)?;
         if let Some(project) = chosen.filter(|_| wanted.is_none()) {
             eprintln!(
-                "note: in your project {}; `--project none` is for all to see",
+                "note: this belongs to your project {}; with `--project none` everybody with a role sees it",
                 project.name()
             );
         }

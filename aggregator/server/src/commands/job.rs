@@ -32,6 +32,9 @@ pub enum JobCommand {
         target: TargetArgs,
         #[command(flatten)]
         wish: Wish,
+        /// For this project and its agencies, or `none`. Without it: your one project that has the dataset.
+        #[arg(long)]
+        project: Option<String>,
     },
     /// Check a job file and queue it. Prints the job's identifier as the last line.
     Submit {
@@ -132,7 +135,7 @@ pub(super) struct JobTarget {
 impl JobCommand {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::New { target, wish } => {
+            Self::New { target, wish, project } => {
                 let (mut client, wanted) =
                     (target.open().await?, |words: &str| Wanted::Words(Text::clipped(words)));
                 let mut entries = client.find(wanted(&wish.dataset)).await?;
@@ -140,9 +143,18 @@ impl JobCommand {
                     // Among all there may be one with nearly that name.
                     entries = client.find(wanted("")).await?;
                 }
+                let project = client.choose_project(project.as_deref(), &wish.dataset, &[]).await?;
+                if let Some(project) = &project {
+                    entries.retain(|entry| {
+                        project
+                            .project
+                            .has(entry.report.agency.as_str(), entry.report.dataset.as_str())
+                    });
+                }
                 let (text, notes) =
                     first_job::write(&wish, &entries).map_err(anyhow::Error::msg)?;
                 notes.iter().for_each(|note| eprintln!("note: {note}"));
+                project.iter().for_each(|project| println!("project = \"{}\"", project.name()));
                 print!("{text}");
                 Ok(())
             }

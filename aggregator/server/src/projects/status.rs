@@ -128,7 +128,7 @@ pub fn named<'a>(
 /// project of the viewer's own that fits.
 ///
 /// # Errors
-/// As [`named`], and [`OperationError::Invalid`] if several fit.
+/// As [`named`], and [`OperationError::Invalid`] if several fit, or if those with the dataset lack one of the agencies.
 pub fn choose<'a>(
     all: &'a [ProjectStatus],
     wanted: Option<&str>,
@@ -140,22 +140,33 @@ pub fn choose<'a>(
         Some(name) => return named(all, name).map(Some),
         None => {}
     }
-    let fits = |status: &&ProjectStatus| {
-        let Project { datasets, agencies: own, .. } = &status.project;
+    let is_own = |status: &&ProjectStatus| {
         // In SQL a table's name has letters of any size.
-        let has_it = datasets.iter().any(|own| own.eq_ignore_ascii_case(dataset));
-        let has_them = own.is_empty() || agencies.iter().all(|agency| own.contains(agency));
-        status.is_member && !status.is_over && has_it && has_them
+        let has_it = status.project.datasets.iter().any(|own| own.eq_ignore_ascii_case(dataset));
+        status.is_member && !status.is_over && has_it
     };
-    let fit: Vec<&ProjectStatus> = all.iter().filter(fits).collect();
-    if fit.len() < 2 {
-        return Ok(fit.first().copied());
-    }
-    let names: Vec<&str> = fit.iter().map(|project| project.name()).collect();
-    Err(OperationError::Invalid(format!(
-        "project: several of yours have {dataset}: name one of {}, or {NONE} (--project)",
-        names.join(", ")
-    )))
+    let outside = |status: &ProjectStatus| {
+        let own = &status.project.agencies;
+        agencies.iter().find(|agency| !own.is_empty() && !own.contains(agency))
+    };
+    let own: Vec<&ProjectStatus> = all.iter().filter(is_own).collect();
+    let fit: Vec<&ProjectStatus> =
+        own.iter().copied().filter(|one| outside(one).is_none()).collect();
+    let problem = match (&fit[..], own.first().and_then(|one| Some((one.name(), outside(one)?)))) {
+        ([], None) => return Ok(None),
+        ([one], _) => return Ok(Some(*one)),
+        // Nothing of a member's becomes everybody's by a slip.
+        ([], Some((name, other))) => {
+            format!(
+                "{other} is not in your project {name}: leave it out, or name the project {NONE}"
+            )
+        }
+        (several, _) => {
+            let names: Vec<&str> = several.iter().map(|one| one.name()).collect();
+            format!("several of yours have {dataset}: name one of {}, or {NONE}", names.join(", "))
+        }
+    };
+    Err(OperationError::Invalid(format!("project: {problem} (--project)")))
 }
 
 /// What an agency says, without its name.

@@ -166,7 +166,6 @@ async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it(
 #[tokio::test]
 async fn the_one_project_that_fits_is_chosen() {
     let (_dir, store) = scene().await;
-    create(&store, "cardio", "").await.unwrap();
     create(&store, "narrow", "agencies = [\"nih\"]").await.unwrap();
     let chosen = async |who, wanted, dataset, agency: &str| {
         let all = all(&View::of_submitter(&store, who)).await.unwrap();
@@ -175,6 +174,8 @@ async fn the_one_project_that_fits_is_chosen() {
             Err(error) => error.to_string(),
         }
     };
+    assert!(chosen(ADA, None, "flights", "va").await.contains("va is not in your project narrow"));
+    create(&store, "cardio", "").await.unwrap();
     assert_eq!(chosen(ADA, None, "flights", "va").await, "cardio");
     assert!(chosen(ADA, None, "flights", "nih").await.contains("name one of cardio, narrow"));
     assert_eq!(chosen(ADA, Some("narrow"), "flights", "nih").await, "narrow");

@@ -98,6 +98,11 @@ impl OfferedStudy {
     /// Where it stands.
     pub(crate) fn state(&self, context: &CommandContext) -> State {
         let (state, why) = match self.standing(context, &context.consent) {
+            Standing::Approved { grounds: Grounds::Study { name, expires, .. }, .. }
+                if self.study.charter =>
+            {
+                ("approved", format!("joined by the approval of {name} until {expires}"))
+            }
             Standing::Approved { grounds, .. } => ("approved", grounds.to_string()),
             Standing::Waits(why) => ("waits", why),
             Standing::Unreadable { why, .. } => ("approved", why),

@@ -275,3 +275,25 @@ async fn who_knows_a_study_hears_once_a_session_that_its_requester_is_gone_and_n
     hub.studies.all[0].said.clear();
     assert!(ends(&mut open(&mut hub, 2, MANIFEST_VERSION).await).is_empty());
 }
+
+#[tokio::test]
+async fn a_project_goes_to_software_that_knows_projects_and_before_its_jobs() {
+    let (_dir, mut hub) = hub().await;
+    let own = Study { project: Some("cardio".into()), title: "study".into(), ..study() };
+    let charter = Study { charter: true, title: "charter".into(), ..own.clone() };
+    let hashes = [request(&hub, &own).await, request(&hub, &charter).await];
+    let mut received = open(&mut hub, 1, Version::TWELVE.number() - 1).await;
+    assert!(titles(&hub, &mut received).is_empty());
+    for hash in hashes {
+        assert_eq!(answers(&hub, hash).await, ["outdated"]);
+    }
+    let mut received = open(&mut hub, 2, Version::TWELVE.number()).await;
+    assert_eq!(titles(&hub, &mut received).len(), 2);
+
+    let job = include_str!("../../../../../simulations/scenarios/toy-job.toml");
+    let (study, project) = (Some(hex::encode(hashes[0])), own.project);
+    let spec = JobSpec { study, project, dataset: own.dataset, ..JobSpec::from_toml(job).unwrap() };
+    let (frames, mut received) = mpsc::channel(2);
+    hub.studies.offers_for(&spec).into_iter().for_each(|offer| frames.try_send(offer).unwrap());
+    assert_eq!(titles(&hub, &mut received), ["charter", "study"]);
+}
