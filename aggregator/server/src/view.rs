@@ -192,7 +192,7 @@ impl View {
             Viewer::Nobody => false,
             Viewer::Member(member) => {
                 if !projects.is_empty() {
-                    let groups = Vec::<String>::new().into_iter();
+                    let groups = self.store.groups_of(&member.to_string()).await?.into_iter();
                     names.extend(groups.map(|group| format!("{GROUP}{group}")));
                     names.push(member.to_string());
                 }

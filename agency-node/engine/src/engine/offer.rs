@@ -105,7 +105,7 @@ impl Engine {
             && slot == Slot::Question
             && job.running.is_some()
         {
-            let text = format!("in job {}", job.manifest().spec.name);
+            let text = format!("in job {}", super::room::told(&job.job));
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
         if let Err(refusal) = self.check_number(&offered.job) {

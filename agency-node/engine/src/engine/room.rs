@@ -9,6 +9,11 @@ use super::Engine;
 use super::deferral::Deferral;
 use crate::policy::{Refusal, resources};
 
+/// What a job in progress is called where another one has to wait: whoever submitted that may be outside its project.
+pub(super) fn told(job: &Job) -> &str {
+    if job.spec().project.is_some() { "(of a project)" } else { &job.spec().name }
+}
+
 impl Engine {
     /// How many jobs that train this node takes at once.
     pub fn takes_at_once(&self) -> u32 {
@@ -21,7 +26,7 @@ impl Engine {
         if job.spec().is_question() || held.len() < self.takes_at_once() as usize {
             return Ok(());
         }
-        let names: Vec<&str> = held.iter().map(|held| held.job.spec().name.as_str()).collect();
+        let names: Vec<&str> = held.iter().map(|held| told(&held.job)).collect();
         Err(Refusal::new(RefusalCode::Busy, format!("in job {}", names.join(" and "))))
     }
 
@@ -50,12 +55,13 @@ impl Engine {
         Ok(())
     }
 
-    /// Puts off a refusal for lack of budget, the dataset's or a study's, while another job that trains has a reservation
-    /// there: what that leaves unused comes back.
+    /// Puts off a refusal for lack of budget, the dataset's, a study's or a project's, while another job that trains has a
+    /// reservation there: what that leaves unused comes back.
     pub(super) fn unless_reserved(&self, job: &Job, refusal: Deferral) -> Deferral {
         let account = |job: &Job| self.book.account_of(&job.spec().dataset).map(str::to_owned);
         let is_in_the_way = |held: &Job| match refusal.code {
             RefusalCode::BudgetSpent => true,
+            RefusalCode::OutsideProject => held.spec().project == job.spec().project,
             RefusalCode::UnknownStudy => held.spec().study == job.spec().study,
             _ => false,
         };

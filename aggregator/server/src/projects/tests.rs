@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tributary_job::JobSpec;
 use tributary_secagg::Identity;
+use tributary_store::accounts::Vouched;
 use tributary_store::{JobState, Offer, Store, StoredAnswer};
 use tributary_wire::Text;
 use tributary_wire::control::{ProjectChange, Wanted};
@@ -124,6 +125,26 @@ async fn members_come_and_go_and_nobody_inherits_a_place() {
     assert!(!sees(EVE).await, "somebody else has the name now");
     let record = store.own_record().await.unwrap().join("\n");
     assert!(record.contains("project-created") && record.contains("project-changed"), "{record}");
+}
+
+#[tokio::test]
+async fn a_group_makes_members_of_those_who_were_in_it_at_their_last_sign_in() {
+    let (_dir, store) = scene().await;
+    create(&store, "cardio", "").await.unwrap();
+    members(&store, &["group:hearts"], &[]).await.unwrap();
+    for (group, sees) in [("hearts", 1), ("lungs", 0), (ADA, 0)] {
+        let said = Vouched {
+            issuer: "https://login.example.gov",
+            subject: "1",
+            shown: "Eve",
+            groups: &[group.to_owned()],
+            roles: &["researcher"],
+            enters_as: Some("researcher"),
+            names: &["eve".to_owned()],
+        };
+        store.vouch(&said, 1).await.unwrap().unwrap();
+        assert_eq!(names(&store, EVE).await.len(), sees, "{group}");
+    }
 }
 
 #[tokio::test]

@@ -169,3 +169,15 @@ fn a_policy_demands_a_project_that_a_steward_has_joined() {
     in_project(&mut scene, &charter());
     assert_eq!(scene.answer(), JobAnswer::Accepted, "a policy that asks nobody joins");
 }
+
+#[test]
+fn a_job_that_has_to_wait_does_not_hear_what_that_of_a_project_is_called() {
+    let mut scene = Scene::with(|policy| {
+        (policy.approval.required, policy.max_training_jobs) = (false, 1);
+    });
+    in_project(&mut scene, &charter());
+    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    scene.federation.change(|m| m.spec.project = None);
+    let JobAnswer::Refused { code, text } = scene.answer() else { panic!("accepted") };
+    assert_eq!((code, text.as_str()), (RefusalCode::Busy, "in job (of a project)"));
+}

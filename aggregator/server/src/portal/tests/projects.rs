@@ -224,8 +224,20 @@ async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
 #[test]
 fn pages_and_calls_read_nothing_around_the_view() {
     // Parts of a job that a view has given, who is connected, and what is about signing in.
-    const BESIDE_THE_WALLS: [&str; 6] =
-        ["clone", "connected", "record_part", "put_link", "take_link", "let_in"];
+    const BESIDE_THE_WALLS: &[&str] = &[
+        "certified_until",
+        "clone",
+        "connected",
+        "end_session",
+        "groups_of",
+        "has_account",
+        "put_link",
+        "put_session",
+        "record_part",
+        "session",
+        "take_link",
+        "use_code",
+    ];
     fn sources(path: &Path, found: &mut Vec<(String, String)>) {
         let name = path.display().to_string();
         if path.file_stem().is_some_and(|stem| stem.to_string_lossy().ends_with("tests")) {
