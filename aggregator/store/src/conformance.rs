@@ -1,6 +1,7 @@
 //! What the store must do on either database.
 
 mod former;
+mod statements;
 
 use crate::catalogue::{Offer, SignedCard};
 use crate::model::{

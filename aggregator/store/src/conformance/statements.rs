@@ -1,0 +1,51 @@
+//! Every statement in this crate's sources is one that PostgreSQL takes, also those that no other test runs there.
+
+use std::fs;
+use std::path::Path;
+
+use tributary_harness::Postgres;
+
+use crate::Store;
+use crate::sql::query;
+use crate::testing::{KEY, database};
+
+/// The texts in quotes that begin as statements do, outside tests. Those that are put together are left out.
+fn statements(folder: &Path) -> Vec<String> {
+    let mut all = Vec::new();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        let name = path.file_name().unwrap().to_str().unwrap();
+        if name.contains("test") || ["conformance", "sql", "copy"].contains(&name) {
+            continue;
+        }
+        if path.is_dir() {
+            all.extend(statements(&path));
+            continue;
+        }
+        let source = fs::read_to_string(&path).unwrap();
+        let code = source.split("mod tests {").next().unwrap().replace("\\\n", " ");
+        let words = ["SELECT ", "INSERT ", "UPDATE ", "DELETE ", "WITH "];
+        let texts = code.split('"').filter(|text| words.iter().any(|word| text.starts_with(word)));
+        all.extend(texts.filter(|text| !text.contains('{')).map(str::to_owned));
+    }
+    all
+}
+
+#[tokio::test]
+async fn postgresql_takes_every_statement() {
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let store = Store::create(&database(&postgres), Path::new("."), &KEY).await.unwrap();
+    let mut all = statements(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    assert!(all.len() > 100, "{}", all.len());
+    let wrong = "INSERT OR IGNORE INTO own_record VALUES (1, '')";
+    all.push(wrong.to_owned());
+    let mut refused = Vec::new();
+    for (number, statement) in all.into_iter().enumerate() {
+        let prepare = query(format!("PREPARE statement_{number} AS {statement}"));
+        let Err(error) = prepare.execute(&store.pool).await else { continue };
+        // The kinds of values come with them, and are not known here.
+        if !["42P08", "42P18"].iter().any(|code| error.to_string().contains(code)) {
+            refused.push((statement, error.to_string()));
+        }
+    }
+    assert!(matches!(&refused[..], [(only, _)] if only == wrong), "{refused:#?}");
+}
