@@ -107,7 +107,7 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     let first = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&first);
     let before = evidence(&federation, &first);
-    let job = federation.aggregator.submit(&federation.job(5000));
+    let job = federation.aggregator.submit(&federation.job(900));
     federation.aggregator.wait_for_round(&job, 1);
 
     let in_file = fs::read_to_string(dir.join("aggregator.toml")).unwrap();
@@ -219,7 +219,8 @@ fn a_job_trains_with_its_models_in_a_bucket() {
     drop(server);
     let out = format!("{}/again", federation.root().display());
     let export = ["job", "export", &job, "--out", &out];
-    federation.aggregator.call(&export).refused(&["object store s3://tributary/federation"]);
+    federation.aggregator.call(&export).refused(&["try again later"]);
+    federation.aggregator.process().wait_for_log("object store s3://tributary/federation", SOON);
 }
 
 #[test]

@@ -188,6 +188,7 @@ async fn jobs_move_in_whole_steps(store: &Store) {
         certified: Some(state(1, 3, 4)),
         snapshot: Some(vec![5]),
         progress: None,
+        term: None,
         sources: vec![source.clone()],
     };
     store.commit("a", &step).await.unwrap();

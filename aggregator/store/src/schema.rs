@@ -1,14 +1,14 @@
 //! The schema of the aggregator's database, in the steps that brought it about.
 //!
-//! From number 100 on a step serves both databases. Its types are `TEXT`, `BIGINT` and `BLOB`, in capitals; every table
-//! has a primary key of columns that are `NOT NULL`. A number that is added to an earlier table is an `INTEGER`.
+//! From number 100 on a step serves both databases. Its types are `TEXT`, `INTEGER` and `BLOB`, in capitals; a new table
+//! may say `BIGINT`, too, and has a primary key of columns that are `NOT NULL`.
 
-use sqlx::migrate::{Migration, MigrationType, Migrator};
-use sqlx::{AssertSqlSafe, SqlSafeStr as _};
+mod server;
+
+use sqlx::migrate::Migrator;
 use tributary_daemon::database;
 
-/// What the steps up to its number have made of a file, for a server.
-const BASE: (i64, &str, &str) = (98, "base", include_str!("../migrations/postgres/0098_base.sql"));
+pub(crate) use server::of_server;
 
 /// Number, name and statements of each step, as in `migrations/`. A step that was released never changes.
 pub(crate) const STEPS: &[(i64, &str, &str)] = &[
@@ -36,16 +36,4 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
 
 pub(crate) fn of_file() -> Migrator {
     database::migrator(STEPS)
-}
-
-pub(crate) fn of_server() -> Migrator {
-    let steps = [&BASE].into_iter().chain(STEPS.iter().filter(|step| step.0 > BASE.0));
-    let steps = steps.map(|(number, name, statements)| {
-        // Texts are ordered by their bytes, as in a file, whatever the database's locale.
-        let statements =
-            statements.replace(" TEXT", " TEXT COLLATE \"C\"").replace(" BLOB", " BYTEA");
-        let statements = AssertSqlSafe(statements).into_sql_str();
-        Migration::new(*number, (*name).into(), MigrationType::Simple, statements, false)
-    });
-    Migrator::with_migrations(steps.collect())
 }

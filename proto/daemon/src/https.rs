@@ -43,6 +43,25 @@ pub fn safe_address(text: &str) -> Result<Url, String> {
     }
 }
 
+/// Trusts the system's authorities, and those in a PEM file.
+///
+/// # Errors
+/// If that file cannot be used.
+pub fn tls_settings(authorities: Option<&Path>) -> Result<TlsConfig, String> {
+    let mut trusted = rustls_native_certs::load_native_certs().certs;
+    if let Some(path) = authorities {
+        let pem = tributary_files::read_text(path).map_err(|error| error.to_string())?;
+        let own = certificate::from_pem(&pem);
+        trusted.extend(own.map_err(|fault| format!("{}: {fault}", path.display()))?);
+    }
+    let trusted: Vec<_> = trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
+    let settings = TlsConfig::builder()
+        .root_certs(RootCerts::Specific(Arc::new(trusted)))
+        .unversioned_rustls_crypto_provider(tls::provider())
+        .build();
+    Ok(settings)
+}
+
 fn is_this_machine(url: &Url) -> bool {
     match url.host() {
         Some(Host::Domain(name)) => name == "localhost",
@@ -58,20 +77,8 @@ impl Client {
     /// # Errors
     /// If that file cannot be used.
     pub fn new(authorities: Option<&Path>, patience: Duration) -> Result<Self, String> {
-        let mut trusted = rustls_native_certs::load_native_certs().certs;
-        if let Some(path) = authorities {
-            let pem = tributary_files::read_text(path).map_err(|error| error.to_string())?;
-            let own = certificate::from_pem(&pem);
-            trusted.extend(own.map_err(|fault| format!("{}: {fault}", path.display()))?);
-        }
-        let trusted: Vec<_> =
-            trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
-        let settings = TlsConfig::builder()
-            .root_certs(RootCerts::Specific(Arc::new(trusted)))
-            .unversioned_rustls_crypto_provider(tls::provider())
-            .build();
         let agent = ureq::Agent::config_builder()
-            .tls_config(settings)
+            .tls_config(tls_settings(authorities)?)
             .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
             .accept("application/json")
             .http_status_as_error(false)

@@ -1,5 +1,5 @@
 //! SeaweedFS as a server that speaks S3, on the loopback, with the bucket `tributary`: started in a temporary folder and
-//! thrown away.
+//! thrown away. In its first 15 seconds it takes one object, and keeps the next one waiting.
 
 use std::collections::BTreeSet;
 use std::fs;

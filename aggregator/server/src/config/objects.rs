@@ -57,12 +57,10 @@ impl StoreConfig {
             set.clone().or_else(|| variables.into_iter().find_map(environment))
         };
         let region = set_or(&self.objects_region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
-        let ca =
-            self.objects_ca.as_ref().map(|file| tributary_files::read_text(&data_dir.join(file)));
         Ok(BucketAccess {
             endpoint: set_or(&self.objects_endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]),
             region: region.unwrap_or_else(|| "us-east-1".to_owned()),
-            authorities: ca.transpose()?,
+            authorities: self.objects_ca.as_ref().map(|file| data_dir.join(file)),
             credentials: self.credentials(data_dir, environment)?,
         })
     }

@@ -34,7 +34,7 @@ pub struct StoreConfig {
     /// capitals.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_credentials_file: Option<PathBuf>,
-    /// Certificate of the authority that made that of the bucket's server, PEM; those of the system if it is left out.
+    /// Certificate of the authority that made that of the bucket's server, PEM; the system's are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_ca: Option<PathBuf>,
 }

@@ -4,6 +4,7 @@
 //! address is never begun, and could not get there.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder};
@@ -23,8 +24,8 @@ pub struct BucketAccess {
     pub endpoint: Option<String>,
     /// The region.
     pub region: String,
-    /// The authorities that may have made the endpoint's certificate, PEM; those of the system if there are none.
-    pub authorities: Option<String>,
+    /// A PEM file with authorities that are trusted beside the system's.
+    pub authorities: Option<PathBuf>,
     /// Who asks.
     pub credentials: Credentials,
 }
@@ -131,8 +132,7 @@ fn failure(error: Error) -> Failure {
             (FailureCause::Refused, format!("{source}. {advice}"))
         }
         error => {
-            let advice =
-                "Check its server, and `objects_endpoint` and `objects_region` under [store]";
+            let advice = "Check its server, and `objects_endpoint`, `objects_region` and `objects_ca` under [store]";
             (FailureCause::Away, format!("{error}. {advice}"))
         }
     }

@@ -1,7 +1,7 @@
 //! The HTTP client of a bucket: it asks one endpoint and nobody else, and follows no redirect.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
@@ -9,10 +9,8 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject as _;
+use tributary_daemon::https::tls_settings;
 use ureq::http::{Method, Request};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use url::Url;
 
 /// Longest answer, bytes: more than an object, or a page of a list.
@@ -28,8 +26,8 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    /// `authorities` are PEM.
-    pub(super) fn new(endpoint: &str, authorities: Option<&str>) -> Result<Self, String> {
+    /// `authorities` is a PEM file with those that are trusted beside the system's.
+    pub(super) fn new(endpoint: &str, authorities: Option<&Path>) -> Result<Self, String> {
         const FORM: &str =
             "the endpoint is an address like https://HOST:PORT; http:// only on this machine";
         let endpoint = Url::parse(endpoint).map_err(|_| FORM)?;
@@ -43,7 +41,7 @@ impl Connector {
             .timeout_connect(Some(PATIENCE[0]))
             .timeout_global(Some(PATIENCE[1]));
         match endpoint.scheme() {
-            "https" if is_bare => config = config.tls_config(tls(authorities)?),
+            "https" if is_bare => config = config.tls_config(tls_settings(authorities)?),
             "http" if is_bare && is_here => {}
             _ => return Err(FORM.into()),
         }
@@ -93,22 +91,6 @@ impl HttpService for Connector {
         // Each of these requests can be repeated.
         asked.map_err(|error| HttpError::new(HttpErrorKind::Request, error))
     }
-}
-
-fn tls(authorities: Option<&str>) -> Result<TlsConfig, String> {
-    let trusted: Vec<CertificateDer<'static>> = match authorities {
-        Some(pem) => CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect(),
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    if trusted.is_empty() {
-        return Err(
-            "no authority is trusted: `objects_ca` names a file with the endpoint's, PEM".into()
-        );
-    }
-    let trusted = trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let tls = TlsConfig::builder().root_certs(RootCerts::Specific(Arc::new(trusted)));
-    Ok(tls.unversioned_rustls_crypto_provider(provider).build())
 }
 
 /// The code of an error alone: the rest may repeat the request, with its token.

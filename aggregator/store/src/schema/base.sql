@@ -1,5 +1,5 @@
 -- For PostgreSQL: what the steps up to 98 have made of an SQLite file, where the tables are described. Types are
--- written as in the later steps, which serve both (`schema.rs`).
+-- written as in the later steps, which serve both (`server.rs`).
 CREATE TABLE token (secret_hash BLOB PRIMARY KEY, agency TEXT NOT NULL, expires_at BIGINT NOT NULL, used_at BIGINT);
 
 CREATE TABLE agency (
