@@ -180,7 +180,6 @@ async fn jobs_move_in_whole_steps(store: &Store) {
     assert_eq!(open().await, [head("a", JobState::Waiting), head("b", JobState::Waiting)]);
     let source = StoredSource { agency: "nih".into(), text: "flights".into() };
     let step = Commit {
-        term: None,
         state: Some((JobState::Training, String::new())),
         manifest: Some("{}".into()),
         record: vec![(0, "zero".into()), (1, "one".into())],
