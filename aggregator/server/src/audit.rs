@@ -65,7 +65,7 @@ pub enum Act {
         /// Those of their groups that give a role.
         groups: Vec<String>,
     },
-    /// Somebody whom the provider knows was not let in.
+    /// Somebody who has signed in before was not let in. Once a day for each reason.
     SignInRefused {
         /// The provider.
         issuer: String,

@@ -20,6 +20,7 @@ mod duplicates;
 mod ended_jobs;
 mod ended_studies;
 mod jobs;
+mod joined;
 mod presence;
 mod queue;
 mod room;

@@ -85,6 +85,23 @@ impl Store {
         Ok(Some(Standing { name, is_revoked, ended }))
     }
 
+    /// Whether it is news that an account was refused for a reason: not if that was said after `since`. Unix seconds.
+    pub async fn is_new_refusal(
+        &self,
+        (account, reason): (&str, &str),
+        since: i64,
+        now: i64,
+    ) -> Result<bool, StoreError> {
+        let mut tx = self.pool.begin().await?;
+        let forget = "DELETE FROM account_refusal WHERE account = $1 AND noted_at <= $2";
+        query(forget).bind(account).bind(since).execute(&mut tx).await?;
+        let insert = "INSERT INTO account_refusal (account, reason, noted_at) VALUES ($1, $2, $3)
+             ON CONFLICT DO NOTHING";
+        let done = query(insert).bind(account).bind(reason).bind(now).execute(&mut tx).await?;
+        tx.commit().await?;
+        Ok(done.rows_affected() > 0)
+    }
+
     /// The groups of a member, as in `researcher/ada-3f9c2a71`, at their last sign-in and in order. None for agencies,
     /// and for people with tokens or links.
     pub async fn groups_of(&self, member: &str) -> Result<Vec<String>, StoreError> {

@@ -27,6 +27,7 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (96, "topics", include_str!("../migrations/0096_topics.sql")),
     (98, "away", include_str!("../migrations/0098_away.sql")),
     (100, "sign in", include_str!("../migrations/0100_sign_in.sql")),
+    (101, "refusals", include_str!("../migrations/0101_refusals.sql")),
     (110, "projects", include_str!("../migrations/0110_projects.sql")),
     (120, "follow", include_str!("../migrations/0120_follow.sql")),
     (140, "federation", include_str!("../migrations/0140_federation.sql")),

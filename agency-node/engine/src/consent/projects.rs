@@ -20,7 +20,7 @@ struct Here<'a> {
     dataset_version: &'a dyn Fn() -> Result<String, String>,
 }
 
-/// The charters of a project for a dataset, with their hashes. An honest aggregator offers one.
+/// The charters of a project for a dataset, with their hashes. A node takes no second one.
 pub fn charters<'a>(
     consent: &'a Consent,
     project: &str,
@@ -104,7 +104,7 @@ pub(super) fn against(
     })
 }
 
-/// The charter by which a project stands best here, and how.
+/// The charter of a project, and how it stands. If there are several all the same, none makes up for a no to another.
 fn membership<'a>(
     policy: &policy::Approval,
     consent: &'a Consent,
@@ -118,9 +118,10 @@ fn membership<'a>(
             StudyCase { agency, hash, study, terms, now, dataset_version, with_networks: false };
         (study, standing(policy, consent, &case))
     });
-    all.min_by_key(|(_, stands)| match stands {
+    all.max_by_key(|(_, stands)| match stands {
         Standing::Approved { .. } => 0,
-        Standing::Unreadable { .. } | Standing::Waits(_) => 1,
-        Standing::Refused(_) | Standing::Excluded(_) | Standing::Over(_) => 2,
+        Standing::Unreadable { .. } => 1,
+        Standing::Waits(_) => 2,
+        Standing::Refused(_) | Standing::Excluded(_) | Standing::Over(_) => 3,
     })
 }

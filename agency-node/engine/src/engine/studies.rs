@@ -13,6 +13,7 @@ use tributary_wire::session::{FromNode, StudyAnswer, StudyOffer, StudyReply};
 
 use super::{Engine, Now, Output, Record};
 use crate::audit::{self, Event};
+use crate::consent::projects::charters;
 use crate::consent::studies::{end_of, terms_of};
 use crate::consent::{AGGREGATOR, Consent, Decision, MAX_WAITING, Standing, StudyCase, standing};
 
@@ -76,6 +77,16 @@ impl Engine {
             // An aggregator that is honest offers none of these, and nobody could decide about them.
             if !self.setup.datasets.contains_key(&study.dataset) {
                 return out.push(reply(StudyAnswer::UnknownDataset));
+            }
+            // It would undo a no, or raise the epsilon that was agreed. What somebody here has decided about is never forgotten.
+            if let Some(project) = study.charter_of()
+                && let Some((first, _)) = charters(&self.consent, project, &study.dataset).first()
+            {
+                out.push(Output::Note(format!(
+                    "study {hash} is refused: it gives project {project} other terms than {first} has, and a project \
+                     never changes; ask the aggregator's operator"
+                )));
+                return out.push(reply(StudyAnswer::Refused));
             }
             if !self.has_room(now, &study) {
                 let by = &study.asked.by;

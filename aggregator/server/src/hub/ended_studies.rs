@@ -34,7 +34,11 @@ impl Heard {
             return;
         }
         let who = member_of(submitter);
-        let what = if who == submitter { "has closed it" } else { "has no access any more" };
+        let what = match (who == submitter, &study.project) {
+            (false, _) => "has no access any more",
+            (true, None) => "has closed it",
+            (true, Some(_)) => "has closed it or is in its project no more",
+        };
         self.ended = Some(Text::clipped(format!("{who}, who had asked for it, {what}")));
     }
 }
@@ -56,7 +60,7 @@ impl Hub {
                 continue;
             }
             for (agency, session) in &self.sessions {
-                let knows = known.said.contains_key(agency) || known.heard.asked.contains(agency);
+                let knows = known.is_known_to(agency);
                 if !knows || known.heard.told.get(agency) == Some(&session.id) {
                     continue;
                 }

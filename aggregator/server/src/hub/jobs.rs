@@ -99,7 +99,7 @@ impl Hub {
             session: session.id,
             hello: session.hello.clone(),
             frames: session.frames.downgrade(),
-            before_offer: self.studies.offers_for(&job.spec),
+            before_offer: self.studies.offers_for(&job.spec, agency),
         };
         job.tell(Command::Connected(Box::new(link)));
     }

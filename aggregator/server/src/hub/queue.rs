@@ -8,6 +8,7 @@ use tributary_job::{JobSpec, Manifest};
 use tributary_store::{Commit, FailureCause, JobState, Queued, StoreError};
 
 use super::Hub;
+use super::joined::Unjoined;
 use super::waiting::Waiting;
 use crate::runner::messages::Opening;
 
@@ -71,6 +72,12 @@ impl Hub {
                 Err(error) => return self.fail(id, error.to_string()).await,
             }
         }
+        let Some(waiting) = self.waiting.get(id) else { return Ok(()) };
+        let unjoined = match self.unjoined(waiting.gathering.spec()).await? {
+            Some(Unjoined::Over(reason)) => return self.fail(id, reason).await,
+            Some(Unjoined::Waits(reason)) => Some(reason),
+            None => None,
+        };
         let Some(waiting) = self.waiting.get_mut(id) else { return Ok(()) };
         waiting.look(&self.sessions);
         let connected = |name: &str| self.sessions.contains_key(name);
@@ -79,7 +86,7 @@ impl Hub {
             true => Some("held back: `aggregator job release` lets it take its turn".to_owned()),
             false => waiting.lacks(connected, stays_away, |name| keys.contains_key(name)),
         };
-        match lacks {
+        match lacks.or(unjoined) {
             Some(reason) => (waiting.reason, waiting.ready) = (reason, None),
             // It holds until one of its sessions ends.
             None if waiting.ready.is_some() => {}

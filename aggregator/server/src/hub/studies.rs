@@ -2,9 +2,9 @@
 //! somebody asks for access; what they say to it is written down.
 //!
 //! No round waits for it: with one tick go few frames and few writes. Before a job go the project and the study that
-//! it names: a project's charters are studies here.
+//! it names: a project's charters are studies here, and its other studies wait until an agency has joined.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use tributary_job::catalogue::{Study, study_digest};
 use tributary_job::{JobSpec, Version};
@@ -13,6 +13,7 @@ use tributary_value::calendar::utc_day;
 use tributary_wire::session::{Hello, StudyAnswer, StudyOffer, StudyReply, ToNode};
 
 use super::ended_studies::Heard;
+use super::joined::Joined;
 use super::{Hub, Session};
 use crate::audit::{Act, Actor, SERVICE};
 use crate::studies::{OUTDATED, is_over};
@@ -40,12 +41,24 @@ pub(super) struct KnownStudies {
     places: HashMap<[u8; 32], usize>,
     /// What [`study_changes`](tributary_store::Store::study_changes) said when the store was looked into.
     stored: (u64, u64),
-    /// Number of each agency's session, and how many of the studies it has heard of in it, if they concern it.
-    heard: HashMap<String, (u64, usize)>,
+    /// How far each agency is in its newest session.
+    heard: HashMap<String, InSession>,
     /// Places of studies with the agencies whose answers are not written down.
     unwritten: VecDeque<(usize, String)>,
     /// How many answers have counted of each agency, and in which hour.
     counted: HashMap<String, (i64, usize)>,
+}
+
+/// What an agency has heard and said in one session.
+#[derive(Debug, Default)]
+struct InSession {
+    /// The session's number.
+    id: u64,
+    /// How many of the studies it has heard of, if they concern it and are not held.
+    next: usize,
+    /// Places of those that wait for it to join their project.
+    held: BTreeSet<usize>,
+    joined: Joined,
 }
 
 #[derive(Debug)]
@@ -69,8 +82,13 @@ impl KnownStudies {
         }
     }
 
-    /// The offers of the project and of the study that a job names.
-    pub(super) fn offers_for(&self, spec: &JobSpec) -> Vec<ToNode> {
+    /// Whether an agency has said in this session that it is in a project with a dataset.
+    pub(super) fn has_joined(&self, agency: &str, session: u64, with: (&str, &str)) -> bool {
+        self.heard.get(agency).is_some_and(|own| own.id == session && own.joined.has(with))
+    }
+
+    /// The offers of the project and of the study that a job names, as far as they are for an agency.
+    pub(super) fn offers_for(&self, spec: &JobSpec, agency: &str) -> Vec<ToNode> {
         let charter = spec.project.as_deref().and_then(|project| {
             let is_it = |study: &Study| {
                 study.charter_of() == Some(project) && study.dataset == spec.dataset
@@ -82,7 +100,11 @@ impl KnownStudies {
             hex::decode_to_slice(study, &mut hash).ok()?;
             self.all.get(*self.places.get(&hash)?)
         });
-        let both = charter.into_iter().chain(study);
+        // By its last word: a job that has begun is offered at once in a new session.
+        let said = charter.and_then(|charter| charter.said.get(agency));
+        let is_in = said.is_some_and(|said| said.answer == StudyAnswer::Approved.as_str());
+        let study = study.filter(|study| is_in || study.needs(agency).is_none());
+        let both = charter.into_iter().chain(study).filter(|known| known.names(agency));
         both.map(|known| ToNode::StudyOffer(known.offer.clone())).collect()
     }
 }
@@ -117,10 +139,42 @@ impl KnownStudy {
     }
 
     fn is_for(&self, agency: &str, hello: &Hello) -> bool {
-        let Study { dataset, agencies, .. } = &self.study;
         self.heard.ended.is_none()
-            && hello.datasets.iter().any(|offered| offered.name.as_str() == dataset)
-            && (agencies.is_empty() || agencies.iter().any(|named| named == agency))
+            && hello.datasets.iter().any(|offered| offered.name.as_str() == self.study.dataset)
+            && self.names(agency)
+    }
+
+    fn names(&self, agency: &str) -> bool {
+        let agencies = &self.study.agencies;
+        agencies.is_empty() || agencies.iter().any(|named| named == agency)
+    }
+
+    /// Whether an agency has had it.
+    pub(super) fn is_known_to(&self, agency: &str) -> bool {
+        self.said.get(agency).is_some_and(|said| said.answer != OUTDATED)
+            || self.heard.asked.contains(agency)
+    }
+
+    /// The project and the dataset with which an agency has to join before it gets this. What it has had it gets again,
+    /// also after it has left: it has to take its approval back.
+    fn needs(&self, agency: &str) -> Option<(&str, &str)> {
+        let project = self.study.project.as_deref().filter(|_| !self.study.charter)?;
+        (!self.is_known_to(agency)).then_some((project, self.study.dataset.as_str()))
+    }
+
+    /// Whether it waits for an agency to join its project.
+    fn is_held(&self, agency: &str, joined: &Joined) -> bool {
+        self.needs(agency).is_some_and(|with| !joined.has(with))
+    }
+
+    /// Sends it; false if there is no room now.
+    fn send(&mut self, agency: &str, session: &Session) -> bool {
+        let is_sent = has_room(session)
+            && session.frames.try_send(ToNode::StudyOffer(self.offer.clone())).is_ok();
+        if is_sent {
+            self.heard.asked.insert(agency.to_owned());
+        }
+        is_sent
     }
 }
 
@@ -188,18 +242,24 @@ impl Hub {
         let today = utc_day(unix_now());
         let KnownStudies { all, heard, unwritten, .. } = &mut self.studies;
         for (agency, session) in &self.sessions {
-            let (id, next) = heard.entry(agency.clone()).or_default();
-            if *id != session.id {
-                (*id, *next) = (session.id, 0);
+            let own = heard.entry(agency.clone()).or_default();
+            if own.id != session.id {
+                *own = InSession { id: session.id, ..InSession::default() };
             }
+            let InSession { next, held, joined, .. } = own;
+            held.retain(|place| {
+                let Some(known) = all.get_mut(*place) else { return false };
+                let is_open = known.study.until >= today && known.heard.ended.is_none();
+                is_open && (known.is_held(agency, joined) || !known.send(agency, session))
+            });
             while let Some(known) = all.get_mut(*next) {
                 let is_open = known.study.until >= today;
                 if is_open && known.concerns(agency, &session.hello) {
-                    let offer = ToNode::StudyOffer(known.offer.clone());
-                    if !has_room(session) || session.frames.try_send(offer).is_err() {
+                    if known.is_held(agency, joined) {
+                        held.insert(*next);
+                    } else if !known.send(agency, session) {
                         break;
                     }
-                    known.heard.asked.insert(agency.clone());
                 }
                 if is_open && known.is_outdated(agency, &session.hello) {
                     unwritten.push_back((*next, agency.clone()));
@@ -214,8 +274,7 @@ impl Hub {
     pub(super) fn take_study_reply(&mut self, agency: &str, reply: &StudyReply) {
         let Some(session) = self.sessions.get(agency) else { return };
         let KnownStudies { all, places, heard, unwritten, counted, .. } = &mut self.studies;
-        let heard = heard.get(agency).filter(|(id, _)| *id == session.id);
-        let heard = heard.map_or(0, |(_, next)| *next);
+        let Some(own) = heard.get_mut(agency).filter(|own| own.id == session.id) else { return };
         let most = all.len() + CHANGES;
         let place = places.get(&reply.study).copied();
         let known = place.and_then(|place| Some((place, all.get_mut(place)?)));
@@ -224,7 +283,9 @@ impl Hub {
             return;
         }
         let known = known.filter(|(place, known)| {
-            let was_offered = *place < heard && known.concerns(agency, &session.hello);
+            let is_past = *place < own.next && !own.held.contains(place);
+            let was_offered =
+                is_past && known.concerns(agency, &session.hello) && known.needs(agency).is_none();
             let is_gone = reply.answer == StudyAnswer::UnknownDataset;
             was_offered || (is_gone && known.said.contains_key(agency))
         });
@@ -232,6 +293,7 @@ impl Hub {
             tracing::warn!(%agency, ?reply, "an answer to a study that was not offered is not taken");
             return;
         };
+        own.joined.hear(&known.study, reply);
         let now = unix_now();
         let answer = StoredAnswer {
             agency: agency.to_owned(),

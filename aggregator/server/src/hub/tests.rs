@@ -12,6 +12,8 @@ use super::*;
 use crate::catalogue::tests::published;
 use crate::studies::tests::study;
 
+mod projects;
+
 const AGENCIES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 const JOB: &str = r#"

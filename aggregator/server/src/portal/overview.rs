@@ -14,6 +14,7 @@ use super::gate::Visitor;
 use crate::catalogue::{self, Entry};
 use crate::job_list::{self, Found, JobFilter};
 use crate::operations::{self, OperationError};
+use crate::projects::{self, ProjectStatus};
 use crate::status::JobStatus;
 use crate::studies::{self, StudyStatus};
 use crate::view::View;
@@ -36,6 +37,8 @@ pub struct Overview {
     pub over: Vec<(JobStatus, Option<String>)>,
     /// Studies, the newest first.
     pub studies: Vec<StudyStatus>,
+    /// Open projects: the reader's own, and all for operators.
+    pub projects: Vec<ProjectStatus>,
     /// Datasets on offer.
     pub datasets: Vec<Entry>,
     /// For operators: agencies that are not revoked, and whether each is connected.
@@ -75,11 +78,24 @@ impl Overview {
         }
         let mut studies = studies::all(view).await?;
         studies.retain(|study| is_meant(&study.submitter));
+        let mut projects = projects::all(view).await?;
+        projects.retain(|project| !project.is_over && (project.is_member || has(Role::Operator)));
         let datasets = catalogue::find(view, &Wanted::Words(Text::default())).await?;
         let agencies = if has(Role::Operator) { Some(agencies(view.store()).await?) } else { None };
         let withdrawals = view.withdrawals().await?;
         let others = open.saturating_sub(running.fit + waiting.fit);
-        Ok(Self { of, running, waiting, others, over, studies, datasets, agencies, withdrawals })
+        Ok(Self {
+            of,
+            running,
+            waiting,
+            others,
+            over,
+            studies,
+            projects,
+            datasets,
+            agencies,
+            withdrawals,
+        })
     }
 }
 

@@ -2,18 +2,19 @@
 //!
 //! Each takes several writes, and whoever was interrupted does the same again.
 
-use tributary_job::catalogue::{Asked, Study, study_digest};
-use tributary_store::{JobState, Store, StoreError, StoredProject, StoredStudy};
+use tributary_job::catalogue::{Asked, study_digest};
+use tributary_store::{Store, StoreError, StoredProject, StoredStudy};
 use tributary_value::calendar::utc_day;
 use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
 
+use super::ending::{Leaving, end_work};
 use super::file::{GROUP, Kept, Project, check_members};
 use super::{status, submitter};
 use crate::audit::{Act, Actor};
 use crate::operation_error::OperationError;
+use crate::unix_now;
 use crate::view::View;
-use crate::{operations, unix_now};
 
 /// Does it for `who`, role and name; returns what they should know.
 ///
@@ -88,7 +89,8 @@ async fn members(
     (added, removed): (Vec<String>, Vec<String>),
     actor: &Actor,
 ) -> Result<Vec<String>, OperationError> {
-    let mut all = status(&View::whole(store), name).await?.project.members;
+    let before = status(&View::whole(store), name).await?.project.members;
+    let mut all = before.clone();
     // A slip of the finger must not pass for somebody's leaving.
     if let Some(other) = removed.iter().find(|member| !all.contains(member)) {
         return Err(OperationError::Unknown(format!(
@@ -98,8 +100,21 @@ async fn members(
     all.extend(added.iter().cloned());
     all.retain(|member| !removed.contains(member));
     check_members(&all).map_err(OperationError::Invalid)?;
+    let leaving = Leaving { before: &before, after: &all };
+    let who = format!("its submitter's leaving project {name}");
+    // Before, because nobody can be removed twice after an interruption; and after, for what has come meanwhile.
+    let mut ended = end_work(store, name, Some(&leaving), &who, actor).await?;
     store.change_members(name, &added, &removed).await?;
-    let notes = strangers(store, &added).await?.into_iter().collect();
+    let late = end_work(store, name, Some(&leaving), &who, actor).await?;
+    ended.jobs.extend(late.jobs);
+    ended.studies.extend(late.studies);
+    let mut notes: Vec<String> = strangers(store, &added).await?.into_iter().collect();
+    for (what, all) in [("jobs", ended.jobs), ("studies", ended.studies)] {
+        if !all.is_empty() {
+            let all = all.join(", ");
+            notes.push(format!("note: these {what} of those who have left are ended: {all}"));
+        }
+    }
     tracing::info!(project = %name, "the members of a project are changed");
     actor.note(store, Act::ProjectChanged { project: name.to_owned(), added, removed }).await?;
     Ok(notes)
@@ -112,25 +127,8 @@ async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, 
         tracing::info!(project = %name, "a project is closed");
         actor.note(store, Act::ProjectClosed { project: name.to_owned() }).await?;
     }
-    let (queue, projects) = (store.queue().await?, store.project_jobs().await?);
-    let (who, mut ended) = (format!("the end of project {name}"), Vec::new());
-    for job in queue {
-        let is_open = matches!(job.state, JobState::Waiting | JobState::Training);
-        if is_open && projects.get(&job.id).is_some_and(|project| project == name) {
-            match operations::cancel(store, &job.id, &who, None, actor).await {
-                Ok(()) => ended.push(job.id),
-                // It has ended by itself meanwhile.
-                Err(OperationError::Refused(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-    for stored in store.studies().await? {
-        let study = Study::from_canonical(&stored.text);
-        if study.is_ok_and(|study| study.project.as_deref() == Some(name)) {
-            store.close_study(&stored.hash, at).await?;
-        }
-    }
+    let who = format!("the end of project {name}");
+    let ended = end_work(store, name, None, &who, actor).await?.jobs;
     let mut notes = Vec::new();
     if !ended.is_empty() {
         notes.push(format!("note: these jobs have ended with it: {}", ended.join(", ")));

@@ -15,7 +15,7 @@ use crate::view::View;
 /// a project that is over, [`OperationError::Invalid`] for one that does not cover the job.
 pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, OperationError> {
     let Some(name) = &spec.project else {
-        return check_offered(view, spec).await.map(|()| Vec::new());
+        return seen_holders(view, &spec.dataset, &spec.agencies).await.map(|_| Vec::new());
     };
     let project = covering(view, name, &spec.dataset, &spec.agencies).await?;
     if !spec.privacy.mode.is_private() {
@@ -27,13 +27,14 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
     let missing = spec.agencies.iter().filter(|a| project.lacks(a, &spec.dataset).is_some());
     let missing: Vec<&str> = missing.map(String::as_str).collect();
     let note = format!(
-        "note: project {name} is not joined by {}; `aggregator project show {name}` says why",
+        "note: project {name} is not joined by {}, and the job waits for that; `aggregator project show {name}` says why",
         missing.join(", ")
     );
     Ok(if missing.is_empty() { Vec::new() } else { vec![note] })
 }
 
-/// The same for a study. One that names no agencies gets those of its project: no other hears of it.
+/// The same for a study. One that names no agencies gets those of its project, or those that its requester sees if not all
+/// datasets are seen: no other hears of it.
 ///
 /// # Errors
 /// As [`check_job`].
@@ -43,6 +44,10 @@ pub async fn check_study(view: &View, mut study: Study) -> Result<Study, Operati
         if study.agencies.is_empty() {
             study.agencies = project.project.agencies;
         }
+    } else if let Some(seen) = seen_holders(view, &study.dataset, &study.agencies).await?
+        && study.agencies.is_empty()
+    {
+        study.agencies = seen;
     }
     Ok(study)
 }
@@ -72,18 +77,23 @@ async fn covering(
     Ok(status)
 }
 
-/// Whoever does not see all datasets names only those that they see: a hidden one is refused as one that is not there.
-async fn check_offered(view: &View, spec: &JobSpec) -> Result<(), OperationError> {
+/// The agencies that have a dataset, for whoever does not see all datasets; `None` for others. They name only those that
+/// they see: a hidden one is refused as one that is not there.
+async fn seen_holders(
+    view: &View,
+    dataset: &str,
+    named: &[String],
+) -> Result<Option<Vec<String>>, OperationError> {
     if view.hidden_datasets().await?.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
-    let (offered, dataset) = (view.offered().await?, &spec.dataset);
-    let has =
-        |agency: &String| offered.iter().any(|o| o.agency == *agency && o.dataset == *dataset);
-    match spec.agencies.iter().find(|agency| !has(agency)) {
+    let offered = view.offered().await?.into_iter().filter(|offer| offer.dataset == dataset);
+    let mut seen: Vec<String> = offered.map(|offer| offer.agency).collect();
+    seen.sort();
+    match named.iter().find(|agency| !seen.contains(agency)) {
         Some(agency) => Err(OperationError::Unknown(format!(
             "{agency} has no dataset {dataset} on offer; `aggregator catalogue search` shows what there is"
         ))),
-        None => Ok(()),
+        None => Ok(Some(seen)),
     }
 }

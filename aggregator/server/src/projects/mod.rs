@@ -5,6 +5,7 @@
 
 mod change;
 mod check;
+mod ending;
 pub mod file;
 mod status;
 
@@ -67,3 +68,5 @@ fn submitter(project: &str) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests;
+#[cfg(test)]
+mod walls_tests;

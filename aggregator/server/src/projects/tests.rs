@@ -49,19 +49,23 @@ pub(crate) async fn join(store: &Store, project: &str, agencies: &[&str]) {
     }
 }
 
-async fn members(store: &Store, add: &[&str], remove: &[&str]) -> Result<Vec<String>, String> {
+pub(super) async fn members(
+    store: &Store,
+    add: &[&str],
+    remove: &[&str],
+) -> Result<Vec<String>, String> {
     let [add, remove] = [add, remove].map(|all| all.iter().map(Text::clipped).collect());
     changed(store, ProjectChange::Members { project: Text::clipped("cardio"), add, remove }).await
 }
 
-async fn scene() -> (tempfile::TempDir, Store) {
+pub(super) async fn scene() -> (tempfile::TempDir, Store) {
     let (dir, store) = enrolled(&Identity::generate().unwrap()).await;
     let offer = Offer { dataset: "flights".into(), records: 300, card: None };
     store.put_offers("nih", &[offer]).await.unwrap();
     (dir, store)
 }
 
-async fn submit(store: &Store, spec: &JobSpec, who: &str) -> Result<String, String> {
+pub(super) async fn submit(store: &Store, spec: &JobSpec, who: &str) -> Result<String, String> {
     let done = operations::submit(store, spec, None, who, &actor()).await;
     done.map(|done| done.id).map_err(|error| error.to_string())
 }
@@ -71,7 +75,7 @@ async fn names(store: &Store, who: &str) -> Vec<String> {
     all.into_iter().map(|status| status.project.name).collect()
 }
 
-fn job(project: &str) -> JobSpec {
+pub(super) fn job(project: &str) -> JobSpec {
     JobSpec::from_toml(JOB).unwrap().in_project(project).unwrap()
 }
 

@@ -50,6 +50,8 @@ pub struct Says {
     pub description: Value,
     pub keys: Vec<Value>,
     pub is_away: bool,
+    /// Calls of the token endpoint.
+    pub redeemed: usize,
     /// Challenge and ID token by code.
     codes: BTreeMap<String, (String, String)>,
 }
@@ -73,7 +75,7 @@ impl Mock {
             "jwks_uri": format!("{issuer}/keys"),
         });
         let keys = vec![json!({"kty": "of tomorrow"}), key.public()];
-        let says = Says { description, keys, is_away: false, codes: BTreeMap::new() };
+        let says = Says { description, keys, is_away: false, redeemed: 0, codes: BTreeMap::new() };
         let mock = Self { issuer, key, says: Arc::new(Mutex::new(says)) };
         let routes = Router::new().fallback(answer).with_state(mock.clone());
         tokio::spawn(tributary_daemon::web::serve(listener, None, routes));
@@ -125,6 +127,7 @@ async fn answer(
         "/.well-known/openid-configuration" => says.description.clone(),
         "/keys" => json!({"keys": says.keys}),
         "/token" => {
+            says.redeemed += 1;
             let basic = format!("Basic {}", STANDARD.encode("tributary:a%3Ab"));
             let is_client =
                 match says.description["token_endpoint_auth_methods_supported"][0].as_str() {

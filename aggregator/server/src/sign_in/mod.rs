@@ -1,9 +1,10 @@
 //! Sign-in by the organisation's OpenID Connect provider: the authorization code flow with PKCE.
 //!
 //! `provider.rs` asks the provider, `id_token.rs` checks what it says, `people.rs` makes a member of that, and `codes.rs`
-//! lets such a member give a command a certificate. Nothing of a sign-in is in this process: one may begin it and another
-//! end it. Must not know: pages and cookies.
+//! lets such a member give a command a certificate. `bounds.rs` holds strangers in check. No sign-in needs this process:
+//! one may begin it and another end it. Must not know: pages and cookies.
 
+pub(crate) mod bounds;
 pub mod codes;
 mod id_token;
 pub mod people;
@@ -13,11 +14,11 @@ mod secret;
 
 use std::path::Path;
 use std::sync::Arc;
-
-use tokio::sync::Semaphore;
+use std::time::Instant;
 
 use crate::config::{Config, SignInConfig};
 use crate::unix_now;
+use bounds::{Calls, Logged, Redeemed};
 use provider::Provider;
 
 pub use id_token::Claims;
@@ -27,13 +28,13 @@ pub use secret::Secret;
 /// Where the provider sends browsers back to, after the portal's address.
 pub const BACK: &str = "/sign-in/back";
 
-/// Calls of the provider at the same time: strangers can cause them, and each takes a thread.
-const CALLS: usize = 8;
-
 /// The way to the provider and back.
 pub struct SignIn {
     provider: Arc<Provider>,
-    calls: Arc<Semaphore>,
+    beginning: Calls,
+    finishing: Calls,
+    redeemed: Redeemed,
+    logged: Logged,
 }
 
 impl SignIn {
@@ -47,7 +48,9 @@ impl SignIn {
         };
         let back = format!("{}{BACK}", portal.address(&config.hosts));
         let provider = Arc::new(Provider::new(settings, folder, back)?);
-        Ok(Some(Self { provider, calls: Arc::new(Semaphore::new(CALLS)) }))
+        let (beginning, finishing) = (Calls::new(), Calls::new());
+        let (redeemed, logged) = (Redeemed::default(), Logged::default());
+        Ok(Some(Self { provider, beginning, finishing, redeemed, logged }))
     }
 
     /// The section of the configuration.
@@ -68,35 +71,34 @@ impl SignIn {
     /// # Errors
     /// If the provider cannot be asked.
     pub async fn begin(&self, browser: Secret) -> Result<String, Refusal> {
-        self.ask(move |provider| provider.address(&browser)).await
+        let provider = self.provider.clone();
+        self.beginning.make(move || provider.address(&browser)).await
     }
 
-    /// Who has signed in, by the code with which a browser has come back.
+    /// Who has signed in, by the code with which a browser has come back. It has one try.
     ///
     /// # Errors
     /// Why nobody has.
     pub async fn finish(&self, browser: Secret, code: String) -> Result<Claims, Refusal> {
-        self.ask(move |provider| {
+        if !self.redeemed.is_first(&browser) {
+            return Err(Refusal::NotBegun);
+        }
+        let provider = self.provider.clone();
+        let call = move || {
             let token = provider.redeem(&browser, &code)?;
             // After the token, and each time: a new key works at once, and one that was taken back no more.
             let keys = provider.keys()?;
             id_token::check(&token, &keys, &provider.settings, &browser.nonce(), unix_now())
-        })
-        .await
+        };
+        self.finishing.make(call).await
     }
 
-    async fn ask<T: Send + 'static>(
-        &self,
-        call: impl FnOnce(&Provider) -> Result<T, Refusal> + Send + 'static,
-    ) -> Result<T, Refusal> {
-        // Goes with the call, which a browser that leaves does not end.
-        let place = self.calls.clone().acquire_owned().await;
-        let provider = self.provider.clone();
-        let done = tokio::task::spawn_blocking(move || {
-            let _place = place;
-            call(&provider)
-        });
-        done.await.map_err(|error| Refusal::Here(error.to_string()))?
+    /// Writes into the log why somebody stays out, unless that comes too often. `subject` is who it is at the provider.
+    pub fn log(&self, refusal: &Refusal, subject: Option<&str>) {
+        if let Some(left_out) = self.logged.next(refusal, Instant::now()) {
+            let left_out = Some(left_out).filter(|count| *count > 0);
+            tracing::warn!(subject, left_out, "a sign-in failed: {}", refusal.for_operators());
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 use tributary_store::Store;
 use tributary_store::accounts::Vouched;
 use tributary_transport::{Member, Role};
+use tributary_value::calendar::DAY;
 
 use super::id_token::Claims;
 use super::refusal::Refusal;
@@ -32,6 +33,8 @@ pub struct Entered {
 
 /// Lets somebody in, in the role that they want or else the one that may do most. Whatever they have in a role that their
 /// groups give no more ends, also if they stay out.
+///
+/// The record, from which nothing is ever taken, gets a refusal only of somebody who has been in, and each once a day.
 ///
 /// # Errors
 /// Why they stay out.
@@ -61,6 +64,7 @@ pub async fn enter(
     for member in standing.iter().flat_map(|standing| &standing.ended) {
         service.note(store, Act::RoleEnded { member: member.clone() }).await?;
     }
+    let account = standing.as_ref().map(|standing| standing.name.clone());
     let entered = match (standing, chosen) {
         (Some(standing), _) if standing.is_revoked => Err(Refusal::Revoked(standing.name)),
         (Some(standing), Ok((role, held_back))) => {
@@ -76,7 +80,14 @@ pub async fn enter(
             let (member, groups) = (member.to_string(), giving.cloned().collect());
             Act::SignedInByProvider { member, issuer, subject, groups }
         }
-        Err(refusal) => Act::SignInRefused { issuer, subject, reason: refusal.to_string() },
+        Err(refusal) => {
+            let (reason, now) = (refusal.to_string(), unix_now());
+            let Some(account) = account else { return entered };
+            if !store.is_new_refusal((&account, &reason), now - DAY, now).await? {
+                return entered;
+            }
+            Act::SignInRefused { issuer, subject, reason }
+        }
     };
     service.note(store, act).await?;
     entered

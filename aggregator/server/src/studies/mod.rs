@@ -5,6 +5,7 @@
 
 mod close;
 mod job;
+mod joined;
 mod results;
 mod room;
 mod status;
@@ -23,6 +24,7 @@ use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 use tributary_wire::limits::MAX_STUDY_BYTES;
 
+use self::joined::Joined;
 use crate::audit::{Act, Actor};
 use crate::catalogue::{self, Entry};
 use crate::operations::{LOCAL, OperationError};
@@ -32,8 +34,8 @@ use crate::{projects, unix_now};
 pub use close::close;
 pub use job::check_job;
 pub use results::check_results;
-pub(crate) use status::OUTDATED;
 pub use status::{AgencyStanding, Standing, StudyStatus};
+pub(crate) use status::{OUTDATED, SHORT};
 
 /// Fewest digits of a hash that name a study.
 const FEWEST_DIGITS: usize = 4;
@@ -78,7 +80,8 @@ pub async fn request(
     if !may_use_all(submitter) {
         room::check(store, submitter, at).await?;
     }
-    let notes = notes(&study, &concerned(view, &study).await?);
+    let joined = Joined::of(store, std::slice::from_ref(&study)).await?;
+    let notes = notes(&study, &concerned(view, &study).await?, &joined);
     let hash = study_digest(text.as_bytes());
     let by = submitter.to_owned();
     let stored = StoredStudy { hash: hash.0, text, submitter: by, at, ended_at: None };
@@ -108,9 +111,12 @@ pub(crate) async fn statuses(
     view: &View,
     studies: Vec<StoredStudy>,
 ) -> Result<Vec<StudyStatus>, OperationError> {
-    let (moment, mut all) = (Moment::now(view).await?, Vec::new());
-    for stored in studies {
-        all.extend(moment.status(view.store(), stored).await?);
+    // Without those that this software cannot read.
+    let read = |stored: StoredStudy| Some((Study::from_canonical(&stored.text).ok()?, stored));
+    let (studies, stored): (Vec<_>, Vec<_>) = studies.into_iter().filter_map(read).unzip();
+    let (moment, mut all) = (Moment::now(view, &studies).await?, Vec::new());
+    for (study, stored) in studies.into_iter().zip(stored) {
+        all.push(moment.status(view.store(), study, stored).await?);
     }
     Ok(all)
 }
@@ -233,10 +239,13 @@ fn asks(study: &Study, agency: &str) -> bool {
 }
 
 /// What can be foretold: who gets a study, who is not there, and whose terms exclude it.
-fn notes(study: &Study, entries: &[Entry]) -> Vec<String> {
+fn notes(study: &Study, entries: &[Entry], joined: &Joined) -> Vec<String> {
     let has = |name: &str| entries.iter().any(|entry| entry.report.agency.as_str() == name);
+    let (held, asked): (Vec<&Entry>, Vec<&Entry>) =
+        entries.iter().partition(|entry| joined.holds(study, entry.report.agency.as_str()));
+    let held: Vec<&str> = held.iter().map(|entry| entry.report.agency.as_str()).collect();
     let of = |away: bool| {
-        let some = entries.iter().filter(|entry| entry.report.away == away);
+        let some = asked.iter().filter(|entry| entry.report.away == away);
         some.map(|entry| entry.report.agency.as_str()).collect::<Vec<_>>()
     };
     let without: Vec<&str> =
@@ -245,6 +254,7 @@ fn notes(study: &Study, entries: &[Entry]) -> Vec<String> {
     for (what, agencies) in [
         ("it goes to", of(false)),
         ("it goes to these when they are connected:", of(true)),
+        ("it goes to these when they have joined its project:", held),
         ("these have no such dataset:", without),
     ] {
         if !agencies.is_empty() {
@@ -286,10 +296,11 @@ struct Moment {
     revoked: BTreeSet<String>,
     /// What an agency says about these is not seen either.
     hidden: HiddenDatasets,
+    joined: Joined,
 }
 
 impl Moment {
-    async fn now(view: &View) -> Result<Self, StoreError> {
+    async fn now(view: &View, studies: &[Study]) -> Result<Self, StoreError> {
         let store = view.store();
         let mut offered: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for offer in view.offered().await? {
@@ -305,16 +316,16 @@ impl Moment {
             connected: connected.map(|connected| connected.agency).collect(),
             revoked: revoked.map(|agency| agency.name).collect(),
             hidden,
+            joined: Joined::of(store, studies).await?,
         })
     }
 
-    /// `None` for a study that this software cannot read.
     async fn status(
         &self,
         store: &Store,
+        study: Study,
         stored: StoredStudy,
-    ) -> Result<Option<StudyStatus>, StoreError> {
-        let Ok(study) = Study::from_canonical(&stored.text) else { return Ok(None) };
+    ) -> Result<StudyStatus, StoreError> {
         let mut answers = store.answers(&stored.hash).await?;
         answers.retain(|answer| !self.hidden.has(&answer.agency, &study.dataset));
         let offered = self.offered.get(&study.dataset);
@@ -335,6 +346,7 @@ impl Moment {
                 Some((answer, Standing::Approved)) => (Standing::Approved, Some(answer.until)),
                 Some((_, standing)) => (standing, None),
                 None if !has(agency) => (Standing::UnknownDataset, None),
+                None if self.joined.holds(&study, agency) => (Standing::NotJoined, None),
                 None if self.connected.contains(agency) => (Standing::Unanswered, None),
                 None => (Standing::Away, None),
             };
@@ -345,7 +357,7 @@ impl Moment {
         let is_over = is_over(&study, self.at) || stored.ended_at.is_some();
         let (hash, submitter) = (hex::encode(stored.hash), stored.submitter);
         let ended_on = stored.ended_at.map(utc_day);
-        Ok(Some(StudyStatus { hash, study, submitter, is_over, ended_on, agencies }))
+        Ok(StudyStatus { hash, study, submitter, is_over, ended_on, agencies })
     }
 }
 

@@ -15,7 +15,7 @@ use tributary_wire::session::StudyAnswer;
 use crate::status::clean;
 
 /// Digits of a study's hash that lists show: as many as agencies see in theirs.
-const SHORT: usize = 12;
+pub(crate) const SHORT: usize = 12;
 
 /// A study, as `access status --json` prints it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -70,6 +70,8 @@ pub enum Standing {
     UnknownDataset,
     /// Its software cannot read the study.
     Outdated,
+    /// It has not joined the study's project, and so has not heard of the study.
+    NotJoined,
 }
 
 /// The word that stands for that in the place of an answer.
@@ -108,6 +110,7 @@ impl AgencyStanding {
             Standing::Refused => "refused by a data steward there".to_owned(),
             Standing::Terms => "refused: the dataset's terms exclude it".to_owned(),
             Standing::UnknownDataset => "has no such dataset".to_owned(),
+            Standing::NotJoined => "not asked before it has joined the project".to_owned(),
             Standing::Outdated => {
                 "not asked: its software is too old for a study that names its columns or a project"
                     .to_owned()

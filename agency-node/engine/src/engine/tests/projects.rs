@@ -96,6 +96,36 @@ fn an_agency_that_leaves_is_not_charged_again_and_answers_no_question() {
 }
 
 #[test]
+fn no_second_charter_undoes_an_agencys_leaving() {
+    let mut scene = Scene::with(|policy| policy.approval.required = false);
+    let hash = in_project(&mut scene, &charter());
+    revoke(&mut scene, &hash);
+    // Neither its end nor more ended studies than are kept make the node forget it.
+    end(&mut scene, &charter());
+    for number in 0..=crate::consent::MAX_WAITING {
+        offer(&mut scene, &study(&number.to_string()));
+        end(&mut scene, &study(&number.to_string()));
+    }
+    let kept = scene.federation.persisted[0].len();
+    let others = [
+        Study { title: "Lungs".into(), ..charter() },
+        Study { epsilon: charter().epsilon / 2.0, ..charter() },
+        Study { until: "2026-01-02".into(), ..charter() },
+    ];
+    for other in &others {
+        assert_eq!(answer(&offer(&mut scene, other)).0, StudyAnswer::Refused, "{other:?}");
+    }
+    assert_eq!(scene.federation.persisted[0].len(), kept);
+    assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject);
+
+    let mut scene = Scene::with(|policy| policy.approval.required = false);
+    let hash = in_project(&mut scene, &charter());
+    scene.consent.studies.insert(canonical(&others[0]).0, others[0].clone());
+    revoke(&mut scene, &hash);
+    assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject, "if it has both all the same");
+}
+
+#[test]
 fn jobs_of_all_studies_take_no_more_than_their_project_may() {
     let mut scene = Scene::new();
     in_project(&mut scene, &charter());

@@ -288,12 +288,17 @@ async fn a_project_goes_to_software_that_knows_projects_and_before_its_jobs() {
         assert_eq!(answers(&hub, hash).await, ["outdated"]);
     }
     let mut received = open(&mut hub, 2, Version::TWELVE.number()).await;
-    assert_eq!(titles(&hub, &mut received).len(), 2);
+    assert_eq!(titles(&hub, &mut received), ["charter"]);
+    say(&mut hub, 2, hashes[1], StudyAnswer::Approved).await;
+    assert_eq!(titles(&hub, &mut received), ["study"]);
 
     let job = include_str!("../../../../../simulations/scenarios/toy-job.toml");
     let (study, project) = (Some(hex::encode(hashes[0])), own.project);
     let spec = JobSpec { study, project, dataset: own.dataset, ..JobSpec::from_toml(job).unwrap() };
     let (frames, mut received) = mpsc::channel(2);
-    hub.studies.offers_for(&spec).into_iter().for_each(|offer| frames.try_send(offer).unwrap());
+    hub.studies
+        .offers_for(&spec, "nih")
+        .into_iter()
+        .for_each(|offer| frames.try_send(offer).unwrap());
     assert_eq!(titles(&hub, &mut received), ["charter", "study"]);
 }

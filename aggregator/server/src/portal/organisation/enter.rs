@@ -1,7 +1,7 @@
 //! `/sign-in` and `/sign-in/back`: to the provider, and back with a session.
 //!
 //! A sign-in that has begun is in the browser's cookie alone, as `SECRET:ROLE:NEXT`. State, nonce and verifier are hashes of
-//! all of it: an answer fits no other cookie, and strangers make the aggregator keep nothing.
+//! all of it: an answer fits no other cookie, and strangers make the aggregator store nothing.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::portal::Portal;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::sessions::Entrance;
 use crate::sign_in::people::{self, Entered};
-use crate::sign_in::{Refusal, Secret};
+use crate::sign_in::{Claims, Refusal, Secret};
 
 /// How long somebody may take at the provider, seconds.
 const AT_PROVIDER: i64 = 900;
@@ -55,7 +55,7 @@ pub async fn begin(
     let secret = Secret::draw().map_err(|problem| Problem::broken(&problem))?;
     let cookie = Secret::of(format!("{}:{role}:{next}", secret.reveal()));
     let provider = organisation.sign_in.begin(Secret::of(cookie.reveal())).await;
-    let provider = provider.map_err(|refusal| refused(&organisation, &refusal, next))?;
+    let provider = provider.map_err(|refusal| refused(&organisation, &refusal, None, next))?;
     Ok(organisation.begun.set(cookie.reveal(), AT_PROVIDER, Redirect::to(&provider)))
 }
 
@@ -68,16 +68,23 @@ pub async fn back(
 ) -> Result<Response, Problem> {
     // First: nothing else in this address counts, or is shown, unless it answers what this browser has asked.
     let cookie = organisation.begun.read(&headers).filter(|own| own.has_state(&returned.state));
-    let cookie = cookie.ok_or_else(|| refused(&organisation, &Refusal::NotBegun, "/"))?;
+    let cookie = cookie.ok_or_else(|| refused(&organisation, &Refusal::NotBegun, None, "/"))?;
     let (role, next) = wishes(&cookie);
-    let entered = match enter(&portal, &organisation, cookie, role, returned).await {
+    let stays_out = |refusal: Refusal, subject: Option<&str>| {
+        organisation.begun.forget(refused(&organisation, &refusal, subject, &next))
+    };
+    let claims = match vouched(&organisation, cookie, returned).await {
+        Ok(claims) => claims,
+        Err(refusal) => return Ok(stays_out(refusal, None)),
+    };
+    let settings = organisation.sign_in.settings();
+    let service = Actor::new(portal.identity.clone(), SERVICE);
+    let entered = match people::enter(&portal.store, settings, &claims, role, &service).await {
         Ok(entered) => entered,
-        Err(refusal) => {
-            return Ok(organisation.begun.forget(refused(&organisation, &refusal, &next)));
-        }
+        Err(refusal) => return Ok(stays_out(refusal, Some(&claims.subject))),
     };
     tracing::info!(member = %entered.member, "signed in by the provider");
-    let by = Entrance::Provider(organisation.sign_in.settings().certificate_seconds());
+    let by = Entrance::Provider(settings.certificate_seconds());
     let page = welcome(&entered, &next);
     let answer = portal.sessions.enter(&headers, &entered.member, by, page).await?;
     Ok(organisation.begun.forget(answer))
@@ -90,13 +97,12 @@ fn wishes(cookie: &Secret) -> (Option<Role>, String) {
     (role, own_page(parts.next().unwrap_or_default()).to_owned())
 }
 
-async fn enter(
-    portal: &Portal,
+/// What the provider says about whoever has come back.
+async fn vouched(
     organisation: &Organisation,
     cookie: Secret,
-    role: Option<Role>,
     returned: Returned,
-) -> Result<Entered, Refusal> {
+) -> Result<Claims, Refusal> {
     let settings = organisation.sign_in.settings();
     // RFC 9207.
     if returned.iss.is_some_and(|issuer| issuer != settings.issuer) {
@@ -106,10 +112,7 @@ async fn enter(
         let words = returned.error_description.map(|words| format!(" ({words})"));
         return Err(Refusal::Declined(Text::clipped(error + &words.unwrap_or_default())));
     }
-    let claims =
-        organisation.sign_in.finish(cookie, returned.code.ok_or(Refusal::NotBegun)?).await?;
-    let service = Actor::new(portal.identity.clone(), SERVICE);
-    people::enter(&portal.store, settings, &claims, role, &service).await
+    organisation.sign_in.finish(cookie, returned.code.ok_or(Refusal::NotBegun)?).await
 }
 
 /// A page that goes on by itself, unless it has something to say. After a redirection the browser would count the next
@@ -130,15 +133,20 @@ fn welcome(entered: &Entered, next: &str) -> Response {
 }
 
 /// What happened, and whom to ask.
-fn refused(organisation: &Organisation, refusal: &Refusal, next: &str) -> Problem {
+fn refused(
+    organisation: &Organisation,
+    refusal: &Refusal,
+    subject: Option<&str>,
+    next: &str,
+) -> Problem {
     let status = match refusal {
         Refusal::Away(_) | Refusal::Here(_) => StatusCode::SERVICE_UNAVAILABLE,
         Refusal::NotBegun => StatusCode::BAD_REQUEST,
         _ => StatusCode::FORBIDDEN,
     };
-    // Anybody can cause that one.
+    // That one tells an operator nothing.
     if *refusal != Refusal::NotBegun {
-        tracing::warn!("a sign-in failed: {}", refusal.for_operators());
+        organisation.sign_in.log(refusal, subject);
     }
     let main = html! {
         p.problem { (refusal.to_string()) }

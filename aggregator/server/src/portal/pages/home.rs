@@ -55,6 +55,7 @@ pub async fn page(
                 (jobs(found, &address(&overview, state)))
             }
             (list(&undecided, SHOWN, "/studies"))
+            (list(&news::unjoined(&overview), SHOWN, "/projects"))
             @if *others > 0 { p.note { a href="/jobs?state=open" { "Jobs of others that run or wait: " (others) } } }
         }
         @if !over.is_empty() { section { h2 { "Latest results" (whose) } (list(&over, SHOWN, "")) } }

@@ -1,6 +1,6 @@
 //! The entries of the first page: what needs somebody, what waits, and what is new.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, Render, html};
 use tributary_pages::{Text, Tone, badge, literal};
@@ -9,6 +9,7 @@ use tributary_value::calendar::{DAY, utc_day};
 
 use super::progress;
 use crate::portal::overview::Overview;
+use crate::projects::ProjectStatus;
 use crate::query::not_yet;
 use crate::status::JobStatus;
 use crate::studies::{Standing, StudyStatus};
@@ -18,6 +19,10 @@ pub const DAYS: i64 = 14;
 
 /// Most agencies that an entry names.
 const NAMED: usize = 8;
+
+/// How something stands at an agency that is waited for.
+const UNDECIDED: [Standing; 4] =
+    [Standing::Waits, Standing::Unanswered, Standing::Away, Standing::NotJoined];
 
 /// One entry.
 #[derive(Debug, Clone)]
@@ -162,11 +167,25 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
 /// Studies about which some agency has yet to decide.
 pub fn undecided(overview: &Overview) -> Vec<Item> {
     let waits = |status: &StudyStatus| {
-        let at = at(status, &[Standing::Waits, Standing::Unanswered, Standing::Away])?;
+        let at = at(status, &UNDECIDED)?;
         let note = format!("Waits for {at}; {}.", status.in_short());
         Some(Item::study((Tone::Waits, "study"), status, note))
     };
     overview.studies.iter().filter(|status| !status.is_over).filter_map(waits).collect()
+}
+
+/// Projects that agencies have yet to decide about.
+pub fn unjoined(overview: &Overview) -> Vec<Item> {
+    let waits = |status: &ProjectStatus| {
+        let all = status.charters.iter().flat_map(|charter| &charter.agencies);
+        let all = all.filter(|one| UNDECIDED.contains(&one.standing));
+        let all: BTreeSet<&str> = all.map(|one| one.agency.as_str()).collect();
+        let note = format!("Waits for {}; {}.", names(all.into_iter())?, status.in_short());
+        let (title, address) =
+            (status.project.title.clone(), format!("/projects/{}", status.name()));
+        Some(Item { kind: (Tone::Waits, "project"), title, address, note: note.into() })
+    };
+    overview.projects.iter().filter_map(waits).collect()
 }
 
 /// What agencies have decided, published and withdrawn in the last [`DAYS`] days, the newest first.

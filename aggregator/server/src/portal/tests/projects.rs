@@ -105,6 +105,19 @@ async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
 }
 
 #[tokio::test]
+async fn the_first_page_has_a_project_while_it_waits_for_agencies() {
+    let site = Site::start("").await;
+    create(&site.store, "cardio", "").await.unwrap();
+    let shows = async |who: &str| {
+        site.get("/", &site.enter(who).await).await.contains("href=\"/projects/cardio\"")
+    };
+    assert_eq!((shows(ADA).await, shows("operator/joe").await), (true, true));
+    assert!(!shows(EVE).await);
+    join(&site.store, "cardio", &["cdc", "doe", "ed", "hud", "nih", "va"]).await;
+    assert!(!shows(ADA).await);
+}
+
+#[tokio::test]
 async fn what_a_member_asks_by_a_form_is_the_projects() {
     let (site, _) = walled().await;
     let ada = site.enter(ADA).await;

@@ -1,6 +1,7 @@
 //! The organisation's sign-in over connections, against a provider that says whatever a test wants.
 
 mod commands;
+mod floods;
 mod people;
 mod refusals;
 mod scene;

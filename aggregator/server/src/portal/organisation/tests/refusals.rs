@@ -46,7 +46,7 @@ async fn a_token_that_is_not_for_here_and_now_lets_nobody_in() {
         scene.sign_in("", changes).await.refuses(says);
     }
     scene.sign_in("role=operator", json!({"amr": ["mfa"]})).await.refuses("the role operator");
-    assert_eq!(scene.record().await.matches("sign-in-refused").count(), 5);
+    assert_eq!(scene.record().await, "", "nor has any of them been in");
     assert!(scene.store.accounts().await.unwrap().is_empty());
     let shared = json!({"aud": ["tributary", "payroll"], "azp": "tributary", "iat": now - 300});
     scene.sign_in("", shared).await.session();
@@ -96,6 +96,8 @@ async fn an_answer_of_the_provider_counts_once_and_in_the_browser_that_asked() {
     // A code that was read on its way, with the thief's own cookie and state.
     let stolen = format!("{}&{state}", other_query.split_once('&').unwrap().0);
     scene.back(&stolen, &cookie).await.refuses("not begun in this browser");
+    scene.back(&query, &cookie).await.refuses("is over already");
+    let (query, cookie) = away().await;
     scene.back(&query, &cookie).await.session();
     scene.back(&query, &cookie).await.refuses("is over already");
 }

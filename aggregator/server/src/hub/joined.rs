@@ -1,0 +1,68 @@
+//! Which projects an agency is in. One that has not joined gets the charter alone, and neither studies nor jobs.
+//!
+//! Only what it has said in its present session counts: it may have left while it was away.
+
+use std::collections::HashMap;
+
+use tributary_job::JobSpec;
+use tributary_job::catalogue::Study;
+use tributary_store::StoreError;
+use tributary_value::calendar::utc_day;
+use tributary_wire::session::{StudyAnswer, StudyReply};
+
+use super::Hub;
+use crate::projects::file::Project;
+use crate::unix_now;
+
+/// Until when an agency has joined, Unix seconds, by project and dataset.
+#[derive(Debug, Default)]
+pub(super) struct Joined(HashMap<String, HashMap<String, i64>>);
+
+/// Why a job of a project does not begin.
+pub(super) enum Unjoined {
+    /// Agencies may yet join.
+    Waits(String),
+    /// None can any more.
+    Over(String),
+}
+
+impl Joined {
+    /// Takes an answer, if it is one to a charter.
+    pub(super) fn hear(&mut self, study: &Study, reply: &StudyReply) {
+        let Some(project) = study.charter_of() else { return };
+        let until = if reply.answer == StudyAnswer::Approved { reply.until } else { 0 };
+        let datasets = self.0.entry(project.to_owned()).or_default();
+        datasets.insert(study.dataset.clone(), i64::try_from(until).unwrap_or(i64::MAX));
+    }
+
+    /// Whether it is in a project with a dataset now.
+    pub(super) fn has(&self, (project, dataset): (&str, &str)) -> bool {
+        let until = self.0.get(project).and_then(|datasets| datasets.get(dataset));
+        until.is_some_and(|until| *until > unix_now())
+    }
+}
+
+impl Hub {
+    /// What keeps a job from its agencies, if it has a project that not all of them are in.
+    pub(super) async fn unjoined(&self, spec: &JobSpec) -> Result<Option<Unjoined>, StoreError> {
+        let Some(name) = spec.project.as_deref() else { return Ok(None) };
+        let is_out = |agency: &&str| {
+            let (session, with) = (self.sessions.get(*agency), (name, spec.dataset.as_str()));
+            !session.is_some_and(|session| self.studies.has_joined(agency, session.id, with))
+        };
+        let out: Vec<&str> = spec.agencies.iter().map(String::as_str).filter(is_out).collect();
+        if out.is_empty() {
+            return Ok(None);
+        }
+        let stored = self.store.projects().await?.into_iter().find(|stored| stored.name == name);
+        let open = stored.filter(|stored| stored.closed_at.is_none());
+        let project = open.as_ref().map(Project::of).transpose()?;
+        Ok(Some(match project.is_some_and(|project| project.until >= utc_day(unix_now())) {
+            true => Unjoined::Waits(format!(
+                "waiting for {} to join project {name}; `aggregator project show {name}` has what they say",
+                out.join(", ")
+            )),
+            false => Unjoined::Over(format!("project {name} is over")),
+        }))
+    }
+}

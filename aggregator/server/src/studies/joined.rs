@@ -1,0 +1,46 @@
+//! Which agencies have joined which projects, by their stored answers: only those hear of a project's studies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_job::catalogue::Study;
+use tributary_store::{Store, StoreError};
+use tributary_wire::session::StudyAnswer;
+
+use crate::unix_now;
+
+/// Agencies by project and dataset, of those that somebody has asked about.
+#[derive(Default)]
+pub(super) struct Joined(BTreeMap<(String, String), BTreeSet<String>>);
+
+impl Joined {
+    /// For the projects of these studies.
+    pub(super) async fn of(store: &Store, studies: &[Study]) -> Result<Self, StoreError> {
+        let keys = studies.iter().filter_map(key);
+        let mut all: BTreeMap<_, BTreeSet<String>> = keys.map(|key| (key, [].into())).collect();
+        if all.is_empty() {
+            return Ok(Self::default());
+        }
+        for stored in store.studies().await? {
+            let Ok(charter) = Study::from_canonical(&stored.text) else { continue };
+            let Some(project) = charter.charter_of() else { continue };
+            let key = (project.to_owned(), charter.dataset.clone());
+            let Some(agencies) = all.get_mut(&key) else { continue };
+            for said in store.answers(&stored.hash).await? {
+                if said.answer == StudyAnswer::Approved.as_str() && said.until > unix_now() {
+                    agencies.insert(said.agency);
+                }
+            }
+        }
+        Ok(Self(all))
+    }
+
+    /// Whether one of those studies waits for an agency to join its project.
+    pub(super) fn holds(&self, study: &Study, agency: &str) -> bool {
+        key(study).and_then(|key| self.0.get(&key)).is_some_and(|joined| !joined.contains(agency))
+    }
+}
+
+fn key(study: &Study) -> Option<(String, String)> {
+    let project = study.project.clone().filter(|_| !study.charter)?;
+    Some((project, study.dataset.clone()))
+}
