@@ -12,7 +12,8 @@ use tributary_wire::control::Arrangement;
 
 use crate::audit::{Act, Actor};
 use crate::job_list;
-use crate::operations::{self, OperationError};
+use crate::job_names;
+use crate::operations::OperationError;
 use crate::status::JobStatus;
 use crate::unix_now;
 use crate::view::{JobWalls, View};
@@ -100,9 +101,9 @@ pub async fn statuses(view: &View) -> Result<Vec<JobStatus>, OperationError> {
 /// One job.
 ///
 /// # Errors
-/// As [`operations::named`].
+/// As [`named`](crate::operations::named).
 pub async fn status(view: &View, id: &str) -> Result<JobStatus, OperationError> {
-    let job = operations::named(view, id).await?;
+    let job = job_names::named(view, id).await?;
     Ok(QueuePositions::now(view).await?.status(&job))
 }
 
@@ -143,7 +144,7 @@ pub async fn arrange(
     own_only: Option<&Member>,
     actor: &Actor,
 ) -> Result<(), OperationError> {
-    let job = operations::named(&View::of_caller(store, own_only), id).await?;
+    let job = job_names::named(&View::of_caller(store, own_only), id).await?;
     let id = job.id.as_str();
     if let Some(member) = own_only {
         if job.submitter != member.to_string() {

@@ -4,10 +4,10 @@
 use rand_core::RngCore;
 use tributary_dp::Unit;
 use tributary_job::spec::PrivacyMode;
-use tributary_job::{JobHash, JobSpec, Plan};
+use tributary_job::{JobSpec, Plan};
 use tributary_round::Capacity;
 use tributary_secagg::VerifyingKey;
-use tributary_store::{Commit, Job, JobState, Store};
+use tributary_store::{Commit, JobState, Store};
 use tributary_transport::Member;
 use tributary_value::calendar::utc;
 use tributary_wire::control::{AgencyReport, Serial};
@@ -17,14 +17,12 @@ use crate::resource_estimate::ResourceEstimate;
 use crate::view::View;
 use crate::{open_settings, predecessor, projects, studies, unix_now};
 
+pub use crate::job_names::{hash_of, job, named};
 pub use crate::operation_error::OperationError;
 pub use crate::view::LOCAL;
 
 /// Jobs that one person may have in the queue, the running ones included.
 const MOST_JOBS: usize = 100;
-
-/// Fewest digits of a hash that name a job: with fewer, one job is soon taken for another.
-const FEWEST_DIGITS: usize = 8;
 
 /// Records of an agency where no table is known yet.
 const STAND_IN_RECORDS: u64 = 10_000;
@@ -133,44 +131,6 @@ pub async fn check_room(store: &Store, submitter: &str) -> Result<(), OperationE
         "{MOST_JOBS} jobs of {submitter} are in the queue already: wait until one is over, or end one (`aggregator job \
          cancel`)"
     )))
-}
-
-/// One job.
-///
-/// # Errors
-/// [`OperationError::Unknown`].
-pub async fn job(view: &View, id: &str) -> Result<Job, OperationError> {
-    let unknown =
-        || OperationError::Unknown(format!("no job {id}; `aggregator job list` shows them"));
-    view.job(id).await?.ok_or_else(unknown)
-}
-
-/// The job that a person means: by its identifier, or by the beginning of its hash, which is its name at the agencies.
-///
-/// # Errors
-/// [`OperationError::Unknown`], or [`OperationError::Invalid`] if several jobs begin so.
-pub async fn named(view: &View, name: &str) -> Result<Job, OperationError> {
-    let is_hash = name.len() >= FEWEST_DIGITS && name.bytes().all(|b| b.is_ascii_hexdigit());
-    let unknown = match job(view, name).await {
-        Err(unknown @ OperationError::Unknown(_)) if is_hash => unknown,
-        other => return other,
-    };
-    let wanted = name.to_ascii_lowercase();
-    let is_it = |job: &Job| hash_of(job).is_some_and(|hash| hash.starts_with(&wanted));
-    let mut found = view.jobs().await?.into_iter().filter(is_it);
-    match (found.next(), found.next()) {
-        (Some(job), None) => Ok(job),
-        (None, _) => Err(unknown),
-        (Some(_), Some(_)) => {
-            let problem = format!("the hashes of several jobs begin with {name}: give more digits");
-            Err(OperationError::Invalid(problem))
-        }
-    }
-}
-
-/// The hash by which agencies know a job, hex; none before it begins.
-pub fn hash_of(job: &Job) -> Option<String> {
-    job.manifest.as_deref().map(|text| JobHash::of(text.as_bytes()).to_string())
 }
 
 /// Ends a job that waits or runs. `who` is in the reason; `own_only` names the one whose jobs
@@ -313,7 +273,8 @@ mod tests {
             store.commit(id, &Commit { manifest, ..Commit::default() }).await.unwrap();
         }
         store.submit("toy-4", "toy", JOB, LOCAL, 1, None).await.unwrap();
-        let (one, two) = (JobHash::of(b"one").to_string(), JobHash::of(b"two").to_string());
+        let hash = |text: &[u8]| tributary_job::JobHash::of(text).to_string();
+        let (one, two) = (hash(b"one"), hash(b"two"));
         for name in ["toy-1", &one, &one[..12], &one[..8].to_uppercase()] {
             assert_eq!(named(&View::whole(&store), name).await.unwrap().id, "toy-1", "{name}");
         }

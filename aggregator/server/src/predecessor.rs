@@ -8,7 +8,8 @@ use tributary_job::{Job, JobSpec, Manifest, Origin, Start, StartError, StartMode
 use tributary_store::{JobState, Store};
 
 use crate::fairness;
-use crate::operations::{self, OperationError};
+use crate::job_names;
+use crate::operations::OperationError;
 use crate::view::View;
 
 /// Folder of the evidence in which it lies.
@@ -87,7 +88,7 @@ pub fn path(name: &str) -> String {
 }
 
 async fn over(store: &Store, id: &str) -> Result<tributary_store::Job, OperationError> {
-    let job = operations::job(&View::whole(store), id).await?;
+    let job = job_names::job(&View::whole(store), id).await?;
     if matches!(job.state, JobState::Done | JobState::Failed) {
         return Ok(job);
     }

@@ -11,6 +11,7 @@ mod amounts;
 mod bins;
 mod counts;
 mod interval;
+mod keep;
 mod quality;
 mod stopping;
 
@@ -24,8 +25,9 @@ pub use amounts::{Misses, shares};
 pub use bins::Bins;
 pub(crate) use interval::deviations_by;
 pub use interval::{Interval, Measured, Source, deviations, optimism};
+pub use keep::Keep;
 pub use quality::Quality;
-pub use stopping::{Keep, Metric, Reading, Rules, StoppingSpec, StoppingState};
+pub use stopping::{Metric, Reading, Rules, StoppingSpec, StoppingState};
 
 /// Most nats that a record's loss counts for; of a window of text the mean over its tokens. Of numbers the most that their
 /// mean squared difference does.

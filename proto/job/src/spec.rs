@@ -10,6 +10,7 @@ mod family_tests;
 mod feature;
 mod groups;
 mod label;
+mod label_need;
 mod mistakes;
 mod person;
 mod privacy;
@@ -90,7 +91,7 @@ pub struct JobSpec {
     /// Rounds and the server's optimiser. What is left out follows from the model, epsilon and the records that the agencies
     /// declare.
     #[serde(default = "TrainingSpec::nothing", skip_serializing_if = "TrainingSpec::is_nothing")]
-    #[schemars(default = "settle::follows", !skip_serializing_if)]
+    #[schemars(default = "training::follows", !skip_serializing_if)]
     pub training: TrainingSpec,
     /// Privacy mode and its parameters.
     pub privacy: PrivacySpec,

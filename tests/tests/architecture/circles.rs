@@ -42,8 +42,12 @@ fn modules(src: &Path) -> Modules {
 
 /// Without comments, and without the tests at the end.
 fn code(text: &str) -> String {
-    let tests = ["#[cfg(test)]", "#[cfg(all(test"].iter().filter_map(|mark| text.find(mark)).min();
-    let lines = text[..tests.unwrap_or(text.len())].lines();
+    let lines: Vec<&str> = text.lines().collect();
+    let is_marked =
+        |line: &str| line.starts_with("#[cfg(test)]") || line.starts_with("#[cfg(all(test");
+    let opens_tests =
+        |two: &[&str]| is_marked(two[0]) && two[1].contains("mod ") && two[1].ends_with('{');
+    let lines = lines[..lines.windows(2).position(opens_tests).unwrap_or(lines.len())].iter();
     lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
 }
 

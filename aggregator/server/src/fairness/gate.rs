@@ -20,7 +20,8 @@ use tributary_wire::limits::MAX_TEXT_CHARS;
 
 use super::{models_tried, of};
 use crate::audit::{Act, Actor};
-use crate::operations::{self, LOCAL, OperationError};
+use crate::job_names;
+use crate::operations::{LOCAL, OperationError};
 use crate::view::View;
 use crate::{lineage, unix_now};
 
@@ -116,7 +117,7 @@ pub async fn waive(
     actor: &Actor,
 ) -> Result<(), OperationError> {
     let why = reason(why)?.into_string();
-    let job = operations::named(&View::whole(store), id).await?;
+    let job = job_names::named(&View::whole(store), id).await?;
     let id = job.id.as_str();
     let refuse = |problem: String| Err(OperationError::Refused(format!("job {id} {problem}")));
     let who = member.map_or_else(|| actor.name().to_owned(), Member::to_string);

@@ -15,10 +15,11 @@ use tributary_model::card::Fairness;
 use tributary_store::{CertifiedState, Job, JobState, Store, StoreError};
 use tributary_transport::Member;
 
-use crate::operations::{self, OperationError};
+use crate::job_names;
+use crate::operations::OperationError;
 use crate::status::JobStatus;
 use crate::view::View;
-use crate::{arrange, export, lineage, studies};
+use crate::{arrange, lineage, published_sums, studies};
 
 /// Jobs that are looked at at a time: their plans are derived and equations solved, and rounds that run meanwhile need the
 /// machine, too.
@@ -38,8 +39,8 @@ pub async fn of(
         return Ok(None);
     }
     let plan = job.plan();
-    let sums = export::fairness_sums(store, id, plan).await?;
-    let mut state = export::outline(plan, plan.rounds, &[], &sums);
+    let sums = published_sums::fairness_sums(store, id, plan).await?;
+    let mut state = published_sums::outline(plan, plan.rounds, &[], &sums);
     if job.attributes_by_clip_norm() {
         state.clip_factor = clip_factor(store, id, plan).await?;
     }
@@ -88,7 +89,7 @@ pub async fn known_to(
 /// Where a job stands; with what it has found out about groups and its file, once it is over.
 ///
 /// # Errors
-/// As [`operations::named`] and [`known_to`].
+/// As [`named`](crate::operations::named) and [`known_to`].
 pub async fn status(
     store: &Store,
     id: &str,
@@ -97,7 +98,7 @@ pub async fn status(
     let view = &View::of_caller(store, member);
     let mut status = arrange::status(view, id).await?;
     if matches!(status.state, JobState::Done | JobState::Failed) {
-        let job = operations::job(view, &status.id).await?;
+        let job = job_names::job(view, &status.id).await?;
         if let Some(found) = known_to(store, &job, member).await? {
             status.fairness = serde_json::to_value(found).ok();
             status.specification = Some(job.specification);

@@ -20,6 +20,7 @@ use super::repair::repaired;
 use super::*;
 use crate::audit::{Act, Actor};
 use crate::predecessor::tests::manifest;
+use crate::{export, operations};
 
 const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 

@@ -23,7 +23,8 @@ use tributary_wire::control::Traced;
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
 
 use self::attendance::{Attendance, Reading};
-use crate::operations::{self, OperationError};
+use crate::job_names;
+use crate::operations::OperationError;
 use crate::view::View;
 
 pub use dataset::{DatasetUses, Use, uses};
@@ -66,7 +67,7 @@ pub async fn report(view: &View, traced: &Traced) -> Result<String, OperationErr
     let store = view.store();
     let json = match traced {
         Traced::Job(id) => {
-            serde_json::to_string(&origin(store, operations::job(view, id.as_str()).await?).await?)
+            serde_json::to_string(&origin(store, job_names::job(view, id.as_str()).await?).await?)
         }
         Traced::JobHash(hash) => {
             serde_json::to_string(&origin(store, by_hash(view, hash).await?).await?)
@@ -129,7 +130,7 @@ async fn read(store: &Store, job: &Job, reading: Reading) -> Result<Lineage, Ope
     let mut next = job.from_job.clone();
     while let Some(id) = next {
         // Whoever sees a job sees these: a model does not leave its project.
-        let other = operations::job(&View::whole(store), &id).await?;
+        let other = job_names::job(&View::whole(store), &id).await?;
         next = other.from_job.clone();
         earlier.push(other);
     }

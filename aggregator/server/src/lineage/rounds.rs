@@ -6,8 +6,8 @@ use tributary_ledger::Entry;
 use tributary_round::record::{KIND_ROUND, RoundEntry};
 use tributary_store::{Store, StoreError};
 
-use crate::export;
 use crate::operations::OperationError;
+use crate::published_sums;
 
 /// Lines that are read at a time by whoever looks for one.
 const LINES: u64 = 16;
@@ -86,7 +86,7 @@ async fn evaluations(store: &Store, id: &str, job: &Job) -> Result<Vec<Vec<i64>>
     if plan.rules.is_none_or(|rules| rules.keep != Keep::Best) {
         return Ok(Vec::new());
     }
-    Ok(export::in_units(plan, &export::evaluation_sums(store, id, plan).await?))
+    Ok(published_sums::in_units(plan, &published_sums::evaluation_sums(store, id, plan).await?))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use tributary_job::{JobSpec, Operation, Plan};
 use tributary_store::{Job, Store};
 
 use super::records::{Records, Verified};
-use crate::{export, operations};
+use crate::{operations, published_sums};
 
 /// Rounds by which a job's pace is judged.
 const PACE: usize = 20;
@@ -46,7 +46,7 @@ impl Figures {
         // Sums of training are as long as the model, and nothing is to be said of them. Those about groups of people
         // are not for everybody who sees the job.
         let is_meant = |kind: Operation| !kind.trains() && !kind.compares_groups();
-        let sums = export::published(store, &job.id, plan, is_meant).await?;
+        let sums = published_sums::published(store, &job.id, plan, is_meant).await?;
         let figures = |Verified { reader, spent, .. }: &Verified| {
             let rounds = reader.record().rounds.iter().map(|one| &one.entry);
             let survivors: BTreeMap<u32, usize> =

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bins::Bins;
 use super::counts::Counts;
+use super::keep::Keep;
 use super::{DEVIANCE, LOSS_CAP, Measures, SQUARED_ERROR};
 
 /// What evaluations are compared by.
@@ -21,17 +22,6 @@ pub enum Metric {
     Accuracy,
     /// Area under the ROC curve, of a binary model; higher is better.
     Auc,
-}
-
-/// Which state is released.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Keep {
-    /// The one after the last training round.
-    #[default]
-    Last,
-    /// The one whose evaluation was best; of equal ones the first.
-    Best,
 }
 
 /// `[evaluation.stopping]`: ends the job once the metric stops improving.

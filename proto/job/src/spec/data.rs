@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::groups::{self, GroupSpec};
 use super::text::TextSpec;
-use super::{FeatureSpec, LabelSpec, LabelValues, Mistakes, ModelSpec, SpecError};
+use super::{FeatureSpec, LabelSpec, LabelValues, Mistakes, SpecError};
 
 /// Longest name of a column and longest text of a cell that a job may list, bytes.
 pub const MAX_TEXT: usize = 256;
@@ -27,7 +27,7 @@ pub const DEFAULT_RECORDS_PER_PERSON: u32 = 16;
 pub const MAX_RECORDS_PER_PERSON: u32 = 256;
 
 /// What is said of a label that is not there.
-const NO_LABEL: &str = "is missing: say what is to be learned";
+pub(super) const NO_LABEL: &str = "is missing: say what is to be learned";
 
 /// How rows of an agency's table become a label and a feature vector.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -239,18 +239,6 @@ impl DataSpec {
         }
         found.check(self.validate_persons(&columns));
         found.end()
-    }
-
-    /// Whether a model can do without the label that is missing.
-    pub(super) fn check_label_for(&self, model: &ModelSpec) -> Result<(), SpecError> {
-        if !self.learns_numbers() || model.family().learns_numbers() {
-            return Ok(());
-        }
-        let problem = match model.family().own_network() {
-            Some(_) => format!("{NO_LABEL}; for numbers there is `model.target`"),
-            None => NO_LABEL.to_owned(),
-        };
-        Err(SpecError::new("data.label", problem))
     }
 
     fn validate_persons(&self, columns: &BTreeSet<Cow<'_, str>>) -> Result<(), SpecError> {

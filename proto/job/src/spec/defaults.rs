@@ -45,11 +45,6 @@ struct GivenPrivacyFields {
     statistics_noise_multiplier: Option<IgnoredAny>,
 }
 
-/// Marks a number that the file does not give, until [`fill`] or the check after it: NaN.
-pub(super) fn not_given() -> f64 {
-    f64::NAN
-}
-
 /// Fills in what the file has left out.
 pub(super) fn fill(spec: &mut JobSpec, given: &GivenFields) {
     let (agencies, thresholds) = (spec.agencies.len(), &mut spec.secure_aggregation);

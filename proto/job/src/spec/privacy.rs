@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_dp::{Compact, NoiseScope};
 
-use super::{Mistakes, SpecError, defaults};
+use super::{Mistakes, SpecError};
 
 /// Who is protected against whom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -97,14 +97,14 @@ pub struct PrivacySpec {
     #[serde(default)]
     pub noise_multiplier: Option<f64>,
     /// Delta for the whole job. Needed in every mode but `none`.
-    #[serde(default = "defaults::not_given")]
+    #[serde(default = "not_given")]
     pub delta: f64,
     /// L2 bound of one record's gradient. Left out, it follows from the model; in mode `none` it is 10.
-    #[serde(default = "defaults::not_given")]
+    #[serde(default = "not_given")]
     pub clip_norm: f64,
     /// Poisson sampling rate of records per training round. Left out, it follows from the records that the agencies
     /// declare; in mode `none` it is 1.
-    #[serde(default = "defaults::not_given")]
+    #[serde(default = "not_given")]
     pub sampling_rate: f64,
     /// Noise multiplier of the one statistics round (means and variances). Each attempt the round
     /// may take (`max_attempts`) is charged in advance.
@@ -221,4 +221,9 @@ impl AdaptiveClip {
         found.unless(noise, &field("count_noise"), "must be between 0.001 and 1e9");
         found.end()
     }
+}
+
+/// Marks a number that the file does not give, until `defaults::fill` or the check after it: NaN.
+fn not_given() -> f64 {
+    f64::NAN
 }

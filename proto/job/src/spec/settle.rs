@@ -48,11 +48,6 @@ impl UsualSettings {
     };
 }
 
-/// What the page of settings shows as the default of those that follow from others: nothing.
-pub(super) fn follows() -> Option<u32> {
-    None
-}
-
 /// Settings that a job's file has left open.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OpenSettings {

@@ -5,7 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Mistakes, SpecError, settle};
+use super::{Mistakes, SpecError};
 use crate::server_rule::ServerRule;
 
 /// Rounds, and the server's optimiser on the summed, clipped, noised gradients.
@@ -15,12 +15,12 @@ pub struct TrainingSpec {
     /// Training rounds, one secure sum each. Left out, they follow from the model, epsilon and the records that the
     /// agencies declare.
     #[serde(default)]
-    #[schemars(default = "settle::follows")]
+    #[schemars(default = "follows")]
     pub rounds: u32,
     /// Learning rate of the first round. Left out, it follows likewise, and so does the optimiser where nothing is said
     /// of the step.
     #[serde(default)]
-    #[schemars(default = "settle::follows")]
+    #[schemars(default = "follows")]
     pub learning_rate: f32,
     /// Learning rate of the last round; linear in between. Defaults to `learning_rate`.
     #[serde(default)]
@@ -209,4 +209,9 @@ impl LocalSpec {
         let exponent = i32::try_from(round).unwrap_or(i32::MAX);
         self.learning_rate * self.decay.powi(exponent)
     }
+}
+
+/// What the page of settings shows as the default of those that follow from others: nothing.
+pub(super) fn follows() -> Option<u32> {
+    None
 }
