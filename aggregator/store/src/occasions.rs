@@ -141,3 +141,70 @@ fn standing(
 ) -> Result<JobStanding, StoreError> {
     Ok(JobStanding { id, state: state.parse()?, reason, progress })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::on_both;
+    use crate::{Commit, StoredAnswer, StoredStudy, StoredWithdrawal};
+
+    #[tokio::test]
+    async fn an_occasion_is_marked_with_its_line_or_not_at_all_and_places_are_kept() {
+        on_both(async |store: Store| {
+            for job in ["over", "waits"] {
+                store.submit(job, "toy", "", "local", 1, None).await.unwrap();
+            }
+            let state = Some((JobState::Done, String::new()));
+            store.commit("over", &Commit { state, ..Commit::default() }).await.unwrap();
+            let (hash, text, submitter) = ([7; 32], String::new(), "local".to_owned());
+            store
+                .put_study(&StoredStudy { hash, text, submitter, at: 1, ended_at: None })
+                .await
+                .unwrap();
+            let yes = StoredAnswer { agency: "nih".into(), answer: "yes".into(), until: 0, at: 1 };
+            store.put_answer(&hash, &yes).await.unwrap();
+            let (agency, dataset) = ("nih".to_owned(), "stays".to_owned());
+            let gone = StoredWithdrawal { agency, dataset, at: 1, signature: [0; 64] };
+            store.put_withdrawal(&gone).await.unwrap();
+            let unnoted = async || {
+                let ends = store.unnoted_ends().await.unwrap().into_iter();
+                let answers = store.unnoted_answers("yes").await.unwrap().into_iter();
+                let gone = store.unnoted_withdrawals().await.unwrap().into_iter();
+                let all =
+                    ends.map(|job| Occasion::JobEnd(job.id)).chain(answers.map(Occasion::Answer));
+                all.chain(gone.map(|(agency, dataset)| Occasion::Withdrawal(agency, dataset)))
+                    .collect::<Vec<_>>()
+            };
+            let mut all = unnoted().await;
+            all.extend([Occasion::Begins("away".into()), Occasion::Ends("away".into())]);
+            assert_eq!(all.len(), 5);
+            for (number, occasion) in (0..).zip(&all) {
+                let refused =
+                    store.append_own_once(Some(occasion), |_| Err(StoreError::Corrupt("line")));
+                refused.await.unwrap_err();
+                for line in ["first", "second"] {
+                    store
+                        .append_own_once(Some(occasion), |_| Ok((number, line.into())))
+                        .await
+                        .unwrap();
+                }
+                assert_eq!(store.own_length().await.unwrap(), number + 1);
+                assert_eq!(store.noted_conditions().await.unwrap().len(), usize::from(number == 3));
+            }
+            assert_eq!(store.own_lines_from(2, 2).await.unwrap(), ["first"; 2]);
+            assert_eq!(unnoted().await, []);
+            store.put_answer(&hash, &StoredAnswer { until: 9, ..yes }).await.unwrap();
+            assert_eq!(unnoted().await.len(), 1, "another approval is news again");
+            assert_eq!(store.unheld_jobs().await.unwrap()[0].id, "waits");
+            assert!(store.valid_certificates(0).await.unwrap().is_empty());
+            for (target, place) in [("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("b", None)] {
+                store.set_follow_place(target, place).await.unwrap();
+            }
+            assert_eq!(
+                store.follow_places().await.unwrap().into_iter().collect::<Vec<_>>(),
+                [("a".to_owned(), 2)]
+            );
+        })
+        .await;
+    }
+}
