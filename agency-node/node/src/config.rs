@@ -111,7 +111,7 @@ pub struct OwnTls {
 
 /// One address, or several.
 #[derive(Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "https://host:port, or a list of such addresses")]
+#[serde(untagged, expecting = "aggregator: https://host:port, or a list of such addresses")]
 #[schemars(inline)]
 enum Addresses {
     One(String),
