@@ -121,6 +121,14 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     move_state(&mut federation.aggregator, &on_server, |aggregator| {
         let again = ["store", "copy", "--to", &format!("{}/aggregator.toml", dir.display())];
         aggregator.call(&again).refused(&["PostgreSQL database tributary", "not empty"]);
+        // Settings that lose their `[store]` do not bring the old state back unasked.
+        fs::write(dir.join("aggregator.toml"), &in_file).unwrap();
+        for command in [&["serve"][..], &["job", "list"]] {
+            aggregator.call(command).refused(&["has moved to PostgreSQL", "store reopen"]);
+        }
+        aggregator.call(&["store", "reopen"]).ok();
+        aggregator.call(&["job", "list"]).ok();
+        fs::write(dir.join("aggregator.toml"), &on_server).unwrap();
         put_away(&dir);
         spoil(|bytes| bytes.push(0));
     });

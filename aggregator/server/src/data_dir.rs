@@ -148,20 +148,36 @@ impl DataDir {
         Ok(from.copy_to(&destination, to.object_store(self.path())?, &key).await?)
     }
 
+    /// Lets the state that the settings name be opened again after it has moved; returns where it had moved to.
+    ///
+    /// # Errors
+    /// If it is missing, and as [`Store::reopen`].
+    pub async fn reopen_state(&self) -> anyhow::Result<Option<String>> {
+        Ok(match self.store_settings()?.server(self.path())? {
+            Some(server) => Store::reopen(&server, &self.identity()?.verifying_key().0).await?,
+            None => Store::reopen_file(&self.expect_file()?).await?,
+        })
+    }
+
     async fn database_of(&self, settings: &StoreConfig) -> anyhow::Result<Store> {
         if let Some(server) = settings.server(self.path())? {
             let key = self.identity()?.verifying_key().0;
             return Ok(Store::connect(&server, self.path(), &key).await?);
         }
+        self.expect_file()?;
+        self.open_file().await
+    }
+
+    /// An empty one in its place would know no agency, and would end the jobs that they are in.
+    fn expect_file(&self) -> anyhow::Result<PathBuf> {
         let path = self.database();
-        // An empty one in its place would know no agency, and would end the jobs that they are in.
         ensure!(
             path.exists(),
             "{} is missing: agencies, jobs and records are in it. Restore it, or the newest backup with `aggregator \
              backup restore`",
             path.display()
         );
-        self.open_file().await
+        Ok(path)
     }
 
     /// The state where these settings say it is; an empty one is made if there is none.

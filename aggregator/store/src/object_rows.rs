@@ -2,7 +2,8 @@
 //!
 //! An object is written before the step that names it. One that is found unnamed gets a mark, and is deleted if it still
 //! has that a day later: by then no step that has written it is under way, and nobody reads it. Whoever writes an object
-//! takes its mark away first, and waits for a deletion that has begun.
+//! takes its mark away first. A deletion cannot be called back, so the mark says durably that one has begun, and then
+//! stays until the object store has answered or the deletion is too old to arrive.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,11 +17,14 @@ use crate::sql::{Query, Transaction, array, each, query, query_scalar};
 /// How long an object stays that no row names.
 const UNNAMED: Duration = Duration::from_secs(24 * 3600);
 
-/// For a deletion, during which writers of that object wait, and in a file all writers.
-const DELETION: Duration = Duration::from_secs(5);
+/// How long a deletion without an answer may still arrive. A request to a bucket is given up after two minutes.
+const DELETION: Duration = Duration::from_secs(3600);
 
 /// Objects that are looked up, or marked, at a time.
 const BATCH: usize = 256;
+
+/// Of a row of `unnamed_object`.
+const NAMED: &str = "EXISTS (SELECT 1 FROM object WHERE object.sha256 = unnamed_object.sha256)";
 
 /// A piece of a value in the object store.
 #[derive(Debug, Clone, Copy)]
@@ -58,8 +62,7 @@ impl Store {
     /// From the database or the object store; the next call goes on.
     pub async fn sweep_objects(&self) -> Result<u64, StoreError> {
         let Some(objects) = &self.objects else { return Ok(0) };
-        let named = "EXISTS (SELECT 1 FROM object WHERE object.sha256 = unnamed_object.sha256)";
-        query(format!("DELETE FROM unnamed_object WHERE {named}")).execute(&self.pool).await?;
+        query(format!("DELETE FROM unnamed_object WHERE {NAMED}")).execute(&self.pool).await?;
         for found in objects.list().await?.chunks(BATCH) {
             self.mark_unnamed(found).await?;
         }
@@ -68,16 +71,7 @@ impl Store {
         let mut deleted = 0;
         for name in due.bind(before).fetch_all(&self.pool).await? {
             let name: Name = array(name, "unnamed_object.sha256")?;
-            let take = format!(
-                "DELETE FROM unnamed_object WHERE sha256 = $1 AND since < $2 AND NOT {named}"
-            );
-            let mut tx = self.pool.begin_rows().await?;
-            if query(take).bind(name).bind(before).execute(&mut tx).await?.rows_affected() > 0 {
-                let done = tokio::time::timeout(DELETION, objects.delete(&name)).await;
-                done.map_err(|_| too_slow(objects, "deleting an object"))??;
-                tx.commit().await?;
-                deleted += 1;
-            }
+            deleted += u64::from(self.delete_unnamed(objects, &name, before).await?);
         }
         Ok(deleted)
     }
@@ -97,7 +91,7 @@ impl Store {
         for first in (0..value.size()).step_by(self.object_size()) {
             let bytes = piecewise::read(value, first, self.object_size())?;
             let object = Object::of(&bytes);
-            self.unmark(&object.name).await?;
+            self.unmark(objects, &object.name).await?;
             objects.put(&object.name, bytes).await?;
             written.push(object);
         }
@@ -124,14 +118,60 @@ impl Store {
         objects.read(&object.name, object.size).await
     }
 
-    async fn unmark(&self, name: &Name) -> Result<(), StoreError> {
-        let marked = query("SELECT 1 FROM unnamed_object WHERE sha256 = $1").bind(name);
-        if marked.fetch_optional(&self.pool).await?.is_none() {
+    /// Deletes an object that still has a mark from `before`; says whether. No transaction is open meanwhile.
+    async fn delete_unnamed(
+        &self,
+        objects: &Objects,
+        name: &Name,
+        before: i64,
+    ) -> Result<bool, StoreError> {
+        let (began, clock, is_free) = (SystemTime::now(), self.pool.clock(), self.no_deletion());
+        let take = format!(
+            "UPDATE unnamed_object SET deleting_since = {clock}
+             WHERE sha256 = $1 AND since < $2 AND {is_free} AND NOT {NAMED} RETURNING deleting_since"
+        );
+        let taken = query_scalar::<i64>(take).bind(name).bind(before).fetch_optional(&self.pool);
+        let Some(taken) = taken.await? else { return Ok(false) };
+        // This process was frozen, and writers may not wait for much longer.
+        if began.elapsed().is_ok_and(|age| age > DELETION / 2) {
+            return Err(too_slow(objects, "deleting an object"));
+        }
+        let done = objects.delete(name).await;
+        let clear = match done.as_ref().map_err(StoreError::failure_cause) {
+            Ok(()) => "DELETE FROM unnamed_object WHERE sha256 = $1 AND deleting_since = $2",
+            Err(FailureCause::Refused | FailureCause::ReadOnly) => {
+                "UPDATE unnamed_object SET deleting_since = NULL WHERE sha256 = $1 AND deleting_since = $2"
+            }
+            Err(_) => return done.map(|()| false),
+        };
+        query(clear).bind(name).bind(taken).execute(&self.pool).await?;
+        done.map(|()| true)
+    }
+
+    /// A condition on a row of `unnamed_object`: no deletion of it can arrive.
+    fn no_deletion(&self) -> String {
+        let (clock, bound) = (self.pool.clock(), DELETION.as_millis());
+        format!("(deleting_since IS NULL OR deleting_since < {clock} - {bound})")
+    }
+
+    /// Fails for the time being while the object is being deleted.
+    async fn unmark(&self, objects: &Objects, name: &Name) -> Result<(), StoreError> {
+        let marked = || query("SELECT 1 FROM unnamed_object WHERE sha256 = $1").bind(name);
+        if marked().fetch_optional(&self.pool).await?.is_none() {
             return Ok(());
         }
+        let take =
+            format!("DELETE FROM unnamed_object WHERE sha256 = $1 AND {}", self.no_deletion());
         let mut tx = self.pool.begin_rows().await?;
-        query("DELETE FROM unnamed_object WHERE sha256 = $1").bind(name).execute(&mut tx).await?;
-        tx.commit().await
+        query(take).bind(name).execute(&mut tx).await?;
+        if marked().fetch_optional(&mut tx).await?.is_none() {
+            return tx.commit().await;
+        }
+        let problem = format!(
+            "object {} is being deleted; it is written again once that is answered, or in an hour",
+            hex::encode(name)
+        );
+        Err(StoreError::Objects { place: objects.place(), cause: FailureCause::Busy, problem })
     }
 
     /// Of some names in order.
@@ -189,5 +229,7 @@ fn too_slow(objects: &Objects, what: &str) -> StoreError {
     StoreError::Objects { place: objects.place(), cause: FailureCause::Away, problem }
 }
 
+#[cfg(test)]
+mod deletion_tests;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! The store itself: opening it on a file or on a server.
 
+mod admission;
 #[cfg(test)]
 mod file_tests;
 #[cfg(test)]
@@ -8,13 +9,11 @@ mod server_tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use sqlx::sqlite::SqliteConnectOptions;
-
+use self::admission::Expected;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 use crate::objects::Objects;
 use crate::piecewise::PIECE;
-use crate::schema;
 use crate::sql::postgres::{Connections, Server};
 use crate::sql::{Pool, query, query_scalar, sqlite};
 
@@ -34,22 +33,28 @@ impl Store {
     /// Opens the file, makes it if absent, and brings its schema up to date.
     ///
     /// # Errors
-    /// If the file cannot be opened or its schema is newer than this software.
+    /// If the file cannot be opened, its schema is newer than this software, its state has moved, or an older program
+    /// serves it.
     pub async fn open(path: &Path) -> Result<Self, StoreError> {
-        Self::with(sqlite::options(path)).await
+        let first = Self::on_file(path).await?.admitted(Expected::Any).await?;
+        // A connection that has seen the earlier schema would take `SELECT *` for its columns.
+        let fresh = Self::on_file(path).await;
+        first.close().await;
+        fresh
     }
 
     /// Opens the state that a server keeps for the federation with this public key, and brings its schema up to date.
     /// `folder` is for scratch files.
     ///
     /// # Errors
-    /// If the server is away or refuses, or the database holds no state or that of another federation.
+    /// If the server is away or refuses, the database holds no state or that of another federation, the state has
+    /// moved, or an older program serves it. Then nothing is changed.
     pub async fn connect(
         server: &Server,
         folder: &Path,
         signing_key: &[u8; 32],
     ) -> Result<Self, StoreError> {
-        Self::attach(server, folder, false).await?.of(signing_key).await
+        Self::on_server(server, folder).await?.admitted(Expected::Own(signing_key)).await
     }
 
     /// As [`Store::connect`]; an empty database becomes this federation's.
@@ -61,11 +66,14 @@ impl Store {
         folder: &Path,
         signing_key: &[u8; 32],
     ) -> Result<Self, StoreError> {
-        let store = Self::attach(server, folder, true).await?;
+        let store = Self::on_server(server, folder).await?;
+        let store = store.admitted(Expected::OwnOrNone(signing_key)).await?;
         let claim =
             "INSERT INTO federation (one, signing_key) VALUES (1, $1) ON CONFLICT DO NOTHING";
         query(claim).bind(signing_key).execute(&store.pool).await?;
-        store.of(signing_key).await
+        // Another federation may have been quicker.
+        store.check_federation(Expected::Own(signing_key)).await?;
+        Ok(store)
     }
 
     /// Looks whether [`Store::connect`] would find a state, and changes nothing.
@@ -73,9 +81,29 @@ impl Store {
     /// # Errors
     /// As [`Store::connect`].
     pub async fn look(server: &Server, signing_key: &[u8; 32]) -> Result<(), StoreError> {
-        let store = Self::on(Connections::open(server, None, false).await?, Path::new(""));
-        store.of(signing_key).await?.close().await;
-        Ok(())
+        let store = Self::on_server(server, Path::new("")).await?;
+        let checked = store.check(Expected::Own(signing_key)).await;
+        store.close().await;
+        checked
+    }
+
+    /// Lets a state in a file be opened again that has moved; returns where it had moved to.
+    ///
+    /// # Errors
+    /// From the database.
+    pub async fn reopen_file(path: &Path) -> Result<Option<String>, StoreError> {
+        Self::on_file(path).await?.unmark_moved(Expected::Any).await
+    }
+
+    /// The same on a server.
+    ///
+    /// # Errors
+    /// If the server is away or refuses, or the database holds no state of this federation.
+    pub async fn reopen(
+        server: &Server,
+        signing_key: &[u8; 32],
+    ) -> Result<Option<String>, StoreError> {
+        Self::on_server(server, Path::new("")).await?.unmark_moved(Expected::Own(signing_key)).await
     }
 
     /// Whether other processes, on other machines too, can use the same state: true on a server.
@@ -119,36 +147,21 @@ impl Store {
         self.pool.close().await;
     }
 
-    async fn with(options: SqliteConnectOptions) -> Result<Self, StoreError> {
-        let folder = options.get_filename().parent().unwrap_or(Path::new("")).to_owned();
-        let pool = sqlite::open(options).await?;
-        schema::of_file().run(&pool).await?;
-        Ok(Self { pool: Pool::Sqlite(pool), folder, piece: PIECE, objects: None })
+    /// A database without a state, with its tables.
+    pub(crate) async fn attach(server: &Server, folder: &Path) -> Result<Self, StoreError> {
+        Self::on_server(server, folder).await?.admitted(Expected::Empty).await
     }
 
-    /// Whatever the database holds. Its tables are made if `create`.
-    pub(crate) async fn attach(
-        server: &Server,
-        folder: &Path,
-        create: bool,
-    ) -> Result<Self, StoreError> {
-        Ok(Self::on(Connections::open(server, Some(schema::of_server()), create).await?, folder))
+    /// As it is found.
+    async fn on_file(path: &Path) -> Result<Self, StoreError> {
+        let folder = path.parent().unwrap_or(Path::new("")).to_owned();
+        let pool = Pool::Sqlite(sqlite::open(sqlite::options(path)).await?);
+        Ok(Self { pool, folder, piece: PIECE, objects: None })
     }
 
-    fn on(connections: Connections, folder: &Path) -> Self {
-        let pool = Pool::Postgres(Arc::new(connections));
-        Self { pool, folder: folder.to_owned(), piece: PIECE, objects: None }
-    }
-
-    /// Itself, if it is the state of this federation.
-    async fn of(self, signing_key: &[u8; 32]) -> Result<Self, StoreError> {
-        let known = query_scalar::<Vec<u8>>("SELECT signing_key FROM federation");
-        let error = match known.fetch_optional(&self.pool).await? {
-            Some(known) if known == signing_key => return Ok(self),
-            Some(_) => StoreError::OtherFederation(self.name()),
-            None => StoreError::NoState(self.name()),
-        };
-        self.close().await;
-        Err(error)
+    /// As it is found.
+    async fn on_server(server: &Server, folder: &Path) -> Result<Self, StoreError> {
+        let pool = Pool::Postgres(Arc::new(Connections::open(server).await?));
+        Ok(Self { pool, folder: folder.to_owned(), piece: PIECE, objects: None })
     }
 }

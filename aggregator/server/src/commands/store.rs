@@ -17,8 +17,8 @@ pub enum StoreCommand {
     /// Copy the whole state to where other settings keep it, and compare everything. The service must not run.
     ///
     /// The place has to be empty: a new PostgreSQL database, or aggregator.db of the data directory where the settings
-    /// name none. Models and sums go into their object store, if they have one. Nothing is changed at the source, and a
-    /// copy that is interrupted leaves no state.
+    /// name none. Models and sums go into their object store, if they have one. The source is then marked as moved and
+    /// not opened any more. A copy that is interrupted leaves no state.
     Copy {
         #[command(flatten)]
         dir: Dir,
@@ -26,12 +26,21 @@ pub enum StoreCommand {
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
+    /// Use a state again that `store copy` has marked as moved: the one that aggregator.toml names.
+    ///
+    /// All that was done at the new place is missing here, revocations too. To keep it, copy the state back instead.
+    Reopen {
+        #[command(flatten)]
+        dir: Dir,
+    },
 }
 
 impl StoreCommand {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self::Copy { dir, to } = self;
-        copy(&dir.open()?, &to).await
+        match self {
+            Self::Copy { dir, to } => copy(&dir.open()?, &to).await,
+            Self::Reopen { dir } => reopen(&dir.open()?).await,
+        }
     }
 }
 
@@ -53,6 +62,17 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     println!("  all read back and compared, and the heads of {} records", copied.records);
     println!("next: aggregator init --data-dir {} --settings {}", quoted(dir.path()), quoted(to));
     let old: Vec<_> = [source.name()].into_iter().chain(source.objects_place()).collect();
-    println!("then never serve the old state again, and put it away: {}", old.join(" and "));
+    println!("the old state is marked as moved; then put it away: {}", old.join(" and "));
+    Ok(())
+}
+
+async fn reopen(dir: &DataDir) -> anyhow::Result<()> {
+    match dir.reopen_state().await? {
+        Some(copy) => {
+            println!("the state is in use again, as it was when it was copied");
+            println!("next: delete the copy, {copy}, and revoke again whoever was revoked there");
+        }
+        None => println!("the state has not moved; nothing was changed"),
+    }
     Ok(())
 }

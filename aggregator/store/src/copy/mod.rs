@@ -2,6 +2,7 @@
 //!
 //! The source is read at one moment. The target is written in one transaction, in which everything is read back and
 //! compared before it is committed; a file gets its name only after that. So a copy that was interrupted is no state.
+//! Then the source is marked as moved: what would be written there is lost, and what is read there grows stale.
 
 mod tables;
 #[cfg(test)]
@@ -52,11 +53,12 @@ pub struct Copied {
 }
 
 impl Store {
-    /// Copies the state of the federation with this public key, which nobody may use meanwhile. It stays as it is here.
+    /// Copies the state of the federation with this public key, which nobody may use meanwhile. Here it is then marked
+    /// as moved, and is not opened again before [`Store::reopen`] or [`Store::reopen_file`].
     ///
     /// # Errors
     /// If the destination is not empty, another process uses this state, or anything cannot be read, written or read
-    /// back. Then the destination holds no state.
+    /// back. Then the destination holds no state, unless the error says that only the mark has failed.
     pub async fn copy_to(
         &self,
         destination: &Destination,
@@ -64,13 +66,23 @@ impl Store {
         signing_key: &[u8; 32],
     ) -> Result<Copied, StoreError> {
         self.refuse_others().await?;
-        match destination {
-            Destination::File(path) => self.copy_to_file(path, objects, Some(signing_key)).await,
+        let before = heads(&mut self.pool.begin_reading().await?).await?;
+        let copied = match destination {
+            Destination::File(path) => self.copy_to_file(path, objects, Some(signing_key)).await?,
             Destination::Server(server) => {
-                let target = Self::attach(server, &self.folder, true).await?;
-                self.fill_and_close(target, objects, Some(signing_key)).await
+                let target = Self::attach(server, &self.folder).await?;
+                self.fill_and_close(target, objects, Some(signing_key)).await?
             }
-        }
+        };
+        let why = match self.mark_moved(&copied.database, &before).await {
+            Ok(true) => return Ok(copied),
+            Ok(false) => "it was changed while it was copied".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(self.unfit(format!(
+            "it is not marked as moved ({why}). Delete the copy, {}, and copy again",
+            copied.database
+        )))
     }
 
     /// Writes a consistent copy of the whole state, with what lies in an object store, into a new SQLite file, whatever
@@ -84,6 +96,23 @@ impl Store {
             (Pool::Sqlite(pool), false) => sqlite::snapshot(pool, path).await,
             _ => self.copy_to_file(path, None, None).await.map(drop),
         }
+    }
+
+    /// False if a record has grown since it had these heads.
+    async fn mark_moved(
+        &self,
+        to: &str,
+        before: &[(String, Option<i64>)],
+    ) -> Result<bool, StoreError> {
+        let mut tx = self.pool.begin().await?;
+        if heads(&mut tx).await? != before {
+            return Ok(false);
+        }
+        let clock = self.pool.clock();
+        let mark =
+            format!("INSERT INTO moved (one, destination, at) VALUES (1, $1, {clock} / 1000)");
+        query(mark).bind(to).execute(&mut tx).await?;
+        tx.commit().await.map(|()| true)
     }
 
     async fn copy_to_file(
@@ -213,9 +242,7 @@ impl Side {
         for Table { name, .. } in tables {
             let any = query(format!("SELECT 1 FROM {name} LIMIT 1"));
             if any.fetch_optional(&mut side.tx).await?.is_some() {
-                return Err(
-                    side.unfit("it is not empty, and nothing was changed. Name a new database")
-                );
+                return Err(side.store.not_empty());
             }
         }
         Ok(side)
@@ -258,7 +285,7 @@ impl Side {
     }
 
     fn unfit(&self, problem: &str) -> StoreError {
-        StoreError::Unfit { database: self.store.name(), problem: problem.to_owned() }
+        self.store.unfit(problem.to_owned())
     }
 }
 

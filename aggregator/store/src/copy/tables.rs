@@ -12,8 +12,8 @@ const ROWS: usize = 64;
 /// Most bytes at a time, unless one row has more.
 const BYTES: u64 = 1 << 20;
 
-/// They say where large values lie, which is each store's own matter.
-const NOT_COPIED: [&str; 4] = ["piece", "object", "unnamed_object", "object_folder"];
+/// They say where the state and its large values lie, which is each store's own matter.
+const NOT_COPIED: [&str; 5] = ["moved", "piece", "object", "unnamed_object", "object_folder"];
 
 /// Columns with the first piece of a large value: the values are copied by themselves.
 const FIRST_PIECES: [(&str, &str); 2] = [("published_sum", "lanes"), ("state", "bytes")];

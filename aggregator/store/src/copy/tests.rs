@@ -26,8 +26,15 @@ async fn filled(folder: &Path) -> Store {
 /// Every row of every table of a file by SQLite's own list, and every value as the store gives it.
 async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
     let names = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name";
-    let own =
-        ["_sqlx_migrations", "sqlite_sequence", "federation", "piece", "published_sum", "state"];
+    let own = [
+        "_sqlx_migrations",
+        "sqlite_sequence",
+        "federation",
+        "moved",
+        "piece",
+        "published_sum",
+        "state",
+    ];
     let mut all = Vec::new();
     for name in query_scalar::<String>(names).fetch_all(&store.pool).await.unwrap() {
         let rows = query(format!("SELECT * FROM {name}")).fetch_all(&store.pool).await.unwrap();
@@ -77,7 +84,7 @@ async fn a_server_has_the_tables_columns_and_indexes_of_a_file() {
     let tables = of_file.iter().filter_map(|column| Some(column.split_once('.')?.0));
     let left: BTreeSet<_> =
         tables.filter(|table| copied.iter().all(|name| name != table)).collect();
-    assert_eq!(left, ["object", "object_folder", "piece", "unnamed_object"].into());
+    assert_eq!(left, ["moved", "object", "object_folder", "piece", "unnamed_object"].into());
 }
 
 #[tokio::test]
@@ -129,7 +136,7 @@ async fn a_copy_that_fails_or_does_not_read_back_leaves_no_state() {
     let dir = tempfile::tempdir().unwrap();
     let (first, server) = (filled(dir.path()).await, database(&postgres));
     let (there, target) =
-        (Destination::Server(server.clone()), Store::attach(&server, dir.path(), true).await);
+        (Destination::Server(server.clone()), Store::attach(&server, dir.path()).await);
     let target = target.unwrap();
     for (table, fault, words) in [
         ("study", "RAISE disk_full", "Free disk space"),
@@ -164,4 +171,43 @@ async fn a_copy_that_fails_or_does_not_read_back_leaves_no_state() {
     let missing = first.snapshot(&empty.path().join("a.db")).await.unwrap_err().to_string();
     assert!(missing.contains("is missing"), "{missing}");
     assert_eq!(fs::read_dir(empty.path()).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn a_state_that_has_moved_is_not_opened_until_that_is_undone() {
+    let dir = tempfile::tempdir().unwrap();
+    let [old, new, backup] = ["old.db", "new.db", "backup.db"].map(|name| dir.path().join(name));
+    let first = Store::open(&old).await.unwrap();
+    first.snapshot(&backup).await.unwrap();
+    first.copy_to(&Destination::File(backup.clone()), None, &KEY).await.unwrap_err();
+    let before = heads(&mut first.pool.begin_reading().await.unwrap()).await.unwrap();
+    first.append_own(|_| Ok((0, "a revocation".to_owned()))).await.unwrap();
+    assert!(!first.mark_moved("a copy that lacks it", &before).await.unwrap());
+    Store::open(&old).await.unwrap();
+
+    first.copy_to(&Destination::File(new.clone()), None, &KEY).await.unwrap();
+    let (said, place) =
+        (Store::open(&old).await.unwrap_err().to_string(), new.display().to_string());
+    assert!(
+        said.contains(&format!("moved to {place} at 20")) && said.contains("store reopen"),
+        "{said}"
+    );
+    let second = Store::open(&new).await.unwrap();
+    assert_eq!(Store::reopen_file(&old).await.unwrap(), Some(place));
+    assert_eq!(Store::reopen_file(&old).await.unwrap(), None);
+    assert_eq!(Store::open(&old).await.unwrap().own_record().await.unwrap(), ["a revocation"]);
+
+    let Some(postgres) = Postgres::shared().unwrap() else { return };
+    let server = database(&postgres);
+    second.copy_to(&Destination::Server(server.clone()), None, &KEY).await.unwrap();
+    let connect = async || Store::connect(&server, dir.path(), &KEY).await;
+    let third = connect().await.unwrap();
+    third.snapshot(&dir.path().join("later.db")).await.unwrap();
+    Store::look(&server, &KEY).await.unwrap();
+    third.copy_to(&Destination::File(dir.path().join("back.db")), None, &KEY).await.unwrap();
+    for error in [connect().await.unwrap_err(), Store::look(&server, &KEY).await.unwrap_err()] {
+        assert!(error.to_string().contains("back.db at"), "{error}");
+    }
+    assert!(Store::reopen(&server, &KEY).await.unwrap().is_some());
+    connect().await.unwrap();
 }

@@ -42,6 +42,8 @@ pub struct Credentials {
 
 pub(super) struct Bucket {
     client: AmazonS3,
+    /// For deletions: the answer to a second try would say nothing about the first.
+    without_retries: AmazonS3,
     prefix: Path,
 }
 
@@ -81,7 +83,10 @@ impl Bucket {
         if let Some(token) = token {
             client = client.with_token(token.as_str());
         }
-        Ok(Self { client: client.build().map_err(|error| error.to_string())?, prefix })
+        let once =
+            client.clone().with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+        let build = |client: AmazonS3Builder| client.build().map_err(|error| error.to_string());
+        Ok(Self { client: build(client)?, without_retries: build(once)?, prefix })
     }
 
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
@@ -97,7 +102,7 @@ impl Bucket {
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), Failure> {
-        match self.client.delete(&self.path(key)).await {
+        match self.without_retries.delete(&self.path(key)).await {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(failure(error)),
         }

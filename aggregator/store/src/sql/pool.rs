@@ -57,6 +57,14 @@ impl Pool {
         }
     }
 
+    /// A statement that has a row if there is a table of the name `$1`.
+    pub(crate) fn find_table(&self) -> &'static str {
+        match self {
+            Self::Sqlite(_) => "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = $1",
+            Self::Postgres(_) => "SELECT 1 WHERE to_regclass($1) IS NOT NULL",
+        }
+    }
+
     pub(crate) async fn close(&self) {
         match self {
             Self::Sqlite(pool) => pool.close().await,

@@ -1,10 +1,10 @@
 //! The store in a file.
 
-use sqlx::sqlite::SqlitePoolOptions;
+use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
 use tributary_daemon::database;
 
 use super::*;
-use crate::{CertifiedState, Commit, JobState};
+use crate::{CertifiedState, Commit, JobState, schema};
 
 #[tokio::test]
 async fn a_large_value_is_written_in_pieces_and_what_is_replaced_leaves_none() {
@@ -39,7 +39,7 @@ async fn a_full_disk_is_named_with_its_folder_and_passes_where_a_wrong_step_does
     let store = Store::open(&path).await.unwrap();
     store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
     let small = sqlite::options(&path).pragma("max_page_count", "100");
-    let small = Store::with(small).await.unwrap();
+    let small = Store { pool: Pool::Sqlite(sqlite::open(small).await.unwrap()), ..store.clone() };
     let sum = |bytes| Commit { sum: Some((0, vec![7; bytes])), ..Commit::default() };
     // More often than there are connections: none is stuck in a transaction that SQLite has taken back.
     for _ in 0..9 {

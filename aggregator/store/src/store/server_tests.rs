@@ -99,7 +99,7 @@ async fn a_database_is_one_federations_and_an_empty_one_is_no_state() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let (server, here) = (database(&postgres), Path::new("."));
     assert!(matches!(Store::connect(&server, here, &KEY).await, Err(StoreError::NoState(_))));
-    Store::attach(&server, here, true).await.unwrap();
+    Store::attach(&server, here).await.unwrap();
     assert!(matches!(Store::connect(&server, here, &KEY).await, Err(StoreError::NoState(_))));
     Store::create(&server, here, &KEY).await.unwrap();
     Store::connect(&server, here, &KEY).await.unwrap();

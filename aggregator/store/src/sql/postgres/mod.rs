@@ -65,46 +65,43 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    /// Connects, and takes the schema through these steps under the write lock. Where there is none, it is made if `create`.
-    pub(crate) async fn open(
-        server: &Server,
-        steps: Option<Migrator>,
-        create: bool,
-    ) -> Result<Self, StoreError> {
+    /// Connects, and changes nothing.
+    pub(crate) async fn open(server: &Server) -> Result<Self, StoreError> {
         let (name, options) = (Arc::<str>::from(server.to_string()), server.options());
         let failed = |error| errors::named(&name, error);
         // Not from the pool, which would try again and then not say what is wrong.
         let mut first = connect(&options).await.map_err(failed)?;
-        let begin = format!("{WRITING}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
-        let mut tx = first.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
-        let found = "SELECT current_setting('server_encoding'), to_regclass('_sqlx_migrations') IS NOT NULL";
-        let (encoding, has_schema): (String, bool) =
-            sqlx::query_as(found).fetch_one(&mut *tx).await.map_err(failed)?;
+        let encoding = sqlx::query_scalar("SELECT current_setting('server_encoding')");
+        let encoding: String = encoding.fetch_one(&mut first).await.map_err(failed)?;
+        first.close().await.map_err(failed)?;
         if encoding != "UTF8" {
             let problem = format!("its encoding is {encoding}; create one with ENCODING 'UTF8'");
             return Err(StoreError::Unfit { database: name.to_string(), problem });
         }
-        if !has_schema && !create {
-            return Err(StoreError::NoState(name.to_string()));
-        }
-        if let Some(mut steps) = steps {
-            // Its own lock would outlast a frozen process' transaction.
-            steps.set_locking(false);
-            steps.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
-                MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _) => {
-                    failed(error)
-                }
-                other => other.into(),
-            })?;
-        }
-        tx.commit().await.map_err(failed)?;
-        first.close().await.map_err(failed)?;
         let pool = PgPoolOptions::new()
             .max_connections(CONNECTIONS)
             .acquire_timeout(CONNECT)
             .idle_timeout(Duration::from_secs(60))
             .connect_lazy_with(options);
         Ok(Self { pool, name, turn: Arc::default() })
+    }
+
+    /// Takes the schema through these steps under the write lock.
+    pub(crate) async fn migrate(&self, mut steps: Migrator) -> Result<(), StoreError> {
+        let failed = |error| errors::named(&self.name, error);
+        let mut own = self.pool.acquire().await.map_err(failed)?.detach();
+        let begin = format!("{WRITING}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
+        let mut tx = own.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
+        // Its own lock would outlast a frozen process' transaction.
+        steps.set_locking(false);
+        steps.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
+            MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _) => {
+                failed(error)
+            }
+            other => other.into(),
+        })?;
+        tx.commit().await.map_err(failed)?;
+        own.close().await.map_err(failed)
     }
 
     pub(super) async fn begin(&self, how: Begin) -> Result<Lent, StoreError> {

@@ -1,0 +1,81 @@
+//! Deletions in a bucket that answers them when, and as, the test says.
+
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, oneshot};
+
+use super::*;
+use crate::testing::on_both;
+use crate::{BucketAccess, Commit, Credentials};
+
+/// A bucket that takes everything and lists nothing, and for each deletion where its status goes.
+async fn bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
+    let (asks, deletions) = mpsc::channel(1);
+    tokio::spawn(async move {
+        loop {
+            tokio::spawn(answer(listener.accept().await.unwrap().0, asks.clone()));
+        }
+    });
+    let credentials = Credentials { key: "k".into(), secret: "s".to_owned().into(), token: None };
+    let access = BucketAccess { endpoint, region: "r".into(), authorities: None, credentials };
+    (Objects::bucket("s3://b", access).unwrap(), deletions)
+}
+
+async fn answer(stream: TcpStream, asks: mpsc::Sender<oneshot::Sender<u16>>) {
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while stream.read_line(&mut head).await.unwrap() > 2 {}
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+    stream.read_exact(&mut body).await.unwrap();
+    let (status, body) = if head.starts_with("DELETE") {
+        let (tell, status) = oneshot::channel();
+        asks.send(tell).await.unwrap();
+        (status.await.unwrap(), "")
+    } else {
+        (200, "<ListBucketResult></ListBucketResult>")
+    };
+    let head = format!("etag: \"1\"\r\nconnection: close\r\ncontent-length: {}", body.len());
+    stream
+        .write_all(format!("HTTP/1.1 {status} X\r\n{head}\r\n\r\n{body}").as_bytes())
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn nothing_is_written_that_a_deletion_may_still_hit_and_other_steps_go_on() {
+    on_both(async |store| {
+        let (objects, mut deletions) = bucket().await;
+        let store = store.with_objects(objects).await.unwrap();
+        store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
+        let sum = |round, byte| Commit { sum: Some((round, vec![byte])), ..Commit::default() };
+        for (byte, status) in [(0_u8, 204), (1, 403), (2, 504)] {
+            let (same, other) = (sum(byte.into(), byte), sum(10 + u32::from(byte), 9));
+            let waits = async || {
+                let error = store.commit("j", &same).await.unwrap_err();
+                assert!(error.to_string().contains("is being deleted"), "{error}");
+                assert!(error.failure_cause().is_temporary());
+            };
+            let due = query("INSERT INTO unnamed_object (sha256, since) VALUES ($1, 0)");
+            due.bind(name_of(&[byte])).execute(&store.pool).await.unwrap();
+            let meanwhile = async {
+                let answer = deletions.recv().await.unwrap();
+                waits().await;
+                store.commit("j", &other).await.unwrap();
+                assert_eq!(store.sweep_objects().await.unwrap(), 0, "one deletion at a time");
+                answer.send(status).unwrap();
+            };
+            let (swept, ()) = tokio::join!(store.sweep_objects(), meanwhile);
+            assert_eq!(swept.ok(), (status == 204).then_some(1));
+            if status == 504 {
+                assert!(deletions.try_recv().is_err(), "it is not tried again");
+                waits().await;
+                let later = "UPDATE unnamed_object SET deleting_since = deleting_since - 3600001";
+                query(later).execute(&store.pool).await.unwrap();
+            }
+            store.commit("j", &same).await.unwrap();
+        }
+    })
+    .await;
+}

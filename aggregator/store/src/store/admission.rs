@@ -1,0 +1,192 @@
+//! What is looked at before a database's schema is touched: whose state it is, whether that has moved, and who serves it.
+//!
+//! The schema may be of any version, so later steps leave the columns alone that are read here.
+
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::Store;
+use crate::model::StoreError;
+use crate::schema;
+use crate::sql::{Pool, query, query_as, query_scalar};
+
+/// Whose state a database may hold, by the federation's public key.
+#[derive(Clone, Copy)]
+pub(super) enum Expected<'a> {
+    /// A file belongs to its directory.
+    Any,
+    Own(&'a [u8; 32]),
+    OwnOrNone(&'a [u8; 32]),
+    Empty,
+}
+
+impl Store {
+    /// Itself with the schema of this software. One that is refused is closed, and as it was.
+    pub(super) async fn admitted(self, expected: Expected<'_>) -> Result<Self, StoreError> {
+        let migrated = self.migrate(expected).await;
+        if migrated.is_err() {
+            self.close().await;
+        }
+        migrated.map(|()| self)
+    }
+
+    /// Changes nothing.
+    pub(super) async fn check(&self, expected: Expected<'_>) -> Result<(), StoreError> {
+        self.check_federation(expected).await?;
+        let Some((destination, at)) = self.moved().await? else { return Ok(()) };
+        let at =
+            OffsetDateTime::from_unix_timestamp(at).ok().and_then(|at| at.format(&Rfc3339).ok());
+        Err(self.unfit(format!(
+            "its state has moved to {destination} at {}: name that under [store] in aggregator.toml. To go on from \
+             here instead, and lose all that was done there, revocations too: `aggregator store reopen`",
+            at.unwrap_or_default()
+        )))
+    }
+
+    pub(super) async fn check_federation(&self, expected: Expected<'_>) -> Result<(), StoreError> {
+        let known = match self.has_table("federation").await? {
+            true => {
+                let known = query_scalar::<Vec<u8>>("SELECT signing_key FROM federation");
+                known.fetch_optional(&self.pool).await?
+            }
+            false => None,
+        };
+        match (expected, known) {
+            (Expected::Own(_), None) => Err(StoreError::NoState(self.name())),
+            (Expected::Own(key) | Expected::OwnOrNone(key), Some(known)) if known != *key => {
+                Err(StoreError::OtherFederation(self.name()))
+            }
+            (Expected::Empty, Some(_)) => Err(self.not_empty()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes the mark away, and closes; returns where the state had moved to.
+    pub(super) async fn unmark_moved(
+        self,
+        expected: Expected<'_>,
+    ) -> Result<Option<String>, StoreError> {
+        self.check_federation(expected).await?;
+        let moved = self.moved().await?;
+        if moved.is_some() {
+            query("DELETE FROM moved").execute(&self.pool).await?;
+        }
+        self.close().await;
+        Ok(moved.map(|(destination, _)| destination))
+    }
+
+    pub(crate) fn not_empty(&self) -> StoreError {
+        self.unfit("it is not empty, and nothing was changed. Name a new database".to_owned())
+    }
+
+    pub(crate) fn unfit(&self, problem: String) -> StoreError {
+        StoreError::Unfit { database: self.name(), problem }
+    }
+
+    async fn migrate(&self, expected: Expected<'_>) -> Result<(), StoreError> {
+        self.check(expected).await?;
+        self.refuse_older_processes().await?;
+        match &self.pool {
+            Pool::Sqlite(pool) => Ok(schema::of_file().run(pool).await?),
+            Pool::Postgres(server) => server.migrate(schema::of_server()).await,
+        }
+    }
+
+    /// Where to, and when: Unix seconds.
+    async fn moved(&self) -> Result<Option<(String, i64)>, StoreError> {
+        if !self.has_table("moved").await? {
+            return Ok(None);
+        }
+        query_as("SELECT destination, at FROM moved").fetch_optional(&self.pool).await
+    }
+
+    /// The schema does not change under processes whose leases hold.
+    async fn refuse_older_processes(&self) -> Result<(), StoreError> {
+        if !self.has_table("process").await? {
+            return Ok(());
+        }
+        let clock = self.pool.clock();
+        let serving = format!(
+            "SELECT name || ' (version ' || software || ')' FROM process WHERE until > {clock} ORDER BY name"
+        );
+        // Before the steps: one of this version has taken those by the time it has a lease.
+        let serving = query_scalar::<String>(serving).fetch_all(&self.pool).await?;
+        let taken = query_scalar::<i64>("SELECT version FROM _sqlx_migrations");
+        let taken = taken.fetch_all(&self.pool).await?;
+        let steps = if self.is_shared() { schema::of_server() } else { schema::of_file() };
+        if serving.is_empty() || steps.iter().all(|step| taken.contains(&step.version)) {
+            return Ok(());
+        }
+        Err(self.unfit(format!(
+            "this program would change its schema while an older one serves it: {}. Stop that first, or use the \
+             older program. Nothing was changed",
+            serving.join(", ")
+        )))
+    }
+
+    async fn has_table(&self, name: &str) -> Result<bool, StoreError> {
+        Ok(query(self.pool.find_table()).bind(name).fetch_optional(&self.pool).await?.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use tributary_harness::Postgres;
+
+    use super::*;
+    use crate::Destination;
+    use crate::owners::tests::{LONG, process};
+    use crate::testing::{KEY, database, on_both};
+
+    /// As a version has left it that lacks one step.
+    async fn make_older(store: &Store) {
+        for undo in [
+            "DROP TABLE object",
+            "DROP TABLE unnamed_object",
+            "DROP TABLE object_folder",
+            "DELETE FROM _sqlx_migrations WHERE version = 141",
+        ] {
+            query(undo).execute(&store.pool).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_database_that_is_refused_keeps_its_schema() {
+        let Some(postgres) = Postgres::shared().unwrap() else { return };
+        let (dir, server, other) = (tempfile::tempdir().unwrap(), database(&postgres), [8; 32]);
+        let (theirs, here) =
+            (Store::create(&server, dir.path(), &KEY).await.unwrap(), Path::new("."));
+        make_older(&theirs).await;
+        let file = Store::open(&dir.path().join("a.db")).await.unwrap();
+        let there = Destination::Server(server.clone());
+        for (error, words) in [
+            (file.copy_to(&there, None, &other).await.unwrap_err(), "not empty"),
+            (Store::connect(&server, here, &other).await.unwrap_err(), "another federation"),
+            (Store::create(&server, here, &other).await.unwrap_err(), "another federation"),
+            (Store::reopen(&server, &other).await.unwrap_err(), "another federation"),
+        ] {
+            assert!(error.to_string().contains(words), "{error}");
+        }
+        assert!(!theirs.has_table("object").await.unwrap());
+        Store::connect(&server, here, &KEY).await.unwrap();
+        assert!(theirs.has_table("object").await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn the_schema_does_not_change_under_an_older_process() {
+        on_both(async |store| {
+            store.join(&process("first:7400"), LONG).await.unwrap();
+            store.migrate(Expected::Any).await.unwrap();
+            make_older(&store).await;
+            let said = store.migrate(Expected::Any).await.unwrap_err().to_string();
+            assert!(said.contains("an older one serves it: first:7400"), "{said}");
+            assert!(!store.has_table("object").await.unwrap());
+            store.leave(&process("first:7400")).await.unwrap();
+            store.migrate(Expected::Any).await.unwrap();
+            assert!(store.has_table("object").await.unwrap());
+        })
+        .await;
+    }
+}
