@@ -145,6 +145,13 @@ impl Engine {
         for mut waiting in std::mem::take(&mut self.waiting) {
             let is_due = waiting.unread.as_mut().is_none_or(|unread| unread.is_due(now.time()));
             if !is_due || self.is_still_blocked(now, &waiting) {
+                // Its entry may have found no room, and the aggregator need not offer it again.
+                if let Some(deferral) =
+                    waiting.deferral.as_ref().filter(|deferral| deferral.for_steward)
+                    && self.refusals.has_room(now)
+                {
+                    self.note_request(now, waiting.hash, deferral, out);
+                }
                 self.waiting.push(waiting);
             } else {
                 self.consider(now, waiting.offered, waiting.unread, out);
@@ -240,11 +247,21 @@ impl Engine {
             out.push(requested(job, now));
         }
         out.push(Output::Note(format!("job {name} waits: {deferral}")));
-        if self.refusals.is_news(hash.0, deferral) && self.refusals.may_note(now) {
-            let why = self.refusals.with_left_out(&deferral.local);
-            out.push(Output::Audit(Event::RequestOpened { job: hash.to_string(), why }));
-        }
+        self.note_request(now, hash.0, deferral, out);
         out.push(reply(hash.0, deferral.answer()));
+    }
+
+    /// The entry from which the notice to data stewards follows.
+    fn note_request(
+        &mut self,
+        now: &Now,
+        hash: [u8; 32],
+        deferral: &Deferral,
+        out: &mut Vec<Output>,
+    ) {
+        if let Some(why) = self.refusals.note(now, hash, deferral) {
+            out.push(Output::Audit(Event::RequestOpened { job: hex::encode(hash), why }));
+        }
     }
 
     /// Everything that an offer must pass before a record is read.
@@ -462,8 +479,7 @@ impl Engine {
             out.push(Output::Note(deferral.local.clone()));
         }
         out.push(Output::Note(format!("refused a job: {}: {}", deferral.code, deferral.public)));
-        if self.refusals.is_news(hash, deferral) && self.refusals.may_note(now) {
-            let why = self.refusals.with_left_out(&deferral.local);
+        if let Some(why) = self.refusals.note(now, hash, deferral) {
             let (job, code) = (hex::encode(hash), deferral.code.to_string());
             out.push(Output::Audit(Event::JobRefused { job, code, why }));
         }

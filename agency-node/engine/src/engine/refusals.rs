@@ -38,21 +38,34 @@ impl Refusals {
         new
     }
 
-    /// Whether this is another outcome than the last one of this offer.
-    pub(super) fn is_news(&mut self, job: [u8; 32], deferral: &Deferral) -> bool {
+    /// Whether this is another outcome than the last one that was noted of this offer.
+    fn is_news(&self, job: &[u8; 32], deferral: &Deferral) -> bool {
+        self.said.get(job).and_then(Option::as_ref) != Some(&outcome(deferral))
+    }
+
+    /// The words for an entry about an outcome, if it is news and there is room. One that finds no room stays news.
+    pub(super) fn note(&mut self, now: &Now, job: [u8; 32], deferral: &Deferral) -> Option<String> {
+        if !self.is_news(&job, deferral) || !self.may_note(now) {
+            return None;
+        }
         if self.said.len() >= MOST_KNOWN {
             self.said.clear();
         }
-        let text = format!("{}: {}", deferral.code, deferral.local);
-        self.said.insert(job, Some(text.clone())).flatten() != Some(text)
+        self.said.insert(job, Some(outcome(deferral)));
+        Some(self.with_left_out(&deferral.local))
     }
 
     /// Whether this hour still has room for an entry.
-    pub(super) fn may_note(&mut self, now: &Now) -> bool {
+    pub(super) fn has_room(&mut self, now: &Now) -> bool {
         self.begin_hour(now);
-        self.noted += 1;
-        let room = self.noted <= MOST_AN_HOUR;
-        self.left_out += u32::from(!room);
+        self.noted < MOST_AN_HOUR
+    }
+
+    /// The same, and counts the entry as written or as left out.
+    pub(super) fn may_note(&mut self, now: &Now) -> bool {
+        let room = self.has_room(now);
+        self.noted += u32::from(room);
+        self.left_out = self.left_out.saturating_add(u32::from(!room));
         room
     }
 
@@ -78,10 +91,14 @@ impl Refusals {
     }
 
     /// The words, with the number of entries that found no room before them.
-    pub(super) fn with_left_out(&mut self, words: &str) -> String {
+    fn with_left_out(&mut self, words: &str) -> String {
         match std::mem::take(&mut self.left_out) {
             0 => words.to_owned(),
             n => format!("{words} (before it, {n} entries about offers were left out)"),
         }
     }
+}
+
+fn outcome(deferral: &Deferral) -> String {
+    format!("{}: {}", deferral.code, deferral.local)
 }

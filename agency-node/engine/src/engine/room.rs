@@ -26,8 +26,7 @@ impl Engine {
         if job.spec().is_question() || held.len() < self.takes_at_once() as usize {
             return Ok(());
         }
-        let names: Vec<&str> = held.iter().map(|held| told(&held.job)).collect();
-        Err(Refusal::new(RefusalCode::Busy, format!("in job {}", names.join(" and "))))
+        Err(self.busy())
     }
 
     /// The same, and if it does not fit beside them. Each counts with all that it needs in a round: the aggregator may let
@@ -55,24 +54,30 @@ impl Engine {
         Ok(())
     }
 
-    /// Puts off a refusal for lack of budget, the dataset's, a study's or a project's, while another job that trains has a
-    /// reservation there: what that leaves unused comes back.
+    /// Puts off a refusal that may be for lack of budget, the dataset's, a study's or a project's, while another job that
+    /// trains may have a reservation there: what that leaves unused comes back.
+    ///
+    /// Whether it is put off follows from the code and the manifests alone. So it tells neither which datasets share an
+    /// account nor which of a code's causes it is.
     pub(super) fn unless_reserved(&self, job: &Job, refusal: Deferral) -> Deferral {
-        let account = |job: &Job| self.book.account_of(&job.spec().dataset).map(str::to_owned);
         let is_in_the_way = |held: &Job| match refusal.code {
             RefusalCode::BudgetSpent => true,
-            RefusalCode::OutsideProject => held.spec().project == job.spec().project,
             RefusalCode::UnknownStudy => held.spec().study == job.spec().study,
+            RefusalCode::OutsideProject => held.spec().project == job.spec().project,
             _ => false,
         };
-        let mut held = self.jobs.training.iter().map(|held| &held.job);
         if job.spec().is_question()
-            || !held.any(|held| is_in_the_way(held) && account(held) == account(job))
+            || !self.jobs.training.iter().any(|held| is_in_the_way(&held.job))
         {
             return refusal;
         }
         let local = format!("{}. This is decided when the job in progress is over", refusal.local);
-        let public = Refusal::new(RefusalCode::Busy, "in another job on the same budget");
-        Deferral { local, ..public.into() }
+        Deferral { local, ..self.busy().into() }
+    }
+
+    fn busy(&self) -> Refusal {
+        let held = self.jobs.training.iter();
+        let names: Vec<&str> = held.map(|held| told(&held.job)).collect();
+        Refusal::new(RefusalCode::Busy, format!("in job {}", names.join(" and ")))
     }
 }

@@ -688,3 +688,26 @@ fn offers_without_end_fill_no_record() {
     };
     assert!(why.contains("entries about offers were left out"), "{why}");
 }
+
+#[test]
+fn a_request_that_found_no_room_in_the_record_is_noted_in_the_next_hour() {
+    for is_offered_again in [true, false] {
+        let mut scene = Scene::new();
+        for i in 0..51 {
+            scene.federation.change(|m| m.nonce = format!("{i:04x}"));
+            scene.answer();
+        }
+        scene.federation.reconsider(0);
+        assert_eq!(scene.kinds().len(), 100);
+        scene.federation.time = at("2026-01-01T01:00:00Z");
+        for _ in 0..2 {
+            match is_offered_again {
+                true => drop(scene.answer()),
+                false => drop(scene.federation.reconsider(0)),
+            }
+        }
+        assert_eq!(scene.kinds().len(), 101);
+        let last = scene.federation.audits.last();
+        assert!(matches!(last, Some((_, Event::RequestOpened { job, .. })) if *job == scene.job()));
+    }
+}

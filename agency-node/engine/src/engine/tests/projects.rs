@@ -4,6 +4,7 @@ use tributary_job::catalogue::Study;
 use tributary_wire::session::{JobAnswer, RefusalCode, StudyAnswer};
 
 use super::consent::{Scene, charges, code, up_to_the_charge};
+use super::several_jobs::end as end_job;
 use super::studies::{answer, approve, end, name_in_job, offer, revoke};
 use crate::book::{Book, project_key};
 use crate::consent::ANY_VERSION;
@@ -156,6 +157,39 @@ fn jobs_of_all_studies_take_no_more_than_their_project_may() {
         let book = scene.federation.engines[0].book();
         assert_eq!(book.committed_by_study("d", &project_key("cardio")), Some(taken(2)));
     }
+}
+
+#[test]
+fn beside_a_job_of_its_project_a_job_waits_whether_the_epsilon_is_reserved_or_the_agency_has_left()
+{
+    let mut scene = Scene::new();
+    in_project(&mut scene, &charter());
+    let cost = job_cost(&scene.federation.job).unwrap().unwrap();
+    let identity = scene.federation.setup(0).identity;
+    let mut book = Book::replay(&scene.federation.book(0)).unwrap();
+    let [one, two] = ["1", "2"].map(|job| {
+        book.reserve_for("d", (job, None, Some("cardio")), &cost, &now().0, &identity).unwrap();
+        book.committed_by_study("d", &project_key("cardio")).unwrap()
+    });
+    let answers = [false, true].map(|leaves| {
+        let mut scene = Scene::with(|policy| policy.max_training_jobs = 2);
+        let hash = joined(&mut scene, &Study { epsilon: f64::midpoint(one, two), ..charter() });
+        assert_eq!(scene.answer(), JobAnswer::Accepted);
+        let first = scene.federation.job.clone();
+        scene.federation.change(|m| m.nonce = "01".into());
+        scene.approve("2026-01-31T00:00:00Z");
+        if leaves {
+            revoke(&mut scene, &hash);
+        }
+        let beside = scene.answer();
+        end_job(&mut scene.federation, &first);
+        match leaves {
+            true => assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject),
+            false => assert_eq!(scene.answer(), JobAnswer::Accepted),
+        }
+        beside
+    });
+    assert_eq!((code(&answers[0]), &answers[0]), (RefusalCode::Busy, &answers[1]));
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn two_at_most() -> Policy {
     Policy { max_training_jobs: 2, ..policy() }
 }
 
-fn end(federation: &mut Federation, job: &Job) {
+pub(super) fn end(federation: &mut Federation, job: &Job) {
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: job.hash().0, outcome, text, certificate: None };
     federation.give(0, ToNode::JobEnd(end));
@@ -139,11 +139,27 @@ fn reservations_count_together_and_a_job_waits_for_what_another_may_leave() {
     let mut federation = federation.taking_two();
     assert_eq!(federation.answer(0), JobAnswer::Accepted);
     next(&mut federation, "01");
-    let (code, text) = refusal(federation.answer(0));
-    assert!(code == RefusalCode::Busy && text.contains("budget"), "{code}: {text}");
+    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
     assert_eq!(federation.engines[0].book().account("d").unwrap().open.len(), 1);
     end(&mut federation, &first);
     assert_eq!(federation.answer(0), JobAnswer::Accepted, "nothing was charged");
+}
+
+#[test]
+fn a_refusal_is_put_off_also_for_a_job_on_another_account() {
+    let mut federation = Federation::new(JOB);
+    let (first, mut book) = (federation.job.clone(), Book::replay(&federation.book(0)).unwrap());
+    book.register("e", BudgetLimit::new(0.01, 1e-6).unwrap(), &now().0, &identity(1)).unwrap();
+    let mut setup = federation.setup(0);
+    setup.policy = two_at_most();
+    setup.policy.datasets.push("e".into());
+    setup.datasets.insert("e".into(), federation.setup(0).datasets.remove("d").unwrap());
+    federation.engines[0] = Engine::new(setup, book);
+    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    federation.change(|manifest| manifest.spec.dataset = "e".into());
+    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
+    end(&mut federation, &first);
+    assert_eq!(refusal(federation.answer(0)).0, RefusalCode::BudgetSpent);
 }
 
 #[test]
