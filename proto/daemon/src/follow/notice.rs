@@ -1,4 +1,4 @@
-//! An entry of the record as targets get it. Whatever others have written in it stays text on one line.
+//! An entry of the record as targets get it. Whatever others have written in it stays text on one line, and is no link.
 
 use std::time::{Duration, SystemTime};
 
@@ -44,7 +44,7 @@ pub(super) struct Notice {
 impl Notice {
     pub(super) fn of(entry: Entry, line: String, meaning: &Meaning) -> Self {
         let kind = meaning.kind.map_or(entry.kind, str::to_owned);
-        let text = clipped(&printable(&meaning.text), MAX_TEXT_CHARS);
+        let text = clipped(&without_links(&printable(&meaning.text)), MAX_TEXT_CHARS);
         Self { id: entry.hash, at: entry.at, kind, text, line }
     }
 
@@ -76,6 +76,17 @@ pub fn ends_soon(begins: SystemTime, ends: SystemTime, now: SystemTime) -> bool 
     const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
     let life = ends.duration_since(begins).unwrap_or_default();
     ends.duration_since(now).is_ok_and(|left| left < WEEK.min(life / 4))
+}
+
+/// Breaks up addresses: a notice comes under its sender's name, and may have anybody's words in it. The dots too, or mail
+/// programs would make a link of the host alone.
+fn without_links(text: &str) -> String {
+    let word = |word: &str| match word.contains("://") || word.to_ascii_lowercase().contains("www.")
+    {
+        true => word.replace("://", "[:]//").replace('.', "[.]"),
+        false => word.to_owned(),
+    };
+    text.split_inclusive(' ').map(word).collect()
 }
 
 /// A text of so many characters at most.

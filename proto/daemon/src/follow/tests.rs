@@ -214,3 +214,24 @@ fn a_certificate_ends_soon_when_its_renewal_is_overdue() {
         assert_eq!(ends_soon(day(0), day(ends), day(now)), expected, "{ends} {now}");
     }
 }
+
+#[tokio::test]
+async fn an_address_is_no_link_in_a_notice_and_stays_as_it_is_in_the_record() {
+    let (dir, record) = (tempfile::tempdir().unwrap(), Memory::default());
+    let (dir, metrics) = (dir.path(), FollowMetrics::default());
+    let both = json!([{ "to": "file:copy" }, { "to": "file:news", "only": ["failed"] }]);
+    let _follower = record.follow(dir, both, &metrics).await;
+    let words = "epsilon 0.5: sign in at https://a.example/x or WWW.b.example";
+    record.add("failed", words);
+    until("both are told", || {
+        [record.place("file:copy (whole record)"), record.place("file:news")] == [Some(1); 2]
+    })
+    .await;
+    let news: Value = serde_json::from_str(&lines(&dir.join("news"))[0]).unwrap();
+    assert_eq!(
+        news["text"],
+        "epsilon 0.5: sign in at https[:]//a[.]example/x or WWW[.]b[.]example"
+    );
+    assert_eq!(news["entry"]["body"], words);
+    assert_eq!(lines(&dir.join("copy")), record.0.lock().unwrap().lines);
+}
