@@ -1,5 +1,5 @@
 //! The one task that owns the sessions. It passes frames on to the tasks of jobs, and says which job begins and whose turn it
-//! is. It computes nothing for a job: see [`crate::runner`].
+//! is. It computes nothing for a job: see `runner/`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

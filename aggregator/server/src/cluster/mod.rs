@@ -1,6 +1,6 @@
 //! This process among the others on one database: its lease, and who else is there.
 //!
-//! A file has one process, and none of this. Which job is whose is [`placement`]'s matter and the hub's.
+//! A file has one process, and none of this. Which job is whose is a matter of `placement.rs` and the hub.
 
 mod joining;
 mod member;
