@@ -76,9 +76,9 @@ impl Target {
         Self { kind: Kind::Event, weights: Vec::new(), bounded: false }
     }
 
-    /// The same with gradients that are within [`Target::gradient_norm`] whatever the label: for sums that nobody clips. It
-    /// changes numbers, counts and events alone, whose gradients stop at a deviation, at 4 means and at 2 expected events (Huber 1964, "Robust estimation of a location
-    /// parameter").
+    /// The same with gradients whose L2 norm is at most 1 (`sqrt 2` of several classes) whatever the label: for sums that nobody
+    /// clips. It changes numbers, counts and events alone, whose gradients stop at a deviation, at 4 means and at 2 expected
+    /// events (Huber 1964, "Robust estimation of a location parameter").
     #[must_use]
     pub fn bounded(self) -> Self {
         Self { bounded: true, ..self }

@@ -119,7 +119,7 @@ pub fn csv(answer: &Answer) -> String {
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
-/// An array with an object for each group, whose fields are the columns of [`csv`] in their order. If there are warnings
+/// An array with an object for each group, whose fields are the columns of [`csv()`] in their order. If there are warnings
 /// about the figures, each has them, too, as `warnings`: unless a column of the question is called so.
 pub fn json(answer: &Answer, warnings: &[String]) -> String {
     let names = columns(answer);
