@@ -54,11 +54,7 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 1);
-    follow_guide(&mut federation);
-    eventually("the card is in the catalogue", SOON, || {
-        let found = federation.aggregator.call(&["catalogue", "search", "visits"]).ok();
-        if found.contains("Visits of the new year") { Ok(()) } else { Err(found) }
-    });
+    add_data(&mut federation);
     assert_eq!(federation.aggregator.status(&job)["state"], "training");
     federation.aggregator.cut_short(&job);
 
@@ -123,6 +119,8 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
         federation.aggregator.submit(&Job { name: name.into(), ..federation.job(400) })
     });
     jobs.iter().for_each(|job| federation.aggregator.wait_for_round(job, 2));
+    // Also while they take turns there is a moment to tell of it.
+    add_data(&mut federation);
     let isle = federation.node("isle");
     let status: Value = serde_json::from_str(&isle.call(&["status", "--json"]).ok()).unwrap();
     assert_eq!(status["jobs"].as_array().unwrap().len(), 2, "{status}");
@@ -135,4 +133,13 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
         assert!(rounds >= 5, "{rounds}");
     }
     federation.node("isle").settled_budget("toy");
+}
+
+/// Does what the guide says, and waits until the catalogue has the new card.
+fn add_data(federation: &mut Federation) {
+    follow_guide(federation);
+    eventually("the card is in the catalogue", SOON, || {
+        let found = federation.aggregator.call(&["catalogue", "search", "visits"]).ok();
+        if found.contains("Visits of the new year") { Ok(()) } else { Err(found) }
+    });
 }

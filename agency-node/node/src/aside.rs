@@ -70,7 +70,7 @@ pub async fn take(dir: &Path, command: &str) -> Result<DirLock, LockError> {
 /// As [`take`].
 pub async fn take_book(dir: &Path, command: &str) -> Result<DirLock, LockError> {
     let has_daemon = crate::lock::held_by(dir)?.is_some_and(|holder| is_daemon(&holder));
-    if !has_daemon || !is_book_held(dir)? {
+    if !has_daemon || !can_lend(dir).await? {
         return take(dir, command).await;
     }
     let (note, begun, mut is_said) = (dir.join(NOTE), Instant::now(), false);
@@ -93,6 +93,19 @@ pub async fn take_book(dir: &Path, command: &str) -> Result<DirLock, LockError> 
     };
     forget_pause(dir);
     had
+}
+
+/// Whether the daemon is one that lends the book. Right after another command nobody has it, until the daemon looks again;
+/// beside a daemon of an earlier version nobody ever does.
+async fn can_lend(dir: &Path) -> Result<bool, LockError> {
+    let begun = Instant::now();
+    while !is_book_held(dir)? {
+        if begun.elapsed() > LEFT_BEHIND {
+            return Ok(false);
+        }
+        tokio::time::sleep(GLANCE).await;
+    }
+    Ok(true)
 }
 
 /// Whether a command waits for which a pause is enough.
@@ -246,6 +259,24 @@ mod tests {
         assert!(DirLock::take(dir, "serve").is_err());
         drop(book);
         DirLock::take(dir, "serve").unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_command_right_after_another_one_asks_for_a_pause_and_no_more() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let mut daemon = DirLock::take(dir, "serve").unwrap();
+        daemon.lend_book();
+        let lending = async {
+            // The command has looked by then.
+            tokio::task::yield_now().await;
+            assert!(daemon.take_book_back(dir).unwrap());
+            wanted(dir).await;
+            assert!(is_pause_wanted(dir));
+            daemon.lend_book();
+        };
+        let (book, ()) = tokio::join!(take_book(dir, "dataset add"), lending);
+        book.unwrap();
     }
 
     #[tokio::test]
