@@ -85,7 +85,7 @@ pub struct Config {
     pub microbatch: Option<NonZeroUsize>,
     /// Program, by its full path, and arguments that are started when a job or a study waits for a data steward: to send
     /// a mail or open a ticket. No shell reads them. `TRIBUTARY_JOB` (the hash), `TRIBUTARY_JOB_NAME`,
-    /// `TRIBUTARY_DATASET`, `TRIBUTARY_KIND` (`job` or `study`) and `TRIBUTARY_TITLE` are in its environment. Once for
+    /// `TRIBUTARY_DATASET`, `TRIBUTARY_KIND` (`job`, `study` or `project`) and `TRIBUTARY_TITLE` are in its environment. Once for
     /// each job and study, again when an approval has ended, and again if it failed (up to five times, with growing
     /// pauses) or the node stopped meanwhile.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -138,10 +138,11 @@ impl Calls {
             Some(PendingJob { job, name: spec.name, dataset: spec.dataset, kind, title })
         };
         let study = |(job, text): (String, String)| {
-            let Study { dataset, title, .. } = Study::from_canonical(&text).ok()?;
+            let study = Study::from_canonical(&text).ok()?;
+            let (kind, Study { dataset, title, .. }) = (study.word(), study);
             // Of the same letters as the name of a job: scripts from before there were studies may count on them.
             let name = format!("study-{}", job.get(..12).unwrap_or(&job));
-            Some(PendingJob { job, name, dataset, kind: "study", title })
+            Some(PendingJob { job, name, dataset, kind, title })
         };
         let jobs = self.storage.not_notified().await?.into_iter().filter_map(job);
         let studies = self.storage.studies_not_notified().await?.into_iter().filter_map(study);

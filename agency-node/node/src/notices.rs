@@ -90,7 +90,7 @@ async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
 }
 
 /// When the certificate ends, if that is near. Whoever connects says what is wrong with one that cannot be read.
-fn end_if_near(dir: &DataDir, config: &Config, now: SystemTime) -> Option<String> {
+pub(crate) fn end_if_near(dir: &DataDir, config: &Config, now: SystemTime) -> Option<String> {
     let chain = config.tls.as_ref().map_or(Path::new(CHAIN), |own| own.certificate.as_path());
     let leaf = leaf_from_pem(&std::fs::read_to_string(dir.path().join(chain)).ok()?).ok()?;
     let valid = validity(&leaf).ok()?;

@@ -14,7 +14,7 @@ pub(super) struct PendingJob {
     pub(super) name: String,
     /// The dataset that it asks for.
     pub(super) dataset: String,
-    /// `job` or `study`.
+    /// `job`, `study` or `project`.
     pub(super) kind: &'static str,
     /// A study's title, of any letters; a job's name once more.
     pub(super) title: String,

@@ -87,10 +87,8 @@ pub(super) async fn map(dir: &DataDir, name: &str, file: Option<&Path>) -> anyho
         let content = duplicates::content_hash(Path::new(&row.path));
         let content = content.with_context(|| row.path.clone()).with_context(stays)?;
         let _book = crate::aside::take_book(dir.path(), "dataset map").await?;
-        if find(&storage.datasets().await?, name)?.source != before.source {
-            anyhow::bail!(
-                "somebody else has just changed the mapping of {name}; nothing was changed"
-            );
+        if *find(&storage.datasets().await?, name)? != before {
+            anyhow::bail!("somebody else has just changed {name}; nothing was changed");
         }
         let (salt, at) = (storage.salt().await?, context::now(&storage).await?.0);
         let read_by = |source| version::of_content(&content, &version::salted(source, &salt));

@@ -31,6 +31,7 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     }
     let book = crate::aside::take_book(dir.path(), "dataset declare").await?;
     let mut row = find(&storage.datasets().await?, name)?.clone();
+    ensure!(row == known, "somebody else has just changed {name}; nothing was changed");
     if let Some(withdrawn) = storage.withdrawn().await?.get(name) {
         bail!("{name} is withdrawn since {}: no job uses it again", withdrawn.since());
     }

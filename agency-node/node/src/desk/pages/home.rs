@@ -109,7 +109,12 @@ fn used_up(dataset: &DatasetState) -> Option<String> {
 /// That the node's certificate should have been renewed by now.
 fn overdue(dir: &DataDir, config: &Config) -> Option<String> {
     let credentials = dir.credentials(config).ok()?;
-    let late = SystemTime::now().duration_since(credentials.renewal_due().ok()?).ok()?;
+    let now = SystemTime::now();
+    // Another authority renews when it sees fit.
+    if config.tls.is_some() && now < credentials.not_after().ok()? {
+        crate::notices::end_if_near(dir, config, now)?;
+    }
+    let late = now.duration_since(credentials.renewal_due().ok()?).ok()?;
     let end = certificate::utc(credentials.not_after().ok()?);
     let cure = match config.tls {
         Some(_) => "the agency's own authority has to renew it",
