@@ -2,6 +2,8 @@
 //!
 //! The same for the command line and for web pages.
 
+use std::cell::LazyCell;
+
 use tributary_job::JobSpec;
 use tributary_store::former::member_of;
 use tributary_store::{JobState, ListedJob, StoreError, Topic};
@@ -87,7 +89,7 @@ impl JobFilter {
         let same = |wanted: &str, text: &str| wanted.trim().eq_ignore_ascii_case(text);
         let member = member_of(job.submitter);
         let name = member.split_once('/').map_or(member, |(_, name)| name);
-        let text = job.texts.join("\n").to_lowercase();
+        let text = LazyCell::new(|| job.texts.join("\n").to_lowercase());
         let states = STATES.iter().find(|(word, _)| same(&self.state, word));
         (self.retired || !job.retired)
             && (self.dataset.trim().is_empty() || same(&self.dataset, job.dataset))

@@ -56,7 +56,7 @@ pub enum ProjectCommand {
     },
     /// Add members, who see all that the project has done so far. For operators.
     Add(Members),
-    /// Remove members, who see nothing of the project from then on. Their jobs go on. For operators.
+    /// Remove members, who see nothing of the project from then on. Their open jobs and studies in it end. For operators.
     Remove(Members),
     /// Close a project for good: its jobs and studies end. Members still see what it has found. For operators.
     Close {

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use tributary_job::JobSpec;
 use tributary_job::catalogue::Study;
-use tributary_store::StoreError;
+use tributary_store::{StoreError, StoredProject};
 use tributary_value::calendar::utc_day;
 use tributary_wire::session::{StudyAnswer, StudyReply};
 
@@ -44,7 +44,11 @@ impl Joined {
 
 impl Hub {
     /// What keeps a job from its agencies, if it has a project that not all of them are in.
-    pub(super) async fn unjoined(&self, spec: &JobSpec) -> Result<Option<Unjoined>, StoreError> {
+    pub(super) fn unjoined(
+        &self,
+        spec: &JobSpec,
+        projects: &[StoredProject],
+    ) -> Result<Option<Unjoined>, StoreError> {
         let Some(name) = spec.project.as_deref() else { return Ok(None) };
         let is_out = |agency: &&str| {
             let (session, with) = (self.sessions.get(*agency), (name, spec.dataset.as_str()));
@@ -54,9 +58,9 @@ impl Hub {
         if out.is_empty() {
             return Ok(None);
         }
-        let stored = self.store.projects().await?.into_iter().find(|stored| stored.name == name);
+        let stored = projects.iter().find(|stored| stored.name == name);
         let open = stored.filter(|stored| stored.closed_at.is_none());
-        let project = open.as_ref().map(Project::of).transpose()?;
+        let project = open.map(Project::of).transpose()?;
         Ok(Some(match project.is_some_and(|project| project.until >= utc_day(unix_now())) {
             true => Unjoined::Waits(format!(
                 "waiting for {} to join project {name}; `aggregator project show {name}` has what they say",

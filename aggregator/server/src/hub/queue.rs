@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 
 use tributary_job::{JobSpec, Manifest};
-use tributary_store::{Commit, FailureCause, JobState, Queued, StoreError};
+use tributary_store::{Commit, FailureCause, JobState, Queued, StoreError, StoredProject};
 
 use super::Hub;
 use super::joined::Unjoined;
@@ -32,11 +32,15 @@ impl Hub {
             self.take_up(&job.id).await?;
         }
         queue.retain(|job| job.state == JobState::Waiting);
-        let agencies = if queue.is_empty() { Vec::new() } else { self.store.agencies().await? };
+        // After the queue: a job's project was there before it.
+        let (agencies, projects) = match queue.is_empty() {
+            true => Default::default(),
+            false => (self.store.agencies().await?, self.store.projects().await?),
+        };
         let enrolled = agencies.iter().filter(|agency| agency.revoked_at.is_none());
         let keys = enrolled.map(|agency| (agency.name.as_str(), agency.signing_key)).collect();
         for job in &queue {
-            self.gather(job, &keys).await?;
+            self.gather(job, &keys, &projects).await?;
         }
         self.queue = queue;
         self.schedule();
@@ -60,7 +64,12 @@ impl Hub {
     }
 
     /// Looks whether everybody of a waiting job is there. `keys` are those of the enrolled agencies.
-    async fn gather(&mut self, job: &Queued, keys: &HashMap<&str, [u8; 32]>) -> anyhow::Result<()> {
+    async fn gather(
+        &mut self,
+        job: &Queued,
+        keys: &HashMap<&str, [u8; 32]>,
+        projects: &[StoredProject],
+    ) -> anyhow::Result<()> {
         let id = &job.id;
         if !self.waiting.contains_key(id) {
             let Some(job) = self.store.job(id).await? else { return Ok(()) };
@@ -73,7 +82,7 @@ impl Hub {
             }
         }
         let Some(waiting) = self.waiting.get(id) else { return Ok(()) };
-        let unjoined = match self.unjoined(waiting.gathering.spec()).await? {
+        let unjoined = match self.unjoined(waiting.gathering.spec(), projects)? {
             Some(Unjoined::Over(reason)) => return self.fail(id, reason).await,
             Some(Unjoined::Waits(reason)) => Some(reason),
             None => None,

@@ -568,3 +568,19 @@ async fn a_job_waits_for_agencies_that_are_busy_with_an_older_one_however_long_t
     }
     assert_eq!(scene.state("second").await.0, JobState::Training);
 }
+
+#[tokio::test]
+async fn a_job_waits_until_its_estimated_memory_is_free() {
+    let (mut scene, long, _) = Scene::begun().await;
+    scene.hub.limits = Limits::of(None, std::num::NonZeroU64::new(1));
+    scene.cancel("short").await;
+    scene.refuse(0, long, RefusalCode::NotApproved).await;
+    scene.told();
+    let large = JOB.replace("hidden = []", "hidden = [512, 512]");
+    scene.hub.store.submit("large", "toy", &large, "local", 3, None).await.unwrap();
+    scene.tick().await;
+    let (state, reason) = scene.state("large").await;
+    assert!(state == JobState::Waiting && reason.contains("capacity.memory_mib"), "{reason}");
+    scene.cancel("long").await;
+    assert!(matches!(scene.told()[..], [Told::End(_), Told::Offer(_)]));
+}

@@ -60,9 +60,13 @@ pub(crate) async fn run(
     mut commands: mpsc::UnboundedReceiver<Command>,
     view: watch::Sender<View>,
 ) -> anyhow::Result<Exit> {
-    let Some(mut job) = opening::open(id, opening, context, &view).await? else {
-        return Ok(Exit::Over(HashSet::new()));
-    };
+    let stop = storing::asked(context.writer.stop.clone());
+    let opened = opening::open(id, opening, context, &view).await;
+    if opened.is_err() {
+        // The hub would have the model read again with every tick.
+        let _ = tokio::time::timeout(storing::AGAIN, stop).await;
+    }
+    let Some(mut job) = opened? else { return Ok(Exit::Over(HashSet::new())) };
     // The opening counts as one.
     let (mut handled, mut is_about_turn) = (1, true);
     while !job.is_over {

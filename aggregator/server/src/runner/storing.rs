@@ -16,7 +16,7 @@ use crate::blocking;
 use crate::metrics::Metrics;
 
 /// Until a store is tried again.
-const AGAIN: Duration = Duration::from_secs(2);
+pub(super) const AGAIN: Duration = Duration::from_secs(2);
 
 /// Until it is said again what is wrong with it.
 const SAY_AGAIN: Duration = Duration::from_secs(60);

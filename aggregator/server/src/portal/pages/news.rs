@@ -21,7 +21,7 @@ pub const DAYS: i64 = 14;
 const NAMED: usize = 8;
 
 /// How something stands at an agency that is waited for.
-const UNDECIDED: [Standing; 4] =
+pub(super) const UNDECIDED: [Standing; 4] =
     [Standing::Waits, Standing::Unanswered, Standing::Away, Standing::NotJoined];
 
 /// One entry.

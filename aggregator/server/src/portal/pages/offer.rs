@@ -100,8 +100,7 @@ async fn own(
     let mut own = studies::all(&portal.view(visitor)).await?;
     own.retain(|status| {
         let is_open = status.agencies.iter().any(|one| {
-            use Standing::{Approved, Away, Unanswered, Waits};
-            matches!(one.standing, Approved | Away | Unanswered | Waits)
+            one.standing == Standing::Approved || super::news::UNDECIDED.contains(&one.standing)
         });
         let is_meant = status.study.dataset == spec.dataset && visitor.owns(&status.submitter);
         is_meant && is_open && !status.is_over
