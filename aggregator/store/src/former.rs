@@ -71,7 +71,8 @@ mod tests {
     use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
 
     use super::*;
-    use crate::{Store, schema};
+    use crate::testing::{KEY, database};
+    use crate::{Destination, Store, schema};
 
     #[tokio::test]
     async fn an_upgrade_changes_nothing_for_those_who_have_access() {
@@ -104,5 +105,16 @@ mod tests {
         let studies = studies.iter().map(|study| (study.submitter.as_str(), study.ended_at));
         let expected = [("researcher/ada", None), (former, Some(90_000))];
         assert_eq!(studies.collect::<Vec<_>>(), expected);
+
+        // Nor does a move of that state to a server and back.
+        let Some(postgres) = tributary_harness::Postgres::shared().unwrap() else { return };
+        let (server, back) = (database(&postgres), dir.path().join("back.db"));
+        store.copy_to(&Destination::Server(server.clone()), None, &KEY).await.unwrap();
+        let there = Store::connect(&server, dir.path(), &KEY).await.unwrap();
+        there.copy_to(&Destination::File(back.clone()), None, &KEY).await.unwrap();
+        let back = Store::open(&back).await.unwrap();
+        assert_eq!(back.jobs().await.unwrap(), store.jobs().await.unwrap());
+        assert_eq!(back.studies().await.unwrap(), store.studies().await.unwrap());
+        assert_eq!(back.persons().await.unwrap(), store.persons().await.unwrap());
     }
 }
