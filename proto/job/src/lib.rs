@@ -43,7 +43,7 @@ pub use personal::Personal;
 pub use plan::{Operation, OperationPlan, Plan, PlanError};
 pub use release::schedule::Schedule;
 pub use release::{Choice, EvaluationPoint};
-pub use slot::{MAX_WAITING_QUESTIONS, Slot, Slots};
+pub use slot::{MAX_WAITING_QUESTIONS, Slot};
 pub use spec::JobSpec;
 pub use start::{Origin, StartError, StartModel};
 pub use state::{ModelState, Normalisation};
