@@ -28,7 +28,7 @@ pub use call::Outcome;
 pub use evidence::Evidence;
 pub use federation::Federation;
 pub use node::Node;
-pub use process::{Process, memory};
+pub use process::{Process, memory, processor_time};
 pub use tributary_harness::{Job, table};
 
 /// How long anything may take that should happen at once, on a machine that is busy with others.

@@ -77,3 +77,11 @@ pub fn memory(process: &str, what: &str) -> Option<u64> {
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kib * 1024)
 }
+
+/// Processor time that a process has taken so far, seconds: fields 14 and 15 of proc_pid_stat(5), in ticks of 10 ms.
+pub fn processor_time(process: &str) -> Option<f64> {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    // The name may hold spaces; what follows does not.
+    let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(2);
+    fields.map(|ticks| Some(ticks.parse::<f64>().ok()? / 100.0)).sum()
+}

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tributary_harness::{Federation, Job, Node, Who, edit, table};
 use tributary_tests::lossy::LossyLine;
-use tributary_tests::{binaries, eventually, memory};
+use tributary_tests::{binaries, eventually, memory, processor_time};
 
 const JOBS: usize = 10;
 const AGENCIES: usize = 10;
@@ -20,7 +20,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(200);
 const WATCHED: Duration = Duration::from_secs(15);
 
 #[test]
-#[ignore = "a measurement, for optimised programs on an idle machine"]
+#[ignore = "a measurement, for an idle machine"]
 fn many_jobs() {
     let folder = tempfile::tempdir().unwrap();
     let (root, programs) = (folder.path(), binaries::folder());
@@ -46,7 +46,8 @@ fn many_jobs() {
             status["jobs"].as_array().unwrap().iter().map(|job| job["round"].as_u64().unwrap());
         let rounds: Vec<u64> = rounds.collect();
         let has_begun = running || rounds.iter().all(|round| *round > 1);
-        let seen = (rounds.iter().sum::<u64>() as f64, Instant::now(), ticks(&process));
+        let seen =
+            (rounds.iter().sum::<u64>() as f64, Instant::now(), processor_time(&process).unwrap());
         has_begun.then_some(seen).ok_or(status["jobs"].to_string())
     };
     let mut rosters = names.chunks(AGENCIES);
@@ -66,14 +67,7 @@ fn many_jobs() {
         let (rounds, megabytes) =
             (last.0 - first.0, memory(&process, "VmRSS:").unwrap() / 1_000_000);
         let (rate, millis) =
-            (rounds / (last.1 - first.1).as_secs_f64(), 10.0 * (last.2 - first.2) / rounds);
+            (rounds / (last.1 - first.1).as_secs_f64(), 1000.0 * (last.2 - first.2) / rounds);
         println!("{jobs:4}  {rate:15.2}  {megabytes} MB, {millis:.0} ms");
     }
-}
-
-/// Processor time of a process, in ticks of 10 ms: fields 14 and 15 of proc_pid_stat(5).
-fn ticks(process: &str) -> f64 {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
-    let fields = stat.rsplit_once(") ").unwrap().1.split(' ').skip(11).take(2);
-    fields.map(|ticks| ticks.parse::<f64>().unwrap()).sum()
 }

@@ -16,8 +16,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tributary_harness::{Federation, Postgres, Who};
 use tributary_secagg::Identity;
 use tributary_tests::binaries::{self, Program};
-use tributary_tests::memory;
 use tributary_tests::session::hello;
+use tributary_tests::{memory, processor_time};
 use tributary_transport::{
     ClientOptions, EnrolmentToken, NodeCredentials, connect, enrol, federation_client,
 };
@@ -166,11 +166,7 @@ impl Usage {
         let size = |what: &str| {
             memory(&pid.to_string(), what).with_context(|| format!("no {what} in /proc"))
         };
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        // The name may hold spaces; what follows does not. Fields 14 and 15, in ticks of 10 ms.
-        let rest = stat.rsplit_once(") ").context("no name in /proc")?.1;
-        let ticks: u64 =
-            rest.split(' ').skip(11).take(2).filter_map(|t| t.parse::<u64>().ok()).sum();
-        Ok(Self { resident: size("VmRSS:")?, peak: size("VmHWM:")?, cpu: ticks as f64 / 100.0 })
+        let cpu = processor_time(&pid.to_string()).context("no processor time in /proc")?;
+        Ok(Self { resident: size("VmRSS:")?, peak: size("VmHWM:")?, cpu })
     }
 }
