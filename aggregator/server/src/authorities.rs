@@ -151,12 +151,8 @@ impl Files {
     fn remove(&self, dir: &DataDir) -> anyhow::Result<()> {
         for name in [self.key, self.certificate] {
             let path = dir.path().join(name);
-            match std::fs::remove_file(&path) {
-                Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-                    return Err(e).with_context(|| format!("removing {}", path.display()));
-                }
-                _ => {}
-            }
+            let removed = tributary_files::if_there(std::fs::remove_file(&path));
+            removed.with_context(|| format!("removing {}", path.display()))?;
         }
         Ok(())
     }

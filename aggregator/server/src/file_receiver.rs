@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use tokio_stream::{Stream, StreamExt as _};
 use tributary_evidence::{RECORD, SOURCES, START, SUMS, WITHDRAWALS};
-use tributary_files::{PartialFile, save};
+use tributary_files::{PartialFile, if_there, save};
 use tributary_model::provenance::SIGNATURE;
 use tributary_model::{card, hugging_face};
 use tributary_wire::control::FileChunk;
@@ -73,7 +73,7 @@ impl FileReceiver {
         for name in [SOURCES, WITHDRAWALS] {
             if !paths.iter().any(|path| path == name) {
                 // Not every job has them: those of another one would be taken for this one's.
-                absent(fs::remove_file(out.join(name)))
+                if_there(fs::remove_file(out.join(name)))
                     .with_context(|| format!("replacing what is in {}", out.display()))?;
             }
         }
@@ -156,11 +156,8 @@ impl FileReceiver {
 /// If it has files, or cannot be read.
 pub fn check_free(folder: &Path) -> anyhow::Result<()> {
     let shown = folder.display();
-    let entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        entries => entries.with_context(|| shown.to_string())?,
-    };
-    for entry in entries {
+    let entries = if_there(fs::read_dir(folder)).with_context(|| shown.to_string())?;
+    for entry in entries.into_iter().flatten() {
         ensure!(
             entry?.file_name() == INCOMPLETE,
             "{shown} has files in it, which the signature would not be about: name a new folder"
@@ -191,7 +188,7 @@ impl Staged {
     fn within(out: &Path) -> anyhow::Result<Self> {
         let folder = out.join(INCOMPLETE);
         // What an export has left that was killed.
-        absent(fs::remove_dir_all(&folder)).with_context(|| folder.display().to_string())?;
+        if_there(fs::remove_dir_all(&folder)).with_context(|| folder.display().to_string())?;
         make(&folder)?;
         Ok(Self(folder))
     }
@@ -208,7 +205,7 @@ impl Staged {
     fn put_in_place(self, mut paths: Vec<String>, out: &Path, last: &str) -> anyhow::Result<()> {
         ensure!(paths.iter().any(|path| path == last), "files without {last} came");
         paths.sort_by_key(|path| path == last);
-        absent(fs::remove_file(out.join(last)))
+        if_there(fs::remove_file(out.join(last)))
             .with_context(|| format!("replacing what is in {}", out.display()))?;
         for path in paths {
             let to = out.join(&path);
@@ -229,14 +226,6 @@ impl Drop for Staged {
 
 fn make(folder: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))
-}
-
-/// What is not there need not be removed.
-fn absent(removed: std::io::Result<()>) -> std::io::Result<()> {
-    match removed {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
 
 /// How much is there, in words.

@@ -79,10 +79,7 @@ mod socket {
         /// If the system has no place for it, as where the directory's path is very long.
         pub fn begin(dir: &DataDir) -> std::io::Result<Self> {
             let path = path(dir);
-            match std::fs::remove_file(&path) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+            tributary_files::if_there(std::fs::remove_file(&path))?;
             let listener = UnixListener::bind(&path)?;
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
             Ok(Self(listener))

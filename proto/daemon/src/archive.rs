@@ -4,7 +4,7 @@
 //! what they mean, nor how a database is copied while it is in use: whoever backs up brings the copy.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use tributary_files::FileError;
+use tributary_files::{FileError, create_new, sync_folder, with_suffix};
 use tributary_value::calendar::utc;
 
 /// Version of the layout.
@@ -116,15 +116,11 @@ impl StagingFolder {
         let Some(name) = out.file_name() else {
             return refuse("--out must name a file".to_owned());
         };
-        let mut name = name.to_owned();
-        name.push(format!(".partial-{}", std::process::id()));
-        let path = out.with_file_name(name);
+        let path =
+            with_suffix(&out.with_file_name(name), &format!(".partial-{}", std::process::id()));
         let mut builder = fs::DirBuilder::new();
         #[cfg(unix)]
-        {
-            use std::os::unix::fs::DirBuilderExt;
-            builder.mode(0o700);
-        }
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         builder.create(&path).map_err(doing(|| format!("making {}", path.display())))?;
         Ok(Self(path))
     }
@@ -196,11 +192,7 @@ pub fn restore(
     let (mut from_keys, mut missing) = (Vec::new(), Vec::new());
     for part in parts {
         // What a killed program left beside a database would be taken for a part of the one that is restored.
-        let beside = |end: &str| {
-            let mut path = part.path.clone().into_os_string();
-            path.push(end);
-            part.rule == Rule::Absent && Path::new(&path).exists()
-        };
+        let beside = |end| part.rule == Rule::Absent && with_suffix(&part.path, end).exists();
         let stored = contents.files.get(part.name);
         let there = part.path.exists() || beside("-wal") || beside("-journal");
         let path = part.path.display();
@@ -262,20 +254,17 @@ fn extract(file: &Path, dir: &Path, parts: &[Part]) -> Result<(), ArchiveError> 
         let Some(part) = parts.iter().find(|part| part.name == name && !part.path.exists()) else {
             continue;
         };
-        let mut pending = part.path.clone().into_os_string();
-        pending.push(".restored");
-        let pending = PathBuf::from(pending);
+        let pending = with_suffix(&part.path, ".restored");
         // Left over from a restore that was cut off.
         let _ = fs::remove_file(&pending);
         let writing = || format!("writing {}; is the disk full?", pending.display());
         put(&mut entry, &pending, &part.path).map_err(doing(writing))?;
     }
-    let sync = File::open(dir).and_then(|dir| dir.sync_all());
-    sync.map_err(doing(|| format!("writing {}", dir.display())))
+    sync_folder(dir).map_err(doing(|| format!("writing {}", dir.display())))
 }
 
 fn put(from: &mut impl Read, pending: &Path, path: &Path) -> io::Result<()> {
-    let mut out = own_file(pending)?;
+    let mut out = create_new(pending, 0o600)?;
     io::copy(from, &mut out)?;
     out.sync_all()?;
     fs::rename(pending, path)
@@ -319,7 +308,7 @@ fn read(path: &Path) -> Result<Contents, ArchiveError> {
 }
 
 fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Result<()> {
-    let mut tar = tar::Builder::new(own_file(path)?);
+    let mut tar = tar::Builder::new(create_new(path, 0o600)?);
     let list = serde_json::to_vec_pretty(contents)?;
     let mut append = |name: &str, bytes: u64, from: &mut dyn Read| {
         let mut header = tar::Header::new_gnu();
@@ -355,18 +344,6 @@ fn hashed(mut from: impl Read) -> io::Result<Item> {
         bytes += length as u64;
         context.update(piece.get(..length).unwrap_or_default());
     }
-}
-
-/// A new file that its owner alone may read.
-fn own_file(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::OpenOptionsExt;
-        options.mode(0o600);
-    }
-    options.open(path)
 }
 
 fn refuse<T>(why: String) -> Result<T, ArchiveError> {

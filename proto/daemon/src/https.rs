@@ -7,9 +7,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::crypto::CryptoProvider;
+use rustls_pki_types::CertificateDer;
 use tributary_transport::{certificate, tls};
+use ureq::config::ConfigBuilder;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
-use url::{Host, Url};
+use ureq::typestate::AgentScope;
+use url::Url;
+
+use crate::machine::is_this_machine;
 
 /// Longest answer, bytes.
 const ANSWER_BYTES: u64 = 1 << 20;
@@ -38,7 +44,7 @@ pub fn safe_address(text: &str) -> Result<Url, String> {
     }
     match url.scheme() {
         "https" => Ok(url),
-        "http" if is_this_machine(&url) => Ok(url),
+        "http" if url.host_str().is_some_and(is_this_machine) => Ok(url),
         _ => Err("https, since whoever listens in on anything else could sign in, too".to_owned()),
     }
 }
@@ -49,26 +55,31 @@ pub fn safe_address(text: &str) -> Result<Url, String> {
 /// If that file cannot be used.
 pub fn tls_settings(authorities: Option<&Path>) -> Result<TlsConfig, String> {
     let mut trusted = rustls_native_certs::load_native_certs().certs;
-    if let Some(path) = authorities {
-        let pem = tributary_files::read_text(path).map_err(|error| error.to_string())?;
-        let own = certificate::from_pem(&pem);
-        trusted.extend(own.map_err(|fault| format!("{}: {fault}", path.display()))?);
-    }
-    let trusted: Vec<_> = trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
-    let settings = TlsConfig::builder()
-        .root_certs(RootCerts::Specific(Arc::new(trusted)))
-        .unversioned_rustls_crypto_provider(tls::provider())
-        .build();
-    Ok(settings)
+    trusted.extend(authorities.map(certificates).transpose()?.unwrap_or_default());
+    Ok(trusting(&trusted, tls::provider()))
 }
 
-fn is_this_machine(url: &Url) -> bool {
-    match url.host() {
-        Some(Host::Domain(name)) => name == "localhost",
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        None => false,
-    }
+/// What every HTTP client of a daemon begins with: any status is an answer, and no redirection is followed. `patience` is
+/// for a whole call.
+pub fn settings(patience: Duration) -> ConfigBuilder<AgentScope> {
+    ureq::Agent::config_builder()
+        .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .timeout_global(Some(patience))
+}
+
+/// Trusts these authorities alone.
+pub(crate) fn trusting(trusted: &[CertificateDer<'_>], provider: Arc<CryptoProvider>) -> TlsConfig {
+    let trusted: Vec<_> = trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
+    let builder = TlsConfig::builder().root_certs(RootCerts::Specific(Arc::new(trusted)));
+    builder.unversioned_rustls_crypto_provider(provider).build()
+}
+
+/// The certificates in a PEM file.
+pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let pem = tributary_files::read_text(file).map_err(|error| error.to_string())?;
+    certificate::from_pem(&pem).map_err(|fault| format!("{}: {fault}", file.display()))
 }
 
 impl Client {
@@ -77,15 +88,11 @@ impl Client {
     /// # Errors
     /// If that file cannot be used.
     pub fn new(authorities: Option<&Path>, patience: Duration) -> Result<Self, String> {
-        let agent = ureq::Agent::config_builder()
+        let agent = settings(patience)
             .tls_config(tls_settings(authorities)?)
-            .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
             .accept("application/json")
-            .http_status_as_error(false)
-            .max_redirects(0)
             // Calls are rare, and one on a connection that the other side has dropped would fail.
             .max_idle_connections(0)
-            .timeout_global(Some(patience))
             .build();
         Ok(Self(agent.into()))
     }
@@ -118,7 +125,11 @@ impl Client {
 
 /// What is for this machine goes through no proxy: it may be plain text.
 fn direct<B>(request: ureq::RequestBuilder<B>, url: &Url) -> ureq::RequestBuilder<B> {
-    if is_this_machine(url) { request.config().proxy(None).build() } else { request }
+    if url.host_str().is_some_and(is_this_machine) {
+        request.config().proxy(None).build()
+    } else {
+        request
+    }
 }
 
 fn read(response: Result<http::Response<ureq::Body>, ureq::Error>) -> Result<Answer, String> {

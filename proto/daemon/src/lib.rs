@@ -14,6 +14,7 @@ pub mod follow;
 pub mod https;
 pub mod lock;
 pub mod logs;
+pub mod machine;
 pub mod metrics;
 pub mod observe;
 pub mod own_record;

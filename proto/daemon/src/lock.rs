@@ -1,7 +1,7 @@
 //! A file that one process holds as long as it lives, and in which it says who it is. Knows nobody who holds one.
 
 use std::fs::{File, TryLockError};
-use std::io::{self, ErrorKind, Read as _, Seek as _, Write as _};
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -45,11 +45,7 @@ impl Lock {
 /// # Errors
 /// From the file system.
 pub fn holder(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let file = match File::open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
+    let Some(file) = tributary_files::if_there(File::open(path))? else { return Ok(None) };
     // Shared, so that two who look do not take each other for the holder.
     match file.try_lock_shared() {
         Ok(()) => Ok(None),

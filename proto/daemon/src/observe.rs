@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::response::{IntoResponse as _, Response};
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE};
-use http::{Method, Request, Response, StatusCode};
+use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -89,35 +90,23 @@ pub async fn serve(listener: TcpListener, observed: Arc<dyn Observed>) -> Infall
     }
 }
 
-fn page(observed: &dyn Observed, request: &Request<Incoming>) -> Response<String> {
-    if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut refused = text(StatusCode::METHOD_NOT_ALLOWED, "GET only\n".into());
-        refused.headers_mut().insert(ALLOW, http::HeaderValue::from_static("GET, HEAD"));
-        return refused;
-    }
-    match request.uri().path() {
-        "/metrics" => with_type(StatusCode::OK, OPENMETRICS, observed.metrics()),
+fn page(observed: &dyn Observed, request: &Request<Incoming>) -> Response {
+    let page = match request.uri().path() {
+        _ if !matches!(*request.method(), Method::GET | Method::HEAD) => {
+            (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET, HEAD")], "GET only\n").into_response()
+        }
+        "/metrics" => ([(CONTENT_TYPE, OPENMETRICS)], observed.metrics()).into_response(),
         // It answers, so it lives.
-        "/healthz" => text(StatusCode::OK, "ok\n".into()),
+        "/healthz" => "ok\n".into_response(),
         "/readyz" => match observed.ready() {
-            Ok(()) => text(StatusCode::OK, "ready\n".into()),
-            Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
+            Ok(()) => "ready\n".into_response(),
+            Err(why) => {
+                (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")).into_response()
+            }
         },
-        _ => text(StatusCode::NOT_FOUND, "there are /metrics, /healthz and /readyz\n".into()),
-    }
-}
-
-fn text(status: StatusCode, body: String) -> Response<String> {
-    with_type(status, "text/plain; charset=utf-8", body)
-}
-
-fn with_type(status: StatusCode, kind: &'static str, body: String) -> Response<String> {
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, http::HeaderValue::from_static(kind));
-    headers.insert(CACHE_CONTROL, http::HeaderValue::from_static("no-store"));
-    response
+        _ => (StatusCode::NOT_FOUND, "there are /metrics, /healthz and /readyz\n").into_response(),
+    };
+    ([(CACHE_CONTROL, "no-store")], page).into_response()
 }
 
 #[cfg(test)]

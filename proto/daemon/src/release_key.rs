@@ -107,9 +107,7 @@ fn create(path: &Path) -> Result<(), String> {
     let document = drawn.and_then(|key| key.to_pkcs8v1());
     let document = document.map_err(|_| "the cryptographic library draws no key")?;
     let pem = pem_of("PRIVATE KEY", document.as_ref());
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(format!(".{}", std::process::id()));
-    let beside = PathBuf::from(beside);
+    let beside = tributary_files::with_suffix(path, &format!(".{}", std::process::id()));
     tributary_files::save(&beside, pem.as_bytes(), true).map_err(|error| error.to_string())?;
     let linked = std::fs::hard_link(&beside, path);
     let removed = std::fs::remove_file(&beside);

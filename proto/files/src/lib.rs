@@ -75,7 +75,7 @@ pub fn save(path: &Path, content: &[u8], secret: bool) -> Result<(), FileError> 
     let pending = with_suffix(path, PENDING);
     write_synced(&pending, content, secret)?;
     rename(&pending, path)?;
-    sync_folder(path.parent().unwrap_or(Path::new(".")))
+    sync(path.parent().unwrap_or(Path::new(".")))
 }
 
 /// Replaces a file in one step where others may read or replace it at the same time: they see one whole or the other. On Unix
@@ -89,17 +89,7 @@ pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()>
     let name = path.file_name().ok_or_else(|| io::Error::other("not a file name"))?;
     let number = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
     let pending = path.with_file_name(format!(".{}.{}-{}.tmp", name.display(), number.0, number.1));
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    if let Some(mode) = mode {
-        use std::os::unix::fs::OpenOptionsExt;
-        options.mode(mode);
-    }
-    #[cfg(not(unix))]
-    let _ = mode;
-    let written = options
-        .open(&pending)
+    let written = create_new(&pending, mode.unwrap_or(0o666))
         .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
         .and_then(|()| fs::rename(&pending, path));
     if written.is_err() {
@@ -126,9 +116,9 @@ pub fn save_group(folder: &Path, group: &str, entries: &[Entry<'_>]) -> Result<(
         let pending = with_suffix(&folder.join(entry.name), PENDING);
         write_synced(&pending, entry.content, entry.secret)?;
     }
-    sync_folder(folder)?;
+    sync(folder)?;
     write_synced(&marker(folder, group), b"", false)?;
-    sync_folder(folder)?;
+    sync(folder)?;
     recover(folder, group, &names)
 }
 
@@ -145,17 +135,11 @@ pub fn recover(folder: &Path, group: &str, names: &[&str]) -> Result<(), FileErr
         let path = folder.join(name);
         let pending = with_suffix(&path, PENDING);
         // Another process that reads this folder may be finishing the same change beside us.
-        match fs::rename(&pending, &path) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(io_error(&path, &e)),
-            _ => {}
-        }
+        if_there(fs::rename(&pending, &path)).map_err(|e| io_error(&path, &e))?;
     }
-    sync_folder(folder)?;
-    match fs::remove_file(&marker) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(io_error(&marker, &e)),
-        _ => {}
-    }
-    sync_folder(folder)
+    sync(folder)?;
+    if_there(fs::remove_file(&marker)).map_err(|e| io_error(&marker, &e))?;
+    sync(folder)
 }
 
 /// Opens a file for its owner alone, to read and to write; makes it if there is none, and leaves what is in it.
@@ -163,14 +147,26 @@ pub fn recover(folder: &Path, group: &str, names: &[&str]) -> Result<(), FileErr
 /// # Errors
 /// From the file system.
 pub fn open_private(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.create(true).truncate(false).read(true).write(true);
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::OpenOptionsExt;
-        options.mode(0o600);
+    options(0o600).create(true).truncate(false).open(path)
+}
+
+/// Makes a file that is not there yet, to read and to write, on Unix with these permissions. Follows no link.
+///
+/// # Errors
+/// From the file system.
+pub fn create_new(path: &Path, mode: u32) -> io::Result<File> {
+    options(mode).create_new(true).open(path)
+}
+
+/// The outcome of an operation on a file that need not be there: `None` if it is not.
+///
+/// # Errors
+/// Any other.
+pub fn if_there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
+    match done {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        done => done.map(Some),
     }
-    options.open(path)
 }
 
 /// Reads a text file.
@@ -193,20 +189,17 @@ fn write_synced(path: &Path, content: &[u8], secret: bool) -> Result<(), FileErr
 fn create(path: &Path, secret: bool) -> Result<File, FileError> {
     let error = |e: io::Error| io_error(path, &e);
     // A left-over may have another mode, and `create_new` follows no link.
-    match fs::remove_file(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(error(e)),
-        _ => {}
-    }
+    if_there(fs::remove_file(path)).map_err(error)?;
+    create_new(path, if secret { 0o600 } else { 0o644 }).map_err(error)
+}
+
+#[cfg_attr(not(unix), expect(unused_variables))]
+fn options(mode: u32) -> OpenOptions {
     let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
+    options.read(true).write(true);
     #[cfg(unix)]
-    {
-        use std::os::unix::fs::OpenOptionsExt;
-        options.mode(if secret { 0o600 } else { 0o644 });
-    }
-    #[cfg(not(unix))]
-    let _ = secret;
-    options.open(path).map_err(error)
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
+    options
 }
 
 /// Creates a folder, and those above it, that only its owner can look into.
@@ -217,10 +210,7 @@ pub fn create_folder(folder: &Path) -> Result<(), FileError> {
     let mut builder = fs::DirBuilder::new();
     builder.recursive(true);
     #[cfg(unix)]
-    {
-        use std::os::unix::fs::DirBuilderExt;
-        builder.mode(0o700);
-    }
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.create(folder).map_err(|e| io_error(folder, &e))
 }
 
@@ -228,19 +218,25 @@ fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
     fs::rename(from, to).map_err(|e| io_error(to, &e))
 }
 
-/// A renamed file is durable only when its folder is.
-fn sync_folder(folder: &Path) -> Result<(), FileError> {
-    let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-    #[cfg(unix)]
-    File::open(folder).and_then(|f| f.sync_all()).map_err(|e| io_error(folder, &e))?;
-    Ok(())
+/// Makes the names in a folder durable: a new or renamed file is so only then. An empty path is the current folder.
+///
+/// # Errors
+/// From the file system.
+pub fn sync_folder(folder: &Path) -> io::Result<()> {
+    if cfg!(unix) { File::open(folder.join("."))?.sync_all() } else { Ok(()) }
+}
+
+fn sync(folder: &Path) -> Result<(), FileError> {
+    sync_folder(folder).map_err(|e| io_error(folder, &e))
 }
 
 fn marker(folder: &Path, group: &str) -> PathBuf {
     folder.join(format!("{group}{MARKER}"))
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+/// A path with something added to its name, as in `state.db-wal`.
+#[must_use]
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     PathBuf::from(name)

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use super::{FileError, PENDING, create, io_error, rename, sync_folder, with_suffix};
+use super::{FileError, PENDING, create, io_error, rename, sync, with_suffix};
 
 /// A file of which nothing is in its place before all of it is there. Dropped before that it leaves nothing.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl PartialFile {
         self.file.sync_all().map_err(|e| io_error(&self.pending, &e))?;
         rename(&self.pending, &self.path)?;
         self.whole = true;
-        sync_folder(self.path.parent().unwrap_or(Path::new(".")))
+        sync(self.path.parent().unwrap_or(Path::new(".")))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Files without a name, for what is too long for memory and need not outlive the process. Nothing is synced, and
 //! nothing is left after a crash. Knows nothing of what they hold.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,11 +53,7 @@ impl ScratchFolder {
         static MADE: AtomicU64 = AtomicU64::new(0);
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let path = self.folder.join(format!(".scratch.{}-{number}.tmp", std::process::id()));
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create_new(true);
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let file = options.open(&path)?;
+        let file = crate::create_new(&path, 0o600)?;
         fs::remove_file(&path)?;
         Ok(file)
     }

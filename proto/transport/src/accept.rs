@@ -65,7 +65,7 @@ pub(crate) fn incoming(
         members: Arc::new(Semaphore::new(options.max_connections)),
         slots: ConnectionSlots::default(),
         addresses: ConnectionSlots::default(),
-        log_throttle: LogThrottle::default(),
+        log_throttle: LogThrottle::new(20, Duration::from_secs(10)),
         strangers: Arc::new(Semaphore::new(options.max_anonymous_connections)),
         options,
         stop,

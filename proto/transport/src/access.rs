@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::{Code, Status};
-use tower::{Layer, Service};
+use tower::Service;
 use tributary_wire::{Member, Role};
 
 use crate::peer::{PeerIdentity, PeerInfo};
@@ -148,21 +148,9 @@ fn needs_certificate() -> Status {
     Status::unauthenticated("this call needs a certificate: enrol this node first")
 }
 
-/// Puts [`Gate`] in front of the services.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct GateLayer;
-
 /// Asks [`check`] about every call, and puts the [`PeerIdentity`] into the request's extensions.
 #[derive(Debug, Clone)]
-pub(crate) struct Gate<S>(S);
-
-impl<S> Layer<S> for GateLayer {
-    type Service = Gate<S>;
-
-    fn layer(&self, inner: S) -> Gate<S> {
-        Gate(inner)
-    }
-}
+pub(crate) struct Gate<S>(pub(crate) S);
 
 impl<S> Service<Request<Body>> for Gate<S>
 where

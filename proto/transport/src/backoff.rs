@@ -36,11 +36,6 @@ impl Backoff {
         self.failures = 0;
     }
 
-    /// Failures in a row.
-    pub fn failures(&self) -> u32 {
-        self.failures
-    }
-
     fn ceiling(&self) -> Duration {
         let factor = 1_u32.checked_shl(self.failures).unwrap_or(u32::MAX);
         self.base.saturating_mul(factor).min(self.cap)
@@ -86,7 +81,7 @@ mod tests {
         for _ in 0..100 {
             assert!(backoff.next_delay(&mut highest) <= Duration::from_secs(60));
         }
-        assert_eq!(backoff.failures(), 108);
+        assert_eq!(backoff.failures, 108);
         backoff.reset();
         assert!(backoff.next_delay(&mut highest) <= Duration::from_secs(1));
         assert_eq!(backoff.next_delay(&mut Constant(0)), Duration::ZERO);

@@ -20,6 +20,7 @@ use crate::identity::TrustDomain;
 use crate::liveness::Liveness;
 use crate::proxy::{Proxy, ProxyError};
 use crate::tls;
+use crate::verify::Roots;
 
 /// HTTP/2 flow-control windows: the aggregator may have this much in flight to us.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
@@ -107,21 +108,15 @@ pub async fn connect_for_enrolment(
     open(endpoint, config, None, options).await
 }
 
-/// As [`connect_for_enrolment`], with a certificate of the agency's own authority (chain and key,
-/// PEM).
-///
-/// # Errors
-/// Any [`TransportError`].
-pub async fn connect_for_enrolment_with(
+/// As [`connect_for_enrolment`], with a certificate of the agency's own authority (chain and key, PEM).
+pub(crate) async fn connect_for_enrolment_with(
     endpoint: &str,
     ca: Fingerprint,
-    chain_pem: &str,
-    key_pem: &str,
+    own: (&str, &str),
     options: &ClientOptions,
 ) -> Result<Channel, TransportError> {
-    let config = tls::enrolling_with(ca, Some((chain_pem, key_pem)), &options.trust_domain)?;
-    let not_after = crate::credentials::not_after(chain_pem)?;
-    open(endpoint, config, Some(not_after), options).await
+    let config = tls::client(Roots::Pinned(ca), Some(own), &options.trust_domain)?;
+    open(endpoint, config, Some(crate::credentials::not_after(own.0)?), options).await
 }
 
 async fn open(

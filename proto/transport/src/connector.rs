@@ -7,13 +7,11 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use rustls::ClientConfig;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::AsyncBufReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -41,12 +39,8 @@ pub(crate) struct Connector {
     pub(crate) options: ClientOptions,
 }
 
-/// A TLS connection whose first bytes have already been read.
-pub(crate) struct Admitted {
-    tls: TlsStream<Watched<TcpStream>>,
-    first: Vec<u8>,
-    taken: usize,
-}
+/// A TLS connection on which the server's first bytes wait to be read.
+pub(crate) type Admitted = TlsStream<Watched<TcpStream>>;
 
 impl Connector {
     pub(crate) async fn connect(self: Arc<Self>) -> Result<Admitted, TransportError> {
@@ -145,17 +139,12 @@ impl Connector {
         let handshake = async {
             let connector = TlsConnector::from(self.config.clone());
             let mut tls = connector.connect(to.name.clone(), stream).await?;
-            let mut first = vec![0; 1024];
-            let length = tls.read(&mut first).await?;
-            first.truncate(length);
-            io::Result::Ok(Admitted { tls, first, taken: 0 })
+            let is_closed = tls.fill_buf().await?.is_empty();
+            io::Result::Ok((!is_closed).then_some(tls))
         };
         let limit = options.handshake_timeout;
         match timeout(limit, handshake).await {
-            Ok(Ok(admitted)) if admitted.first.is_empty() => {
-                Err(TransportError::Closed { endpoint })
-            }
-            Ok(Ok(admitted)) => Ok(admitted),
+            Ok(Ok(admitted)) => admitted.ok_or(TransportError::Closed { endpoint }),
             Ok(Err(error)) if error.kind() != io::ErrorKind::TimedOut => {
                 Err(TransportError::from_handshake(&endpoint, &error, self.own_not_after))
             }
@@ -171,51 +160,4 @@ impl Connector {
 fn named(to: &Address, peers: &[SocketAddr]) -> String {
     let is_name = to.host.parse::<IpAddr>().is_err();
     dial::named(&to.authority(), if is_name { peers } else { &[] })
-}
-
-impl AsyncRead for Admitted {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let rest = self.first.get(self.taken..).unwrap_or_default();
-        if rest.is_empty() {
-            return Pin::new(&mut self.tls).poll_read(cx, buf);
-        }
-        let length = rest.len().min(buf.remaining());
-        buf.put_slice(rest.get(..length).unwrap_or_default());
-        self.taken += length;
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for Admitted {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.tls).poll_write(cx, buf)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tls).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tls).poll_shutdown(cx)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.tls).poll_write_vectored(cx, bufs)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.tls.is_write_vectored()
-    }
 }

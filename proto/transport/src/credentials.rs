@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use tributary_files::{Entry, FileError};
-use tributary_wire::{AgencyName, Member};
+use tributary_wire::Member;
 use zeroize::Zeroizing;
 
 use crate::certificate::{self, CertificateFault, Fingerprint};
@@ -90,14 +90,6 @@ impl NodeCredentials {
             Entry { name: CA, content: self.ca_pem.as_bytes(), secret: false },
         ];
         Ok(tributary_files::save_group(folder, GROUP, &entries)?)
-    }
-
-    /// The agency that the certificate names.
-    ///
-    /// # Errors
-    /// [`CredentialsError::Certificate`] or [`CredentialsError::Identity`].
-    pub fn agency(&self, trust_domain: &TrustDomain) -> Result<AgencyName, CredentialsError> {
-        Ok(identity::agency_of(&leaf(&self.chain_pem)?, trust_domain)?)
     }
 
     /// The member that the certificate names.

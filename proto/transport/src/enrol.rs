@@ -114,16 +114,11 @@ pub async fn enrol_with(
     options: &ClientOptions,
 ) -> Result<Enrolment, EnrolError> {
     token.check_expiry(SystemTime::now())?;
-    let ca = token.ca_fingerprint();
-    let channel =
-        connect_for_enrolment_with(endpoint, ca, &own.chain_pem, &own.key_pem, options).await?;
+    let (ca, OwnCertificate { chain_pem, key_pem }) = (token.ca_fingerprint(), own);
+    let channel = connect_for_enrolment_with(endpoint, ca, (&chain_pem, &key_pem), options).await?;
     let reply = ask(channel, token, None, Some(signing_key), software_version).await?;
     Ok(Enrolment {
-        credentials: NodeCredentials {
-            ca_pem: reply.ca_pem,
-            chain_pem: own.chain_pem,
-            key_pem: own.key_pem,
-        },
+        credentials: NodeCredentials { ca_pem: reply.ca_pem, chain_pem, key_pem },
         aggregator_signing_key: reply.aggregator_signing_key,
         member: reply.member,
     })

@@ -34,14 +34,6 @@ pub enum IdentityError {
         /// URIs found.
         found: usize,
     },
-    /// The URI is not an agency of this federation.
-    #[error("the certificate is for {uri}, which is not an agency of {trust_domain}")]
-    NotAnAgency {
-        /// The URI found, shortened.
-        uri: String,
-        /// The trust domain expected.
-        trust_domain: String,
-    },
     /// The URI is nobody of this federation.
     #[error("the certificate is for {uri}, which is not a member of {trust_domain}")]
     NotAMember {
@@ -129,24 +121,6 @@ pub fn member_of(der: &[u8], trust_domain: &TrustDomain) -> Result<Member, Ident
         })
 }
 
-/// The agency that a verified certificate speaks for.
-///
-/// # Errors
-/// [`IdentityError::Unreadable`], [`IdentityError::UriCount`] or [`IdentityError::NotAnAgency`].
-pub fn agency_of(der: &[u8], trust_domain: &TrustDomain) -> Result<AgencyName, IdentityError> {
-    match member_of(der, trust_domain) {
-        Ok(Member::Agency(agency)) => Ok(agency),
-        Ok(person) => Err(IdentityError::NotAnAgency {
-            uri: trust_domain.member_uri(&person),
-            trust_domain: trust_domain.0.clone(),
-        }),
-        Err(IdentityError::NotAMember { uri, trust_domain }) => {
-            Err(IdentityError::NotAnAgency { uri, trust_domain })
-        }
-        Err(other) => Err(other),
-    }
-}
-
 /// `/agency/<name>` or `/role/<role>/<name>`.
 fn member_of_path(path: &str) -> Option<Member> {
     if let Some(name) = path.strip_prefix("/agency/") {
@@ -215,7 +189,7 @@ impl FromStr for ForeignName {
 /// Checks that a verified certificate speaks for the aggregator.
 ///
 /// # Errors
-/// Any [`IdentityError`] but `NotAnAgency`.
+/// Any [`IdentityError`] but `NotAMember`.
 pub fn check_aggregator(der: &[u8], trust_domain: &TrustDomain) -> Result<(), IdentityError> {
     let uri = only_uri(der)?;
     if uri == trust_domain.aggregator_uri() {
@@ -262,14 +236,14 @@ mod tests {
     fn one_uri_of_the_right_form_names_the_agency() {
         let domain = TrustDomain::new("health.example").unwrap();
         let good = certificate(&["spiffe://health.example/agency/north-3"]);
-        assert_eq!(agency_of(&good, &domain).unwrap().as_str(), "north-3");
+        assert_eq!(member_of(&good, &domain).unwrap().agency().unwrap().as_str(), "north-3");
         assert!(matches!(
             check_aggregator(&good, &domain),
             Err(IdentityError::NotTheAggregator { .. })
         ));
         assert!(matches!(
-            agency_of(&good, &TrustDomain::default()),
-            Err(IdentityError::NotAnAgency { .. })
+            member_of(&good, &TrustDomain::default()),
+            Err(IdentityError::NotAMember { .. })
         ));
     }
 
@@ -279,7 +253,7 @@ mod tests {
         for (uris, found) in
             [(&[][..], 0), (&["spiffe://tributary/agency/a", "spiffe://tributary/agency/b"], 2)]
         {
-            let error = agency_of(&certificate(uris), &domain).unwrap_err();
+            let error = member_of(&certificate(uris), &domain).unwrap_err();
             assert_eq!(error, IdentityError::UriCount { found });
         }
         for uri in [
@@ -294,13 +268,13 @@ mod tests {
         ] {
             assert!(
                 matches!(
-                    agency_of(&certificate(&[uri]), &domain),
-                    Err(IdentityError::NotAnAgency { .. })
+                    member_of(&certificate(&[uri]), &domain),
+                    Err(IdentityError::NotAMember { .. })
                 ),
                 "{uri}"
             );
         }
-        assert_eq!(agency_of(b"junk", &domain), Err(IdentityError::Unreadable));
+        assert_eq!(member_of(b"junk", &domain), Err(IdentityError::Unreadable));
     }
 
     #[test]
@@ -310,7 +284,7 @@ mod tests {
         let member: Member = "researcher/ada".parse().unwrap();
         assert_eq!(member_of(&ada, &domain).unwrap(), member);
         assert_eq!(domain.member_uri(&member), "spiffe://tributary/role/researcher/ada");
-        assert!(matches!(agency_of(&ada, &domain), Err(IdentityError::NotAnAgency { .. })));
+        assert!(member.agency().is_none());
         for uri in [
             "spiffe://tributary/role/king/ada",
             "spiffe://tributary/role/researcher",

@@ -1,35 +1,34 @@
-//! How often a thing that strangers can cause is written into the log: a flood of bad connections must
-//! not fill a disk.
+//! How often something is written into the log: a flood of bad connections, or a server that is away, must not fill a disk.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Lines of one window.
-const LINES: u64 = 20;
-/// Its length.
-const WINDOW: Duration = Duration::from_secs(10);
-
-/// Counts the lines of the current window.
+/// Lets so many lines through in each window.
 #[derive(Debug)]
-pub(crate) struct LogThrottle(Mutex<(Instant, u64)>);
-
-impl Default for LogThrottle {
-    fn default() -> Self {
-        Self(Mutex::new((Instant::now(), 0)))
-    }
+pub struct LogThrottle {
+    lines: u64,
+    window: Duration,
+    /// When the current window began, and the lines since.
+    counted: Mutex<Option<(Instant, u64)>>,
 }
 
 impl LogThrottle {
+    /// The first window begins with the first line.
+    pub fn new(lines: u64, window: Duration) -> Self {
+        Self { lines, window, counted: Mutex::default() }
+    }
+
     /// Whether one more line is written, with how many were not since the last window.
-    pub(crate) fn next(&self, now: Instant) -> Option<u64> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn next(&self, now: Instant) -> Option<u64> {
+        let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
+        let (since, count) = counted.get_or_insert((now, 0));
         let mut unsaid = 0;
-        if now.saturating_duration_since(state.0) >= WINDOW {
-            unsaid = state.1.saturating_sub(LINES);
-            *state = (now, 0);
+        if now.saturating_duration_since(*since) >= self.window {
+            unsaid = count.saturating_sub(self.lines);
+            (*since, *count) = (now, 0);
         }
-        state.1 += 1;
-        (state.1 <= LINES).then_some(unsaid)
+        *count += 1;
+        (*count <= self.lines).then_some(unsaid)
     }
 }
 
@@ -37,9 +36,12 @@ impl LogThrottle {
 mod tests {
     use super::*;
 
+    const LINES: u64 = 20;
+    const WINDOW: Duration = Duration::from_secs(10);
+
     #[test]
     fn a_flood_is_cut_short_and_counted() {
-        let log_throttle = LogThrottle::default();
+        let log_throttle = LogThrottle::new(LINES, WINDOW);
         let start = Instant::now();
         let said = (0..1000).filter(|_| log_throttle.next(start).is_some()).count();
         assert_eq!(said as u64, LINES);

@@ -1,64 +1,35 @@
 //! Which hosts `NO_PROXY` spares: domains, addresses and networks by curl's rules, each also with a port.
 //!
-//! Knows no environment and resolves no names. By hand, because `hyper_util` knows no ports here.
+//! `hyper_util` matches them. It knows no ports, no spaces between entries and no dot at a name's end, so those are taken
+//! out first. Knows no environment and resolves no names.
 
-use std::net::IpAddr;
+use http::Uri;
+use hyper_util::client::proxy::matcher::Matcher;
 
 /// Whether a list spares a host at a port. An IPv6 address may be in brackets on both sides.
 pub(crate) fn is_exempt(list: &str, host: &str, port: Option<u16>) -> bool {
-    let host = host.replace(['[', ']'], "").to_lowercase();
-    let host = host.trim_end_matches('.');
-    let items = list.split(|c: char| c == ',' || c.is_whitespace());
-    !host.is_empty() && items.filter(|item| !item.is_empty()).any(|item| names(item, host, port))
+    let entries = list.split(|c: char| c == ',' || c.is_whitespace());
+    let entries: Vec<String> = entries.filter_map(|entry| at_port(entry, port)).map(bare).collect();
+    // It names a proxy for all that it does not spare; which one does not matter here.
+    let matcher = Matcher::builder().all("proxy").no(entries.join(",")).build();
+    let host = if host.contains(':') { format!("[{}]", bare(host)) } else { bare(host) };
+    format!("https://{host}").parse::<Uri>().is_ok_and(|to| matcher.intercept(&to).is_none())
 }
 
-/// Whether one entry names the host.
-fn names(item: &str, host: &str, port: Option<u16>) -> bool {
-    if item == "*" {
-        return true;
-    }
-    let (name, only) = match item.rsplit_once(':') {
+/// An entry without its port, unless it names another one.
+fn at_port(entry: &str, port: Option<u16>) -> Option<&str> {
+    match entry.rsplit_once(':') {
         // The colons of an IPv6 address without brackets are its own.
-        Some((name, only)) if !name.contains(':') || name.contains(']') => (name, Some(only)),
-        _ => (item, None),
-    };
-    let here = only.is_none_or(|only| only.parse::<u16>().is_ok_and(|only| Some(only) == port));
-    if !here {
-        return false;
-    }
-    let name = name.replace(['[', ']'], "").to_lowercase();
-    match host.parse::<IpAddr>() {
-        Ok(address) => holds(&name, address),
-        Err(_) => covers(&name, host),
-    }
-}
-
-/// Whether a domain, with or without a leading dot, is the host or lies above it.
-fn covers(domain: &str, host: &str) -> bool {
-    let domain = domain.strip_prefix('.').unwrap_or(domain).trim_end_matches('.');
-    let below = host.strip_suffix(domain).filter(|_| !domain.is_empty());
-    below.is_some_and(|below| below.is_empty() || below.ends_with('.'))
-}
-
-/// Whether an address, or a network as `address/bits`, holds an address.
-fn holds(network: &str, address: IpAddr) -> bool {
-    let (base, bits) = match network.split_once('/') {
-        Some((base, bits)) => match bits.parse::<u32>() {
-            Ok(bits) => (base, Some(bits)),
-            Err(_) => return false,
-        },
-        None => (network, None),
-    };
-    let (difference, width) = match (base.parse::<IpAddr>(), address) {
-        (Ok(IpAddr::V4(base)), IpAddr::V4(address)) => {
-            (u128::from(base.to_bits() ^ address.to_bits()), 32)
+        Some((name, only)) if !name.contains(':') || name.contains(']') => {
+            (name != "*" && only.parse::<u16>().ok()? == port?).then_some(name)
         }
-        (Ok(IpAddr::V6(base)), IpAddr::V6(address)) => (base.to_bits() ^ address.to_bits(), 128),
-        _ => return false,
-    };
-    let free = u32::checked_sub(width, bits.unwrap_or(width));
-    // A shift by all of 128 bits leaves nothing.
-    free.is_some_and(|free| difference.checked_shr(free).unwrap_or(0) == 0)
+        // To the matcher `*` means names alone.
+        _ => Some(if entry == "*" { "*,0.0.0.0/0,::/0" } else { entry }),
+    }
+}
+
+fn bare(name: &str) -> String {
+    name.trim_end_matches('.').replace(['[', ']'], "")
 }
 
 #[cfg(test)]
@@ -88,6 +59,8 @@ mod tests {
     fn addresses_and_networks() {
         let good = ["10.1.2.3", "10.0.0.0/8", "10.1.2.0/23", "10.1.2.3/32", "0.0.0.0/0"];
         expect(true, "10.1.2.3", &good);
+        expect(true, "10.1.2.3", &["*"]);
+        expect(true, "[fd00::1]", &["*"]);
         let other = ["10.1.2.4", "11.0.0.0/8", "10.1.2.4/32", "2.3", "10.1.2.3/33", "::/0", "10/8"];
         expect(false, "10.1.2.3", &other);
         for host in ["[fd00::1]", "fd00::1"] {

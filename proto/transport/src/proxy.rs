@@ -3,7 +3,7 @@
 //!
 //! A proxy that opens TLS itself is refused by the handshake: its certificate is not the federation's.
 //!
-//! By hand, because `hyper_util` does not tell which answer a proxy gave, nor which ways in it offers.
+//! Not `hyper_util`'s `Tunnel`, which tells neither which answer a proxy gave nor which ways in it offers.
 
 use std::fmt;
 use std::io;
@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
+use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use zeroize::Zeroizing;
@@ -99,13 +100,10 @@ impl Proxy {
             return Err(refuse("only http:// proxies are spoken to (what passes is TLS anyway)"));
         }
         let authority = uri.authority().ok_or_else(|| refuse("the host is missing"))?;
-        let basic = match authority.as_str().rsplit_once('@') {
-            Some((user, _)) => {
-                let plain = Zeroizing::new(percent_decoded(user));
-                Some(Zeroizing::new(STANDARD.encode(&*plain)))
-            }
-            None => None,
-        };
+        let basic = authority.as_str().rsplit_once('@').map(|(user, _)| {
+            let plain = Zeroizing::new(percent_decode_str(user).collect::<Vec<u8>>());
+            Zeroizing::new(STANDARD.encode(&*plain))
+        });
         let (host, address) = (authority.host(), authority.as_str());
         let address = address.rsplit_once('@').map_or(address, |(_, address)| address);
         let port = match address.strip_prefix(host).unwrap_or_default().trim_start_matches(':') {
@@ -207,25 +205,6 @@ fn others(answer: &[u8]) -> Vec<String> {
     if ways.iter().any(|way| way.eq_ignore_ascii_case("basic")) { Vec::new() } else { ways }
 }
 
-fn percent_decoded(text: &str) -> Vec<u8> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, tail)) = rest.split_first() {
-        let hex = tail.get(..2).filter(|_| *first == b'%').and_then(|two| hex::decode(two).ok());
-        match hex {
-            Some(byte) => {
-                out.extend(byte);
-                rest = tail.get(2..).unwrap_or_default();
-            }
-            None => {
-                out.push(*first);
-                rest = tail;
-            }
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -282,6 +261,8 @@ mod tests {
     fn a_password_is_used_and_never_shown() {
         let proxy = Proxy::parse("http://me:p%40ss@proxy:3128", "proxy").unwrap();
         assert_eq!(proxy.basic.as_deref().unwrap(), &STANDARD.encode("me:p@ss"));
+        let raw = Proxy::parse("http://me:p@%E4%@proxy:3128", "proxy").unwrap();
+        assert_eq!(raw.basic.as_deref().unwrap(), &STANDARD.encode(b"me:p@\xe4%"));
         assert_eq!(format!("{proxy:?} {proxy}"), "Proxy(proxy:3128) proxy:3128");
         for wrong in ["https://me:secret@proxy:1", "http://me:secret@proxy:99999", "socks5://x:1"] {
             let error = Proxy::parse(wrong, "HTTPS_PROXY").unwrap_err().to_string();

@@ -8,7 +8,7 @@ use tokio::sync::{oneshot, watch};
 use tonic::service::Routes;
 
 use crate::accept;
-use crate::access::GateLayer;
+use crate::access::Gate;
 use crate::error::TransportError;
 use crate::server::{ServerOptions, ServerTls};
 
@@ -45,7 +45,7 @@ pub async fn serve(
         .max_concurrent_streams(STREAMS)
         .max_frame_size(FRAME_BYTES)
         .http2_max_header_list_size(HEADER_BYTES)
-        .layer(GateLayer);
+        .layer(tower::layer::layer_fn(Gate));
     let incoming = accept::incoming(listener, tls, options, stopped);
     let signal = async move {
         shutdown.await;

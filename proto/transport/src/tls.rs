@@ -15,7 +15,7 @@ use crate::credentials::{
     CredentialsError, NodeCredentials, ServerCredentials, authorities, chain, private_key,
 };
 use crate::identity::TrustDomain;
-use crate::verify::{AggregatorVerifier, PinnedVerifier};
+use crate::verify::{AggregatorVerifier, Roots, store};
 
 /// gRPC speaks HTTP/2 and nothing else.
 const ALPN: &[u8] = b"h2";
@@ -47,17 +47,8 @@ pub fn node(
     credentials: &NodeCredentials,
     trust_domain: &TrustDomain,
 ) -> Result<ClientConfig, CredentialsError> {
-    let roots = authorities(&credentials.ca_pem)?;
-    let verifier = AggregatorVerifier::new(roots, provider(), trust_domain.clone())
-        .map_err(CredentialsError::Mismatch)?;
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(unusable)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_auth_cert(chain(&credentials.chain_pem)?, private_key(&credentials.key_pem)?)
-        .map_err(unusable)?;
-    Ok(full_handshakes_only(config))
+    let roots = store(authorities(&credentials.ca_pem)?).map_err(CredentialsError::Mismatch)?;
+    client(Roots::Known(roots), Some((&credentials.chain_pem, &credentials.key_pem)), trust_domain)
 }
 
 impl NodeCredentials {
@@ -78,32 +69,32 @@ pub fn enrolling_node(
     ca: Fingerprint,
     trust_domain: &TrustDomain,
 ) -> Result<ClientConfig, CredentialsError> {
-    enrolling_with(ca, None, trust_domain)
+    client(Roots::Pinned(ca), None, trust_domain)
 }
 
-/// As [`enrolling_node`], for one that shows a certificate of its agency's own authority (chain and
-/// key, PEM).
-///
-/// # Errors
-/// [`CredentialsError`] if they cannot be used.
-pub fn enrolling_with(
-    ca: Fingerprint,
+/// Settings of whoever calls the aggregator, perhaps with a certificate (chain and key, PEM).
+pub(crate) fn client(
+    roots: Roots,
     own: Option<(&str, &str)>,
     trust_domain: &TrustDomain,
 ) -> Result<ClientConfig, CredentialsError> {
-    let verifier = PinnedVerifier::new(ca, provider(), trust_domain.clone());
+    let verifier =
+        AggregatorVerifier { roots, provider: provider(), trust_domain: trust_domain.clone() };
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(unusable)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let config = match own {
+    let mut config = match own {
         Some((chain_pem, key_pem)) => builder
             .with_client_auth_cert(chain(chain_pem)?, private_key(key_pem)?)
             .map_err(unusable)?,
         None => builder.with_no_client_auth(),
     };
-    Ok(full_handshakes_only(config))
+    config.alpn_protocols = vec![ALPN.to_vec()];
+    config.resumption = rustls::client::Resumption::disabled();
+    config.enable_early_data = false;
+    Ok(config)
 }
 
 /// Settings of the aggregator, with its check of members.
@@ -125,13 +116,6 @@ pub(crate) fn aggregator(
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     Ok(config)
-}
-
-fn full_handshakes_only(mut config: ClientConfig) -> ClientConfig {
-    config.alpn_protocols = vec![ALPN.to_vec()];
-    config.resumption = rustls::client::Resumption::disabled();
-    config.enable_early_data = false;
-    config
 }
 
 fn unusable(error: rustls::Error) -> CredentialsError {

@@ -25,39 +25,18 @@ pub(crate) struct Pinned {
 /// A node's check of the aggregator.
 #[derive(Debug)]
 pub(crate) struct AggregatorVerifier {
-    webpki: Arc<WebPkiServerVerifier>,
-    trust_domain: TrustDomain,
+    pub(crate) roots: Roots,
+    pub(crate) provider: Arc<CryptoProvider>,
+    pub(crate) trust_domain: TrustDomain,
 }
 
-/// A node's check of the aggregator before it has any authority: only the token's fingerprint.
+/// Whom a node trusts.
 #[derive(Debug)]
-pub(crate) struct PinnedVerifier {
-    provider: Arc<CryptoProvider>,
-    ca: Fingerprint,
-    trust_domain: TrustDomain,
-}
-
-impl AggregatorVerifier {
-    pub(crate) fn new(
-        roots: Vec<CertificateDer<'static>>,
-        provider: Arc<CryptoProvider>,
-        trust_domain: TrustDomain,
-    ) -> Result<Self, String> {
-        let webpki = WebPkiServerVerifier::builder_with_provider(store(roots)?, provider)
-            .build()
-            .map_err(|e| e.to_string())?;
-        Ok(Self { webpki, trust_domain })
-    }
-}
-
-impl PinnedVerifier {
-    pub(crate) fn new(
-        ca: Fingerprint,
-        provider: Arc<CryptoProvider>,
-        trust_domain: TrustDomain,
-    ) -> Self {
-        Self { provider, ca, trust_domain }
-    }
+pub(crate) enum Roots {
+    /// The authorities in its credentials.
+    Known(Arc<RootCertStore>),
+    /// Before it has any: the one with the token's fingerprint, which the server has to show.
+    Pinned(Fingerprint),
 }
 
 impl ServerCertVerifier for AggregatorVerifier {
@@ -69,61 +48,20 @@ impl ServerCertVerifier for AggregatorVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified = self.webpki.verify_server_cert(
-            end_entity,
-            intermediates,
-            server_name,
-            ocsp_response,
-            now,
-        )?;
+        let roots = match &self.roots {
+            Roots::Known(roots) => roots.clone(),
+            Roots::Pinned(ca) => {
+                let root = intermediates.iter().find(|der| Fingerprint::of(der) == *ca);
+                let root = root.ok_or_else(|| other(Pinned { expected: *ca }))?;
+                store(vec![root.clone().into_owned()]).map_err(Error::General)?
+            }
+        };
+        let verified = WebPkiServerVerifier::builder_with_provider(roots, self.provider.clone())
+            .build()
+            .map_err(|error| Error::General(error.to_string()))?
+            .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)?;
         identity::check_aggregator(end_entity, &self.trust_domain).map_err(other)?;
         Ok(verified)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.webpki.supported_verify_schemes()
-    }
-}
-
-impl ServerCertVerifier for PinnedVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let root = intermediates
-            .iter()
-            .find(|der| Fingerprint::of(der) == self.ca)
-            .ok_or_else(|| other(Pinned { expected: self.ca }))?;
-        let provider = self.provider.clone();
-        AggregatorVerifier::new(
-            vec![root.clone().into_owned()],
-            provider,
-            self.trust_domain.clone(),
-        )
-        .map_err(Error::General)?
-        .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
     }
 
     fn verify_tls12_signature(

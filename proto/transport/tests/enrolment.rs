@@ -26,7 +26,7 @@ async fn a_token_becomes_an_identity() {
     let folder = tempfile::tempdir().unwrap();
     enrolment.credentials.save(folder.path()).unwrap();
     let credentials = NodeCredentials::load(folder.path()).unwrap();
-    assert_eq!(credentials.agency(&TrustDomain::default()).unwrap(), agency("north"));
+    assert_eq!(credentials.member(&TrustDomain::default()).unwrap(), agency("north").into());
     let channel = connect(&world.endpoint, &credentials, &ClientOptions::default()).await.unwrap();
     let mut session = Session::open(channel).await.unwrap();
     let ToNode::Welcome(welcome) = session.receive().await.unwrap() else { panic!() };

@@ -124,7 +124,7 @@ enum Command {
     Audit(audit::Audit),
     /// Who is told what happens here: by file, syslog, web hook, mail or a program.
     #[command(subcommand)]
-    Follow(follow::Follow),
+    Follow(tributary_daemon::follow::Command<Dir>),
     /// The time that the node uses.
     #[command(subcommand)]
     Clock(clock::Clock),
@@ -215,7 +215,7 @@ impl Cli {
             Command::Steward(steward) => steward.run().await,
             Command::Peers(peers) => peers.run().await,
             Command::Audit(audit) => audit.run().await,
-            Command::Follow(follow) => follow.run().await,
+            Command::Follow(command) => follow::run(command).await,
             Command::Clock(clock) => clock.run().await,
             Command::Backup(backup) => backup.run().await,
             Command::Serve { dir, trainer } => crate::serve::serve(&dir.open()?, trainer).await,

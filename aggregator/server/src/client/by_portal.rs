@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow, bail, ensure};
 use serde::de::DeserializeOwned;
 use tributary_daemon::https::{Client, safe_address};
+use tributary_daemon::machine::host_name;
 use tributary_daemon::process;
 use zeroize::Zeroizing;
 
@@ -114,8 +115,7 @@ impl Portal {
 
 /// Whose command this is and where, for the person who allows it.
 fn machine() -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    match host.trim() {
+    match host_name().as_str() {
         "" => process::operator(),
         host => format!("{} on {host}", process::operator()),
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use tokio::time::{Instant, sleep};
+use tributary_daemon::machine::host_name;
 use tributary_daemon::release_key::ReleaseKey;
 use tributary_model::provenance::sha256;
 use tributary_store::{Process, Store};
@@ -108,7 +109,6 @@ fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
 
 /// Machine and folder: no two processes have both in common, and after a restart they are the same.
 fn place(dir: &DataDir) -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let folder = dir.path().canonicalize().unwrap_or_else(|_| dir.path().to_owned());
-    format!("{}:{}", host.trim(), folder.display())
+    format!("{}:{}", host_name(), folder.display())
 }

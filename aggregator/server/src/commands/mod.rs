@@ -131,7 +131,7 @@ enum Command {
     Audit(audit::Audit),
     /// Who is told what happens here: by file, syslog, web hook, mail or a program.
     #[command(subcommand)]
-    Follow(follow::Follow),
+    Follow(tributary_daemon::follow::Command<Dir>),
     /// Copy the state while the service runs, or restore a copy.
     #[command(subcommand)]
     Backup(backup::Backup),
@@ -216,7 +216,7 @@ impl Cli {
             Command::Query(query) => query.run().await,
             Command::Portal(portal) => portal.run().await,
             Command::Audit(audit) => audit.run().await,
-            Command::Follow(follow) => follow.run().await,
+            Command::Follow(command) => follow::run(command).await,
             Command::Backup(backup) => backup.run().await,
             Command::Store(store) => store.run().await,
             Command::Reference { file } => {

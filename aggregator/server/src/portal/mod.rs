@@ -8,7 +8,7 @@ pub mod access;
 mod answers;
 mod asking;
 mod charts;
-mod cookie;
+
 mod draft;
 mod figures;
 mod gate;

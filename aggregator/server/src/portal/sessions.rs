@@ -6,13 +6,12 @@
 use std::time::{Duration, SystemTime};
 
 use axum::http::HeaderMap;
-use axum::response::{IntoResponse, Redirect, Response};
-use tributary_daemon::web::Session;
+use axum::response::Response;
+use tributary_daemon::web::{Cookie, Session, to_first_page};
 use tributary_store::sessions::StoredSession;
 use tributary_store::{Store, StoreError};
 use tributary_transport::Member;
 
-use super::cookie::Cookie;
 use super::page_content::Problem;
 use crate::sign_in::Secret;
 use crate::unix_now;
@@ -57,7 +56,7 @@ impl Sessions {
 
     /// Whose request this is, by its headers.
     pub async fn find(&self, headers: &HeaderMap) -> Result<Option<Session<Guest>>, StoreError> {
-        let Some(secret) = self.cookie.read(headers) else { return Ok(None) };
+        let Some(secret) = self.cookie.read(headers).map(Secret::of) else { return Ok(None) };
         let stored = self.store.session(&secret.hash(STORED), unix_now()).await?;
         Ok(stored.and_then(|StoredSession { member, since, is_vouched, .. }| {
             let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.try_into().ok()?);
@@ -99,14 +98,9 @@ impl Sessions {
     }
 
     async fn close(&self, headers: &HeaderMap) -> Result<(), StoreError> {
-        match self.cookie.read(headers) {
+        match self.cookie.read(headers).map(Secret::of) {
             Some(secret) => self.store.end_session(&secret.hash(STORED)).await,
             None => Ok(()),
         }
     }
-}
-
-/// Where people are once they are in, or out.
-pub fn to_first_page() -> Response {
-    Redirect::to("/").into_response()
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
+use tributary_transport::LogThrottle;
 
 use super::{Refusal, Secret};
 
@@ -35,7 +36,7 @@ pub(super) struct Redeemed(Mutex<VecDeque<[u8; 32]>>);
 
 /// Refusals in their present window, by kind: a flood of one kind hides no other.
 #[derive(Default)]
-pub(super) struct Logged(Mutex<HashMap<Discriminant<Refusal>, (Instant, u64)>>);
+pub(super) struct Logged(Mutex<HashMap<Discriminant<Refusal>, LogThrottle>>);
 
 impl Calls {
     pub(super) fn new() -> Self {
@@ -81,14 +82,9 @@ impl Logged {
     /// Whether a refusal gets a line, with how many of its kind have got none since the last.
     pub(super) fn next(&self, refusal: &Refusal, now: Instant) -> Option<u64> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (since, count) = all.entry(discriminant(refusal)).or_insert((now, 0));
-        let mut left_out = 0;
-        if now.saturating_duration_since(*since) >= WINDOW {
-            left_out = count.saturating_sub(LINES);
-            (*since, *count) = (now, 0);
-        }
-        *count += 1;
-        (*count <= LINES).then_some(left_out)
+        all.entry(discriminant(refusal))
+            .or_insert_with(|| LogThrottle::new(LINES, WINDOW))
+            .next(now)
     }
 }
 

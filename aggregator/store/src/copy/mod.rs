@@ -13,10 +13,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use tributary_files::{sync_folder, with_suffix};
+
 use self::tables::Table;
 use self::walk::{Side, walk};
 use crate::model::StoreError;
-use crate::objects::{self, Objects};
+use crate::objects::Objects;
 use crate::sql::postgres::{APPLICATION, Server};
 use crate::sql::{Pool, Transaction, query, query_as, query_scalar, sqlite};
 use crate::store::Store;
@@ -122,18 +124,19 @@ impl Store {
         moves_for: Option<&[u8; 32]>,
     ) -> Result<Copied, StoreError> {
         let database = path.display().to_string();
-        if BESIDE.iter().any(|end| with_end(path, end).exists()) {
+        if BESIDE.iter().any(|end| with_suffix(path, end).exists()) {
             let problem = "it is there already, and nothing was changed. Move it away, with its -wal and -shm";
             return Err(StoreError::Unfit { database, problem: problem.to_owned() });
         }
-        let partial = with_end(path, ".partial");
+        let partial = with_suffix(path, ".partial");
         // Most of them are not there.
-        let clear = || BESIDE.iter().for_each(|end| drop(fs::remove_file(with_end(&partial, end))));
+        let clear =
+            || BESIDE.iter().for_each(|end| drop(fs::remove_file(with_suffix(&partial, end))));
         clear();
         let copied = self.fill_and_close(Self::open(&partial).await?, objects, moves_for).await;
         let named = |copied: Copied| -> io::Result<Copied> {
             fs::rename(&partial, path)?;
-            objects::sync(path.parent().unwrap_or(Path::new("")))?;
+            sync_folder(path.parent().unwrap_or(Path::new("")))?;
             Ok(Copied { database: database.clone(), ..copied })
         };
         let failed = |error: io::Error| StoreError::Unfit {
@@ -294,10 +297,4 @@ async fn heads(tx: &mut Transaction) -> Result<Vec<(String, Option<i64>)>, Store
     let heads = "SELECT id, (SELECT max(sequence) FROM record WHERE record.job = job.id) FROM job
          UNION ALL SELECT '', max(sequence) FROM own_record ORDER BY 1";
     query_as(heads).fetch_all(tx).await
-}
-
-fn with_end(path: &Path, end: &str) -> PathBuf {
-    let mut path = path.as_os_str().to_owned();
-    path.push(end);
-    path.into()
 }

@@ -1,6 +1,5 @@
 //! The HTTP client of a bucket: it asks one endpoint and nobody else, and follows no redirect.
 
-use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +8,8 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use tributary_daemon::https::tls_settings;
+use tributary_daemon::https::{settings, tls_settings};
+use tributary_daemon::machine::is_this_machine;
 use ureq::http::{Method, Request};
 use url::Url;
 
@@ -31,15 +31,9 @@ impl Connector {
         const FORM: &str =
             "the endpoint is an address like https://HOST:PORT; http:// only on this machine";
         let endpoint = Url::parse(endpoint).map_err(|_| FORM)?;
-        let host = endpoint.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let is_here = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let is_here = endpoint.host_str().is_some_and(is_this_machine);
         let is_bare = endpoint.as_str() == format!("{}/", endpoint.origin().ascii_serialization());
-        let mut config = ureq::Agent::config_builder()
-            .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .timeout_connect(Some(PATIENCE[0]))
-            .timeout_global(Some(PATIENCE[1]));
+        let mut config = settings(PATIENCE[1]).timeout_connect(Some(PATIENCE[0]));
         match endpoint.scheme() {
             "https" if is_bare => config = config.tls_config(tls_settings(authorities)?),
             "http" if is_bare && is_here => {}

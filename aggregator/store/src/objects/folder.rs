@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tributary_files::{if_there, sync_folder};
+
 use super::{Failure, Name, parsed};
 use crate::failure_cause::FailureCause;
 
@@ -20,7 +22,7 @@ impl Folder {
             let folder = file.parent().unwrap_or(file);
             create(folder)?;
             tributary_files::replace(file, &bytes, Some(0o600))?;
-            sync(folder)
+            sync_folder(folder)
         })
         .await
     }
@@ -87,17 +89,5 @@ fn create(folder: &Path) -> io::Result<()> {
     let above = folder.parent().unwrap_or(Path::new(""));
     create(above)?;
     tributary_files::create_folder(folder).map_err(io::Error::other)?;
-    sync(above)
-}
-
-/// A new name is durable only when its folder is.
-pub(crate) fn sync(folder: &Path) -> io::Result<()> {
-    if cfg!(unix) { File::open(folder.join("."))?.sync_all() } else { Ok(()) }
-}
-
-fn if_there<T>(found: io::Result<T>) -> io::Result<Option<T>> {
-    match found {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        found => found.map(Some),
-    }
+    sync_folder(above)
 }

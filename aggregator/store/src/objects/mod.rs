@@ -14,7 +14,6 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{SHA256, digest};
 
 pub use bucket::{BucketAccess, Credentials};
-pub(crate) use folder::sync;
 
 use self::bucket::Bucket;
 use self::folder::Folder;

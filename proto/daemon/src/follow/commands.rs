@@ -9,6 +9,46 @@ use super::target::Target;
 
 const NOBODY: &str = "nobody is told: the settings have no [[follow]]";
 
+/// The command `follow`. `Dir` is the daemon's option that names its data directory.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command<Dir: clap::Args> {
+    /// List the targets, what each gets, and how much it has yet to be told.
+    List(Dir),
+    /// Send a test notice to each target, and say which of them did not take it.
+    Test {
+        /// The data directory.
+        #[command(flatten)]
+        dir: Dir,
+        /// Only to this one, as `follow list` names it.
+        #[arg(value_name = "TARGET")]
+        name: Option<String>,
+    },
+}
+
+impl<Dir: clap::Args> Command<Dir> {
+    /// The data directory that it is about.
+    pub fn dir(&self) -> &Dir {
+        let (Self::List(dir) | Self::Test { dir, .. }) = self;
+        dir
+    }
+
+    /// Does it. `source` opens the record, which a test does not need.
+    ///
+    /// # Errors
+    /// If the record cannot be read, or a target takes no test notice.
+    pub async fn run<S: Source>(
+        &self,
+        targets: &[Target],
+        sender: &Sender,
+        source: impl Future<Output = anyhow::Result<S>>,
+    ) -> anyhow::Result<()> {
+        match self {
+            Self::List(_) => list(&source.await?, targets).await,
+            Self::Test { name, .. } => test(targets, name.as_deref(), sender).await,
+        }
+    }
+}
+
 /// Warnings about targets. Nothing is sent, and none of them keeps a daemon from starting.
 pub fn check(targets: &[Target]) -> Vec<String> {
     let warning = |target: &Target| {
@@ -21,7 +61,7 @@ pub fn check(targets: &[Target]) -> Vec<String> {
 ///
 /// # Errors
 /// If the record cannot be read.
-pub async fn list<S: Source>(source: &S, targets: &[Target]) -> anyhow::Result<()> {
+async fn list<S: Source>(source: &S, targets: &[Target]) -> anyhow::Result<()> {
     if targets.is_empty() {
         println!("{NOBODY}");
         return Ok(());
@@ -60,7 +100,11 @@ async fn due<S: Source>(source: &S, target: &Target, mut place: u64) -> anyhow::
 ///
 /// # Errors
 /// If there is no such target, or one has not taken it.
-pub async fn test(targets: &[Target], name: Option<&str>, sender: &Sender) -> anyhow::Result<()> {
+pub(super) async fn test(
+    targets: &[Target],
+    name: Option<&str>,
+    sender: &Sender,
+) -> anyhow::Result<()> {
     ensure!(!targets.is_empty(), NOBODY);
     let chosen: Vec<_> =
         targets.iter().filter(|one| name.is_none_or(|is| one.name == is)).collect();

@@ -12,6 +12,7 @@ use lettre::{Message, SmtpTransport, Transport as _};
 use super::config::FollowConfig;
 use super::network::{self, PATIENCE, Server};
 use super::notice::{Notice, Sender, clipped};
+use crate::https::certificates;
 
 /// Longest text in a subject, characters.
 const MAX_SUBJECT_CHARS: usize = 120;
@@ -123,7 +124,7 @@ impl Mail {
         let mut builder = TlsParameters::builder(self.server.host.clone());
         if let Some(ca) = &self.ca {
             builder = builder.certificate_store(CertificateStore::None);
-            for authority in network::certificates(ca)? {
+            for authority in certificates(ca)? {
                 let authority = Certificate::from_der(authority.to_vec());
                 builder = builder.add_root_certificate(authority.map_err(|e| e.to_string())?);
             }

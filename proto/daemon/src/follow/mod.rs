@@ -17,7 +17,7 @@ mod syslog;
 mod target;
 mod web_hook;
 
-pub use commands::{check, list, test};
+pub use commands::{Command, check};
 pub use config::FollowConfig;
 pub use follower::{Follower, Source};
 pub use metrics::FollowMetrics;

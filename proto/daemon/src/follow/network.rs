@@ -3,14 +3,15 @@
 //! Files are read for each call, since whoever renews them tells nobody.
 
 use std::fmt;
-use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use rustls_pki_types::CertificateDer;
-use tributary_transport::certificate;
 use url::Url;
 use zeroize::Zeroizing;
+
+use crate::https::certificates;
+use crate::machine::is_this_machine;
 
 /// Longest time that a server may take for a step, and a program for all.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -41,7 +42,7 @@ impl Server {
 
     /// Whether it is on this machine, where nobody listens in.
     pub(super) fn is_here(&self) -> bool {
-        self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        is_this_machine(&self.host)
     }
 }
 
@@ -68,11 +69,6 @@ pub(super) fn authorities(ca: Option<&Path>) -> Result<Vec<CertificateDer<'stati
             .filter(|all| !all.is_empty())
             .ok_or_else(|| "the system trusts no authority: name the server's with `ca`".into()),
     }
-}
-
-pub(super) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = tributary_files::read_text(file).map_err(|error| error.to_string())?;
-    certificate::from_pem(&pem).map_err(|fault| format!("{}: {fault}", file.display()))
 }
 
 /// The one line of a file that others may not read.

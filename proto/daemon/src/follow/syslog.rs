@@ -16,6 +16,8 @@ use tributary_transport::credentials::private_key;
 use super::config::FollowConfig;
 use super::network::{self, PATIENCE, Server};
 use super::notice::{Notice, Sender};
+use crate::https::certificates;
+use crate::machine;
 
 /// Facility `daemon`, with the severities `informational` and `notice`.
 const OF_RECORD: u8 = 3 * 8 + 6;
@@ -96,11 +98,9 @@ impl Syslog {
 
 /// This machine's name, or the sign for none.
 fn host_name() -> String {
-    let files = ["/proc/sys/kernel/hostname", "/etc/hostname"];
-    let name = files.iter().find_map(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
-    let name = name.trim();
+    let name = machine::host_name();
     let fits = (1..=255).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_graphic());
-    if fits { name.to_owned() } else { "-".to_owned() }
+    if fits { name } else { "-".to_owned() }
 }
 
 #[cfg(unix)]
@@ -204,8 +204,7 @@ fn session(
             let pem = tributary_files::read_secret(key).map_err(|error| error.to_string())?;
             let private = private_key(&pem)
                 .map_err(|_| format!("{}: no readable private key", key.display()))?;
-            let config =
-                builder.with_client_auth_cert(network::certificates(certificate)?, private);
+            let config = builder.with_client_auth_cert(certificates(certificate)?, private);
             config.map_err(|error| format!("client_cert and client_key: {error}"))?
         }
         None => builder.with_no_client_auth(),

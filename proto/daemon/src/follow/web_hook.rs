@@ -3,13 +3,12 @@
 //! No redirect is followed, no answer's body is read, and no error has the path, which may be a secret.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use url::Url;
 use zeroize::Zeroizing;
 
@@ -17,6 +16,7 @@ use super::config::FollowConfig;
 use super::network::{self, PATIENCE, Server};
 use super::notice::{Notice, Sender};
 use super::otlp;
+use crate::https;
 
 /// A web hook.
 #[derive(Clone)]
@@ -27,6 +27,8 @@ pub(super) struct WebHook {
     token: Option<PathBuf>,
     secret: Option<PathBuf>,
     ca: Option<PathBuf>,
+    /// The client, and the text of `ca` when it was made: the system's authorities take long to read.
+    kept: Arc<Mutex<Option<(String, ureq::Agent)>>>,
 }
 
 impl WebHook {
@@ -47,7 +49,7 @@ impl WebHook {
         let [path, token, secret, ca] =
             [&config.path_file, &config.token_file, &config.secret_file, &config.ca]
                 .map(|file| file.as_ref().map(|file| dir.join(file)));
-        Ok(Self { url, is_here, path, token, secret, ca })
+        Ok(Self { url, is_here, path, token, secret, ca, kept: Arc::default() })
     }
 
     /// Scheme, host and port.
@@ -93,7 +95,11 @@ impl WebHook {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(format!("it answers {}", answer.status())),
             Err(ureq::Error::BadUri(_)) => Err("its address cannot be used".into()),
-            Err(error) => Err(error.to_string()),
+            Err(error) => {
+                // The system may trust the server by the next try.
+                *self.kept.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                Err(error.to_string())
+            }
         }
     }
 
@@ -105,26 +111,28 @@ impl WebHook {
         })
     }
 
+    /// The client of the last call, unless `ca` has changed.
     fn agent(&self) -> Result<ureq::Agent, String> {
-        let mut config = ureq::Agent::config_builder()
-            .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .timeout_global(Some(PATIENCE));
+        let ca = self
+            .ca
+            .as_ref()
+            .and_then(|file| std::fs::read_to_string(file).ok())
+            .unwrap_or_default();
+        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, agent)) = kept.as_ref().filter(|(known, _)| *known == ca) {
+            return Ok(agent.clone());
+        }
+        // A call on a connection that the other side has dropped would fail.
+        let mut config = https::settings(PATIENCE).max_idle_connections(0);
         if self.is_here {
             config = config.proxy(None);
         }
         if self.url.scheme() == "https" {
             let trusted = network::authorities(self.ca.as_deref())?;
-            let trusted: Vec<_> =
-                trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
             let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-            let tls = TlsConfig::builder()
-                .root_certs(RootCerts::Specific(Arc::new(trusted)))
-                .unversioned_rustls_crypto_provider(provider);
-            config = config.tls_config(tls.build());
+            config = config.tls_config(https::trusting(&trusted, provider));
         }
-        Ok(config.build().into())
+        Ok(kept.insert((ca, config.build().into())).1.clone())
     }
 }
 
@@ -146,4 +154,30 @@ fn for_chat(text: &str) -> String {
         .replace('>', "\u{203a}")
         .replace('@', "\u{ff20}")
         .replace("](", "] (")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_client_is_made_once_and_again_for_another_authority() {
+        let dir = tempfile::tempdir().unwrap();
+        let renew = || {
+            let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+            std::fs::write(dir.path().join("ca.pem"), own.cert.pem()).unwrap();
+        };
+        let (to, ca) = ("https://localhost".to_owned(), Some("ca.pem".into()));
+        let config = FollowConfig { to, ca, ..FollowConfig::default() };
+        let hook = WebHook::parse(&config, dir.path()).unwrap();
+        // Each call has a clone of its target.
+        let agent = || hook.clone().agent();
+        renew();
+        let (first, second) = (agent().unwrap(), agent().unwrap());
+        assert!(std::ptr::eq(first.config(), second.config()));
+        renew();
+        assert!(!std::ptr::eq(first.config(), agent().unwrap().config()));
+        std::fs::remove_file(dir.path().join("ca.pem")).unwrap();
+        assert!(agent().is_err());
+    }
 }

@@ -11,8 +11,10 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use tributary_transport::credentials::private_key;
-use tributary_transport::{certificate, tls};
+use tributary_transport::tls;
 use zeroize::Zeroizing;
+
+use crate::https::certificates;
 
 /// How often the files are looked at, at most.
 const LOOK: Duration = Duration::from_secs(10);
@@ -98,11 +100,9 @@ fn written(certificate: &Path, key: &Path) -> Written {
 }
 
 fn pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
-    let read = |path: &Path| tributary_files::read_text(path).map_err(|error| error.to_string());
-    let chain = certificate::from_pem(&read(certificate)?)
-        .map_err(|fault| format!("{}: {fault}", certificate.display()))?;
+    let chain = certificates(certificate)?;
     // Whoever renews certificates sets who may read the key: often a group.
-    let pem = Zeroizing::new(read(key)?);
+    let pem = Zeroizing::new(tributary_files::read_text(key).map_err(|error| error.to_string())?);
     let private = private_key(&pem)
         .map_err(|_| format!("{}: no readable private key in the PEM text", key.display()))?;
     let pair = CertifiedKey::from_der(chain, private, &tls::provider());

@@ -4,6 +4,7 @@
 //! stalls, sends too much or comes in crowds loses a connection and nothing else.
 
 mod certificate;
+mod cookie;
 mod page_content;
 mod sessions;
 mod stalling;
@@ -34,8 +35,9 @@ use tributary_transport::slots::ConnectionSlots;
 use self::stalling::Stalling;
 
 pub use self::certificate::{Tls, tls_of};
+pub use self::cookie::Cookie;
 pub use self::page_content::PageContent;
-pub use self::sessions::{Session, Sessions, stay};
+pub use self::sessions::{Session, Sessions, stay, to_first_page};
 
 /// Connections at the same time; further ones wait in the operating system's queue.
 const CONNECTIONS: usize = 128;

@@ -11,11 +11,11 @@ use axum::Form;
 use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest as _, Request};
 use axum::response::{IntoResponse as _, Redirect, Response};
-use http::header::{COOKIE, SET_COOKIE};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 
 use super::BODY_BYTES;
+use super::cookie::Cookie;
 
 /// Sessions at the same time. One more ends the oldest.
 const MOST: usize = 1000;
@@ -24,9 +24,7 @@ const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
 /// The sessions of a site.
 pub struct Sessions<T> {
-    cookie: String,
-    /// What the cookie says besides its secret.
-    attributes: &'static str,
+    cookie: Cookie,
     /// By the hash of the secret: how long a look takes says nothing about a secret that is there.
     all: Mutex<BTreeMap<[u8; 32], Kept<T>>>,
 }
@@ -46,12 +44,12 @@ pub struct Session<T> {
 }
 
 /// Where people are once they are in, or out.
-fn to_first_page() -> Redirect {
-    Redirect::to("/")
+pub fn to_first_page() -> Response {
+    Redirect::to("/").into_response()
 }
 
 /// The answer to whoever opens the address of the form that signs out: there is nothing to see.
-pub async fn stay() -> Redirect {
+pub async fn stay() -> Response {
     to_first_page()
 }
 
@@ -65,34 +63,12 @@ impl<T: Clone + Send> Sessions<T> {
     /// Without any session yet. `is_secure`: browsers reach the pages by TLS alone, if only up to a proxy. Sites on one
     /// machine need cookies of different names: browsers do not tell ports apart.
     pub fn new(cookie: &str, is_secure: bool) -> Self {
-        let (prefix, attributes) = match is_secure {
-            // With this prefix browsers take the cookie from this very host alone.
-            true => ("__Host-", "Path=/; HttpOnly; SameSite=Strict; Secure"),
-            false => ("", "Path=/; HttpOnly; SameSite=Strict"),
-        };
-        Self { cookie: format!("{prefix}{cookie}"), attributes, all: Mutex::default() }
-    }
-
-    /// Signs somebody in; returns the header `Set-Cookie`.
-    ///
-    /// # Errors
-    /// If there is no randomness.
-    pub fn open(&self, who: T) -> Result<HeaderValue, String> {
-        self.open_at(who, Instant::now())
+        Self { cookie: Cookie::new(cookie, "Strict", is_secure), all: Mutex::default() }
     }
 
     /// Whose request this is, by its headers.
     pub fn find(&self, headers: &HeaderMap) -> Option<Session<T>> {
         self.find_at(headers, Instant::now())
-    }
-
-    /// Signs out whoever sends these headers; returns the header `Set-Cookie` that forgets the cookie.
-    pub fn close(&self, headers: &HeaderMap) -> HeaderValue {
-        if let Some(key) = self.key(headers) {
-            self.lock().remove(&key);
-        }
-        // Name and attributes are our own and printable.
-        self.header("", 0).unwrap_or_else(|_| HeaderValue::from_static(""))
     }
 
     /// Signs somebody in, in the place of whoever sends these headers, and leads them to the first page.
@@ -101,15 +77,22 @@ impl<T: Clone + Send> Sessions<T> {
     /// If there is no randomness.
     pub fn enter(&self, headers: &HeaderMap, who: T) -> Result<Response, String> {
         self.close(headers);
-        Ok(([(SET_COOKIE, self.open(who)?)], to_first_page()).into_response())
+        self.open_at(who, Instant::now())
     }
 
     /// Signs out whoever sends these headers, and leads them to the first page.
     pub fn leave(&self, headers: &HeaderMap) -> Response {
-        ([(SET_COOKIE, self.close(headers))], to_first_page()).into_response()
+        self.close(headers);
+        self.cookie.forget(to_first_page())
     }
 
-    fn open_at(&self, who: T, now: Instant) -> Result<HeaderValue, String> {
+    fn close(&self, headers: &HeaderMap) {
+        if let Some(secret) = self.cookie.read(headers) {
+            self.lock().remove(&hash(secret));
+        }
+    }
+
+    fn open_at(&self, who: T, now: Instant) -> Result<Response, String> {
         let (secret, form_token) = (random()?, random()?);
         let kept = Kept { session: Session { who, form_token }, ends: now + LIFETIME };
         let mut all = self.lock();
@@ -119,26 +102,13 @@ impl<T: Clone + Send> Sessions<T> {
             oldest.and_then(|key| all.remove(&key));
         }
         all.insert(hash(&secret), kept);
-        drop(all);
-        self.header(&secret, LIFETIME.as_secs())
+        Ok(self.cookie.set(&secret, LIFETIME.as_secs().cast_signed(), to_first_page()))
     }
 
     fn find_at(&self, headers: &HeaderMap, now: Instant) -> Option<Session<T>> {
-        let key = self.key(headers)?;
+        let key = hash(self.cookie.read(headers)?);
         let all = self.lock();
         all.get(&key).filter(|kept| kept.ends > now).map(|kept| kept.session.clone())
-    }
-
-    fn header(&self, secret: &str, seconds: u64) -> Result<HeaderValue, String> {
-        let text = format!("{}={secret}; Max-Age={seconds}; {}", self.cookie, self.attributes);
-        HeaderValue::from_str(&text).map_err(|error| error.to_string())
-    }
-
-    fn key(&self, headers: &HeaderMap) -> Option<[u8; 32]> {
-        let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
-        let mut cookies =
-            lines.flat_map(|line| line.split(';')).filter_map(|one| one.trim().split_once('='));
-        cookies.find(|(name, _)| *name == self.cookie).map(|(_, secret)| hash(secret))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], Kept<T>>> {
@@ -191,11 +161,18 @@ fn hash(secret: &str) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
+    use http::HeaderValue;
+    use http::header::{COOKIE, SET_COOKIE};
+
     use super::*;
 
+    fn set(answer: &Response) -> &str {
+        answer.headers()[SET_COOKIE].to_str().unwrap()
+    }
+
     /// Headers as a browser sends them that has got this one.
-    fn with_cookie(set: &HeaderValue) -> HeaderMap {
-        let cookie = set.to_str().unwrap().split(';').next().unwrap();
+    fn with_cookie(answer: &Response) -> HeaderMap {
+        let cookie = set(answer).split(';').next().unwrap();
         let line = format!("other=1; {cookie}; last=2");
         HeaderMap::from_iter([(COOKIE, HeaderValue::from_str(&line).unwrap())])
     }
@@ -206,15 +183,15 @@ mod tests {
         let now = Instant::now();
         let (ada, bob) =
             (sessions.open_at("ada", now).unwrap(), sessions.open_at("bob", now).unwrap());
-        let text = ada.to_str().unwrap();
+        let text = set(&ada);
         assert!(text.starts_with("desk=") && text.contains("HttpOnly; SameSite=Strict"), "{text}");
         assert!(!text.contains("Secure"), "{text}");
         let (ada, bob) = (with_cookie(&ada), with_cookie(&bob));
         let who = |headers: &HeaderMap, at| sessions.find_at(headers, at).map(|found| found.who);
         assert_eq!((who(&ada, now), who(&bob, now)), (Some("ada"), Some("bob")));
         assert_eq!(who(&HeaderMap::new(), now), None);
-        let gone = sessions.close(&ada);
-        assert!(gone.to_str().unwrap().starts_with("desk=; Max-Age=0;"));
+        let gone = sessions.leave(&ada);
+        assert!(set(&gone).starts_with("desk=; Max-Age=0;"));
         assert_eq!((who(&ada, now), who(&bob, now)), (None, Some("bob")));
         assert_eq!(who(&bob, now + LIFETIME), None);
     }
@@ -224,8 +201,8 @@ mod tests {
         let sessions = Sessions::new("portal", true);
         let now = Instant::now();
         let first = sessions.open_at(0, now).unwrap();
-        assert!(first.to_str().unwrap().starts_with("__Host-portal="));
-        assert!(first.to_str().unwrap().ends_with("; Secure"));
+        assert!(set(&first).starts_with("__Host-portal="));
+        assert!(set(&first).ends_with("; Secure"));
         for number in 1..=MOST {
             sessions.open_at(number, now + Duration::from_millis(number as u64)).unwrap();
         }
@@ -237,7 +214,7 @@ mod tests {
     async fn a_form_needs_the_token_of_its_own_session() {
         let sessions = Sessions::new("portal", true);
         let session = |who: &'static str| {
-            let cookie = sessions.open(who).unwrap();
+            let cookie = sessions.enter(&HeaderMap::new(), who).unwrap();
             sessions.find(&with_cookie(&cookie)).unwrap()
         };
         let (ada, eve) = (session("ada"), session("eve"));

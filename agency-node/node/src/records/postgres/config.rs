@@ -112,9 +112,7 @@ impl Config {
         if self.client_cert.is_some() != self.client_key.is_some() {
             return Err("client_cert and client_key go together".into());
         }
-        let local = self.host.as_deref().is_none_or(|host| {
-            host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
-        });
+        let local = self.host.as_deref().is_none_or(tributary_daemon::machine::is_this_machine);
         if self.tls() == Tls::Off && !local {
             let problem = "tls = \"off\" sends records and password in the clear: only for a socket \
                            or a server on this machine";

@@ -67,7 +67,11 @@ pub async fn back(
     Query(returned): Query<Returned>,
 ) -> Result<Response, Problem> {
     // First: nothing else in this address counts, or is shown, unless it answers what this browser has asked.
-    let cookie = organisation.begun.read(&headers).filter(|own| own.has_state(&returned.state));
+    let cookie = organisation
+        .begun
+        .read(&headers)
+        .map(Secret::of)
+        .filter(|own| own.has_state(&returned.state));
     let cookie = cookie.ok_or_else(|| refused(&organisation, &Refusal::NotBegun, None, "/"))?;
     let (role, next) = wishes(&cookie);
     let stays_out = |refusal: Refusal, subject: Option<&str>| {

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use maud::{Markup, html};
+use tributary_daemon::web::Cookie;
 use tributary_transport::{Fingerprint, Role};
 
 use super::Portal;
-use super::cookie::Cookie;
 use crate::sign_in::{BACK, SignIn, codes};
 
 /// Where a sign-in begins.

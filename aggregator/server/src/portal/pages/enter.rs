@@ -7,12 +7,13 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use maud::html;
+use tributary_daemon::web::to_first_page;
 
 use super::Here;
 use crate::audit::{Act, Actor};
 use crate::portal::links;
 use crate::portal::page_content::{PageContent, Problem};
-use crate::portal::sessions::{Entrance, to_first_page};
+use crate::portal::sessions::Entrance;
 
 /// Asks whether to sign in.
 pub async fn ask() -> PageContent {

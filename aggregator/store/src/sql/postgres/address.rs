@@ -2,11 +2,11 @@
 
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use tributary_daemon::machine::is_this_machine;
 use url::Url;
 use zeroize::Zeroizing;
 
@@ -64,7 +64,7 @@ impl Server {
         {
             return Err(FORM.into());
         }
-        server.verified |= !server.is_on_this_machine();
+        server.verified |= !(server.host.starts_with('/') || is_this_machine(&server.host));
         Ok(server)
     }
 
@@ -97,12 +97,6 @@ impl Server {
             Some(file) => options.ssl_root_cert(file),
             None => options,
         }
-    }
-
-    fn is_on_this_machine(&self) -> bool {
-        self.host.starts_with('/')
-            || self.host == "localhost"
-            || self.host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
     }
 }
 

@@ -1,10 +1,8 @@
-//! The portal's cookies: each holds a secret, which no script can read and no other host can set.
+//! Cookies of web pages: each holds a secret, which no script can read and no other host can set.
 
-use axum::http::header::{COOKIE, SET_COOKIE};
-use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
-
-use crate::sign_in::Secret;
+use http::header::{COOKIE, SET_COOKIE};
+use http::{HeaderMap, HeaderValue};
 
 /// One of them.
 pub struct Cookie {
@@ -22,11 +20,11 @@ impl Cookie {
     }
 
     /// What a browser has sent in it.
-    pub fn read(&self, headers: &HeaderMap) -> Option<Secret> {
+    pub fn read<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
-        let mut all =
-            lines.flat_map(|line| line.split(';')).filter_map(|one| one.trim().split_once('='));
-        all.find(|(name, _)| *name == self.name).map(|(_, secret)| Secret::of(secret))
+        let all = lines.flat_map(|line| line.split(';'));
+        all.filter_map(|one| one.trim().strip_prefix(&self.name))
+            .find_map(|rest| rest.strip_prefix('='))
     }
 
     /// An answer with which the browser keeps a value for so many seconds.
