@@ -137,7 +137,7 @@ impl Coordinator {
     ) -> Result<(Self, Vec<Effect>), CoordinatorError> {
         let state = job.first_state(start)?;
         let mut new = Self::new(job, state, setup, now)?;
-        let body = serde_json::to_value(new.manifest()).unwrap_or_default();
+        let body = tributary_job::json::of_manifest(new.manifest()).unwrap_or_default();
         let mut update = DurableUpdate::default();
         new.record(&mut update, now, KIND_MANIFEST, body);
         let effects = vec![new.persist(update)];

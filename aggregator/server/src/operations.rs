@@ -106,7 +106,7 @@ pub async fn submit(
     let mut nonce = [0u8; 4];
     tributary_dp::SecretRng::from_os().map_err(invalid)?.fill_bytes(&mut nonce);
     let id = format!("{}-{}", spec.name, hex::encode(nonce));
-    let text = toml::to_string(spec).map_err(invalid)?;
+    let text = spec.to_full_toml().map_err(invalid)?;
     if let Some(project) = &spec.project {
         store.put_in_project(&id, project).await?;
     }

@@ -3,7 +3,7 @@
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
 use crate::spec::JobSpec;
-use crate::version::{Version, has_parts, has_target, news};
+use crate::version::{Version, has_parts, has_target, needs_twelve};
 
 impl Version {
     /// The version that a job gets whose agencies have declared so many records, where every agency knows it: later ones
@@ -17,7 +17,7 @@ impl Version {
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], goes_on: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
-        if news(spec).is_some() {
+        if needs_twelve(spec) {
             return Self::TWELVE;
         }
         if spec.query.is_some() {

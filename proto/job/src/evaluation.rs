@@ -18,7 +18,7 @@ mod stopping;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{DataSpec, JobSpec};
+use crate::spec::{DataSpec, JobSpec, SpecError, require};
 use crate::version::Version;
 
 pub use amounts::{Misses, shares};
@@ -137,42 +137,30 @@ impl EvaluationSpec {
         Bins::of(spec, version).count(self.bins, private) as usize * 2 + 1
     }
 
-    /// The field that is out of bounds and what it must be.
-    pub(crate) fn problem(&self, measures: Measures) -> Option<(&'static str, &'static str)> {
-        if !measures.has_bins() && self.bins != default_bins() {
-            let problem = match measures {
-                Measures::Numbers => {
-                    "how far off numbers are is one sum, without bins: leave it out"
-                }
-                _ => {
-                    "a language model's evaluation counts tokens and their losses and has no bins: leave it out"
-                }
-            };
-            return Some(("bins", problem));
-        }
-        if !(self.holdout > 0.0 && self.holdout <= 0.5) {
-            return Some(("holdout", "must be above 0 and at most 0.5"));
-        }
-        if !(2..=200).contains(&self.bins) || self.bins % 2 == 1 {
-            return Some(("bins", "must be even, 2 to 200"));
-        }
-        if !(self.noise_multiplier.is_finite() && self.noise_multiplier > 0.0) {
-            return Some(("noise_multiplier", "must be finite and positive"));
-        }
-        match self.every {
-            Some(every) if !(1..=100_000).contains(&every) => Some((
-                "every",
-                "must be between 1 and 100,000; leave it out to evaluate at the end",
-            )),
-            None if self.stopping.is_some() => {
-                Some(("stopping", "needs evaluation.every: say how often the model is measured"))
+    /// Checks every bound; fields are named within the section.
+    pub(crate) fn validate(&self, measures: Measures) -> Result<(), SpecError> {
+        let problem = match measures {
+            Measures::Numbers => "how far off numbers are is one sum, without bins: leave it out",
+            _ => {
+                "a language model's evaluation counts tokens and their losses and has no bins: leave it out"
             }
-            None if self.keep == Some(Keep::Best) => Some((
-                "keep",
-                "\"best\" needs evaluation.every: one evaluation has nothing to choose",
-            )),
-            _ => self.stopping.as_ref().and_then(|stopping| stopping.problem(measures)),
-        }
+        };
+        require(measures.has_bins() || self.bins == default_bins(), "bins", problem)?;
+        let holdout = self.holdout > 0.0 && self.holdout <= 0.5;
+        require(holdout, "holdout", "must be above 0 and at most 0.5")?;
+        let bins = (2..=200).contains(&self.bins) && self.bins.is_multiple_of(2);
+        require(bins, "bins", "must be even, 2 to 200")?;
+        let noise = self.noise_multiplier.is_finite() && self.noise_multiplier > 0.0;
+        require(noise, "noise_multiplier", "must be finite and positive")?;
+        let Some(every) = self.every else {
+            let problem = "needs evaluation.every: say how often the model is measured";
+            require(self.stopping.is_none(), "stopping", problem)?;
+            let problem = "\"best\" needs evaluation.every: one evaluation has nothing to choose";
+            return require(self.keep != Some(Keep::Best), "keep", problem);
+        };
+        let problem = "must be between 1 and 100,000; leave it out to evaluate at the end";
+        require((1..=100_000).contains(&every), "every", problem)?;
+        self.stopping.map_or(Ok(()), |stopping| stopping.validate(measures))
     }
 }
 
@@ -183,16 +171,17 @@ mod tests {
     #[test]
     fn what_does_not_fit_together_is_named() {
         let base: EvaluationSpec = toml::from_str("").unwrap();
-        assert_eq!(base.problem(Measures::Binary), None);
+        let wrong = |spec: EvaluationSpec, measures| spec.validate(measures).err().map(|e| e.field);
+        assert_eq!(wrong(base, Measures::Binary), None);
         let parse = |text: &str| toml::from_str::<EvaluationSpec>(text).unwrap();
-        let of = |text: &str| parse(text).problem(Measures::Classes);
+        let of = |text: &str| wrong(parse(text), Measures::Classes);
         for measures in [Measures::Tokens, Measures::Numbers] {
-            assert_eq!(EvaluationSpec { bins: 4, ..base }.problem(measures).unwrap().0, "bins");
-            assert_eq!(base.problem(measures), None);
+            assert_eq!(wrong(EvaluationSpec { bins: 4, ..base }, measures).unwrap(), "bins");
+            assert_eq!(wrong(base, measures), None);
         }
         let right = parse("every = 2\n[stopping]\nmetric = \"accuracy\"\npatience = 1");
-        assert_eq!(right.problem(Measures::Numbers).map(|p| p.0), Some("stopping.metric"));
-        assert_eq!(right.problem(Measures::Tokens), None);
+        assert_eq!(wrong(right, Measures::Numbers).as_deref(), Some("stopping.metric"));
+        assert_eq!(wrong(right, Measures::Tokens), None);
         for (text, field) in [
             ("every = 0", "every"),
             ("[stopping]\nmetric = \"log_loss\"\npatience = 2", "stopping"),
@@ -204,7 +193,7 @@ mod tests {
                 "stopping.min_improvement",
             ),
         ] {
-            assert_eq!(of(text).map(|p| p.0), Some(field), "{text}");
+            assert_eq!(of(text).as_deref(), Some(field), "{text}");
         }
         assert_eq!(of("every = 2\nkeep = \"best\""), None);
         assert_eq!(of("keep = \"last\""), None);

@@ -33,12 +33,6 @@ pub enum Initial {
     Normal(f64),
     /// All this.
     All(f64),
-    /// All one.
-    Ones,
-    /// All zero.
-    Zeros,
-    /// All minus two.
-    MinusTwo,
 }
 
 /// All tensors of a model, in order, without gaps.
@@ -88,6 +82,18 @@ impl ParameterLayout {
         self.tensors.push(tensor);
     }
 
+    /// Adds a linear map's weight, `[outputs, inputs]`, and its bias.
+    pub(crate) fn push_linear(&mut self, name: &str, inputs: usize, outputs: usize, bias: Initial) {
+        self.push(format!("{name}.weight"), vec![outputs, inputs], inputs, Initial::Uniform);
+        self.push(format!("{name}.bias"), vec![outputs], inputs, bias);
+    }
+
+    /// Adds the two matrices of a low-rank adapter on a map, whose product is 0 at first.
+    pub(crate) fn push_adapter(&mut self, map: &str, inputs: usize, outputs: usize, rank: usize) {
+        self.push(format!("{map}.lora_A.weight"), vec![rank, inputs], inputs, Initial::Uniform);
+        self.push(format!("{map}.lora_B.weight"), vec![outputs, rank], rank, Initial::All(0.0));
+    }
+
     /// The tensors in order.
     pub fn tensors(&self) -> &[TensorSpec] {
         &self.tensors
@@ -103,25 +109,14 @@ impl ParameterLayout {
     pub fn initial_parameters(&self, seed: u64) -> Vec<f32> {
         let mut out = Vec::with_capacity(self.total);
         for tensor in &self.tensors {
-            let constant = match tensor.initial {
-                Initial::Ones => 1.0,
-                Initial::Zeros => 0.0,
-                Initial::MinusTwo => -2.0,
-                Initial::All(value) => value as f32,
+            match tensor.initial {
+                Initial::All(value) => out.resize(out.len() + tensor.len(), value as f32),
                 Initial::Uniform => {
                     tensor.draw_uniform(seed, 1.0 / (tensor.fan_in.max(1) as f64).sqrt(), &mut out);
-                    continue;
                 }
-                Initial::Within(bound) => {
-                    tensor.draw_uniform(seed, bound, &mut out);
-                    continue;
-                }
-                Initial::Normal(deviation) => {
-                    tensor.draw_normal(seed, deviation, &mut out);
-                    continue;
-                }
-            };
-            out.resize(out.len() + tensor.len(), constant);
+                Initial::Within(bound) => tensor.draw_uniform(seed, bound, &mut out),
+                Initial::Normal(deviation) => tensor.draw_normal(seed, deviation, &mut out),
+            }
         }
         out
     }

@@ -5,9 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tributary_secagg::Digest;
 
-use crate::query::QuerySpec;
 use crate::spec::{JobSpec, SpecError};
-use crate::version::{Version, brings_network, news};
+use crate::version::{Version, features};
 use tributary_ledger::canonical_json;
 
 pub use crate::version::MANIFEST_VERSION;
@@ -130,37 +129,12 @@ impl Manifest {
             false => self.spec.validate(),
         };
         checked.map_err(SpecError::first)?;
-        if self.spec.query.is_some() && !self.version()?.asks() {
-            let text = format!("version {} of the manifest knows no questions", self.version);
-            return Err(SpecError::new("query", text).into());
-        }
-        if self.spec.query.as_ref().is_some_and(QuerySpec::reads_days)
-            && !self.version()?.knows_days()
-        {
-            let text = format!("version {} of the manifest knows no columns of days", self.version);
-            return Err(SpecError::new("query.columns", text).into());
-        }
-        if self.spec.study.is_some() && !self.version()?.knows_studies() {
-            let text = format!("version {} of the manifest knows no studies", self.version);
-            return Err(SpecError::new("study", text).into());
-        }
-        if self.spec.names_groups() && !self.version()?.compares_groups() {
-            let text =
-                format!("version {} of the manifest knows no groups of people", self.version);
-            return Err(SpecError::new("data.groups", text).into());
-        }
-        if brings_network(&self.spec) && !self.version()?.knows_networks() {
-            let text = format!(
-                "version {} of the manifest knows no networks that a job brings",
-                self.version
-            );
-            return Err(SpecError::new("model.family", text).into());
-        }
-        if let Some(news) =
-            news(&self.spec).filter(|_| !self.version().is_ok_and(Version::knows_news))
-        {
-            let text = format!("version {} of the manifest knows no {}", self.version, news.what);
-            return Err(SpecError::new(news.field, text).into());
+        for (since, feature) in features(&self.spec) {
+            if self.version()? < since {
+                let text =
+                    format!("version {} of the manifest knows no {}", self.version, feature.what);
+                return Err(SpecError::new(feature.field, text).into());
+            }
         }
         let names: Vec<_> = self.roster.iter().map(|r| r.agency.as_str()).collect();
         if names != self.spec.agencies {

@@ -9,45 +9,18 @@ const SHORT: usize = 4;
 /// to be a plausible slip (at most a third of the longer name, and at least one). The first letter of a short name has
 /// to be right: people rarely miss that one.
 pub fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let wanted: Vec<char> = wanted.to_lowercase().chars().collect();
-    candidates
-        .into_iter()
-        .map(|candidate| {
-            let other: Vec<char> = candidate.to_lowercase().chars().collect();
-            let is_short = wanted.len().min(other.len()) < SHORT;
-            let allowed = match is_short && wanted.first() != other.first() {
-                true => 0,
-                false => (wanted.len().max(other.len()) / 3).max(1),
-            };
-            (distance(&wanted, &other), allowed, candidate)
-        })
-        .filter(|(distance, allowed, _)| distance <= allowed)
-        .min_by_key(|(distance, ..)| *distance)
-        .map(|(.., candidate)| candidate)
+    let wanted = wanted.to_lowercase();
+    let slips =
+        |candidate: &'a str| Some((distance(&wanted, &candidate.to_lowercase())?, candidate));
+    candidates.into_iter().filter_map(slips).min_by_key(|(slips, _)| *slips).map(|(_, name)| name)
 }
 
-/// Levenshtein distance in which two neighbours that changed places are one slip, one row at a time.
-fn distance(a: &[char], b: &[char]) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    let mut earlier: Vec<usize> = Vec::new();
-    for (i, x) in a.iter().enumerate() {
-        let (mut diagonal, mut left) = (i, i + 1);
-        let mut next = Vec::with_capacity(row.len());
-        next.push(left);
-        for (j, (y, above)) in b.iter().zip(row.iter().skip(1)).enumerate() {
-            let replaced = diagonal + usize::from(x != y);
-            left = replaced.min(*above + 1).min(left + 1);
-            let (i, j) = (i.checked_sub(1), j.checked_sub(1));
-            let turned = i.and_then(|i| a.get(i)) == Some(y) && j.and_then(|j| b.get(j)) == Some(x);
-            if let Some(before) = j.filter(|_| turned).and_then(|j| earlier.get(j)) {
-                left = left.min(before + 1);
-            }
-            diagonal = *above;
-            next.push(left);
-        }
-        earlier = std::mem::replace(&mut row, next);
-    }
-    row.last().copied().unwrap_or_default()
+/// Edit distance in which two neighbours that changed places are one slip; `None` if it is not plausible.
+fn distance(a: &str, b: &str) -> Option<usize> {
+    let (of_a, of_b) = (a.chars().count(), b.chars().count());
+    let is_other = of_a.min(of_b) < SHORT && a.chars().next() != b.chars().next();
+    let allowed = if is_other { 0 } else { (of_a.max(of_b) / 3).max(1) };
+    Some(strsim::osa_distance(a, b)).filter(|slips| *slips <= allowed)
 }
 
 #[cfg(test)]
@@ -72,9 +45,7 @@ mod tests {
 
     #[test]
     fn known_distances() {
-        let of = |a: &str, b: &str| {
-            distance(&a.chars().collect::<Vec<_>>(), &b.chars().collect::<Vec<_>>())
-        };
+        let of = strsim::osa_distance;
         assert_eq!(of("kitten", "sitting"), 3);
         assert_eq!(of("titel", "title"), 1);
         assert_eq!(of("", "abc"), 3);

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 
 use crate::evaluation::Keep;
 use crate::layout::{MAX_PARAMETERS, ParameterLayout};
-use crate::spec::JobSpec;
+use crate::spec::{JobSpec, SpecError, require};
 
 /// Most entries of the list.
 const MAX_ENTRIES: usize = 64;
@@ -125,53 +125,41 @@ fn fits(entry: &str, name: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// The field that is wrong and why; `None` also for jobs in which everything travels.
-pub(crate) fn problem(spec: &JobSpec) -> Option<(&'static str, String)> {
+/// Whether the tensors that a job names can stay at the agencies.
+pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     const FIELD: &str = "training.personal";
-    let (training, entries) = (&spec.training, &spec.training.personal);
+    let (local, entries) = (spec.training.local, &spec.training.personal);
     if entries.is_empty() {
-        return None;
+        return Ok(());
     }
-    if entries.len() > MAX_ENTRIES {
-        return Some((
-            FIELD,
-            format!("at most {MAX_ENTRIES} entries; `*` stands for any characters"),
-        ));
-    }
-    let Some(local) = training.local else {
-        let text = "tensors stay at the agencies only where these train between two rounds: add \
-                    [training.local], in mode \"none\" or \"silo\", or leave it out";
-        return Some((FIELD, text.into()));
-    };
-    if local.scaffold {
-        let text = "corrects steps of the whole model by a mean over agencies, and tensors that stay \
-                    have none: leave it or training.personal out";
-        return Some(("training.local.scaffold", text.into()));
-    }
-    if spec.evaluation.is_some_and(|evaluation| evaluation.keep == Some(Keep::Best)) {
-        let text = "with training.personal the last state is released: the agencies' own tensors are \
-                    their newest, which do not belong to an earlier state";
-        return Some(("evaluation.keep", text.into()));
-    }
+    let problem = format!("at most {MAX_ENTRIES} entries; `*` stands for any characters");
+    require(entries.len() <= MAX_ENTRIES, FIELD, problem)?;
+    let problem = "tensors stay at the agencies only where these train between two rounds: add \
+                   [training.local], in mode \"none\" or \"silo\", or leave it out";
+    require(local.is_some(), FIELD, problem)?;
+    let problem = "corrects steps of the whole model by a mean over agencies, and tensors that stay \
+                   have none: leave it or training.personal out";
+    require(local.is_none_or(|local| !local.scaffold), "training.local.scaffold", problem)?;
+    let problem = "with training.personal the last state is released: the agencies' own tensors are \
+                   their newest, which do not belong to an earlier state";
+    let keep = spec.evaluation.and_then(|evaluation| evaluation.keep);
+    require(keep != Some(Keep::Best), "evaluation.keep", problem)?;
     let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
     // A model that is too large is the plan's to refuse, before anything of its size is made.
-    spec.model.parameters(inputs, outputs).filter(|total| *total <= MAX_PARAMETERS)?;
+    if spec.model.parameters(inputs, outputs).is_none_or(|total| total > MAX_PARAMETERS) {
+        return Ok(());
+    }
     let whole = ParameterLayout::of(&spec.model, inputs, outputs);
     let names: Vec<&str> = whole.tensors().iter().map(|tensor| tensor.name.as_str()).collect();
-    let unknown = entries.iter().find(|entry| !names.iter().any(|name| fits(entry, name)));
-    if let Some(entry) = unknown {
+    if let Some(entry) = entries.iter().find(|entry| !names.iter().any(|name| fits(entry, name))) {
         let more = if names.len() > NAMES_SHOWN { ", ..." } else { "" };
         let shown = names[..names.len().min(NAMES_SHOWN)].join(", ");
-        return Some((
-            FIELD,
-            format!("{entry:?} is not a tensor of this model; it has {shown}{more}"),
-        ));
+        let problem = format!("{entry:?} is not a tensor of this model; it has {shown}{more}");
+        return Err(SpecError::new(FIELD, problem));
     }
     let travels = Personal::of(&whole, entries).is_some_and(|personal| personal.shared.total() > 0);
-    (!travels).then(|| {
-        let text = "is the whole model: nothing would travel, and every agency would train alone";
-        (FIELD, text.into())
-    })
+    let problem = "is the whole model: nothing would travel, and every agency would train alone";
+    require(travels, FIELD, problem)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 
 mod operation;
 
+use serde_json::json;
 use tributary_dp::{DpError, Epsilon, JobPrivacy};
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, ParameterError, Thresholds};
@@ -181,18 +182,16 @@ impl Plan {
     /// If the plan cannot be written as JSON.
     pub fn params_hash(&self, operation: &OperationPlan) -> Result<Digest, PlanError> {
         let t = self.thresholds;
-        let mut parameters = serde_json::json!({
+        let mut parameters = json!({
             "operation": operation,
             "thresholds": [t.n, t.corrupt, t.quorum, t.shamir_t, t.u_min, t.degree],
             "batch": self.batch,
         });
-        if let (Some(rules), Some(parameters)) = (&self.rules, parameters.as_object_mut()) {
-            let evaluations = serde_json::json!({ "schedule": self.schedule, "rules": rules });
-            parameters.insert("evaluations".into(), evaluations);
+        if let Some(rules) = &self.rules {
+            parameters["evaluations"] = json!({ "schedule": self.schedule, "rules": rules });
         }
-        if let (Some(gate), Some(parameters)) = (&self.gate, parameters.as_object_mut()) {
-            let fairness = serde_json::json!({ "schedule": self.schedule, "gate": gate });
-            parameters.insert("fairness".into(), fairness);
+        if let Some(gate) = &self.gate {
+            parameters["fairness"] = json!({ "schedule": self.schedule, "gate": gate });
         }
         let text = canonical_json(&parameters).map_err(ManifestError::from)?;
         Ok(tributary_secagg::hash("tributary/params/v1", &[text.as_bytes()]))

@@ -13,7 +13,7 @@
 //! other weights reveals what one sum hides: with K of (10, 10, 1), ten times the second sum less
 //! the first is nine times the third agency's vector.
 
-use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, TrainingSpec};
+use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
 
 /// The least learning rate that the agencies may come down to.
 const LEAST_RATE: f64 = 1e-9;
@@ -56,54 +56,34 @@ pub(crate) fn step(control: &mut [f32], sums: impl Iterator<Item = f64>, divisor
     }
 }
 
-/// The field that SCAFFOLD cannot be combined with and why; `None` also for jobs without it.
-pub(crate) fn problem(
-    training: &TrainingSpec,
-    mode: PrivacyMode,
-) -> Option<(&'static str, String)> {
-    let local = training.local.filter(|local| local.scaffold)?;
-    if mode != PrivacyMode::None {
-        let text = format!(
-            "is for mode \"none\" alone: in mode {:?} the noise of every round would add up in the \
-             shared control variate, which corrects all later steps; leave it out or change \
-             privacy.mode",
-            mode.name()
-        );
-        return Some(("training.local.scaffold", text));
-    }
+/// Refuses what SCAFFOLD cannot be combined with.
+pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), SpecError> {
+    let Some(local) = training.local.filter(|local| local.scaffold) else { return Ok(()) };
+    let problem = format!(
+        "is for mode \"none\" alone: in mode {:?} the noise of every round would add up in the \
+         shared control variate, which corrects all later steps; leave it out or change \
+         privacy.mode",
+        mode.name()
+    );
+    require(mode == PrivacyMode::None, "training.local.scaffold", problem)?;
     // Option II reads the mean gradient off how far the model has moved, which holds for plain SGD.
-    let plain =
-        "with scaffold agencies take plain steps, from which their control variates are read";
-    let server = "with scaffold the server takes the plain mean of the changes, which is what the \
-                  control variates correct for";
-    let at = |field, rule: &str| Some((field, format!("{rule}: leave it or scaffold out")));
-    if local.optimiser != OptimiserKind::Sgd {
-        return at("training.local.optimiser", plain);
-    }
-    if local.momentum != 0.0 {
-        return at("training.local.momentum", plain);
-    }
-    if local.proximal != 0.0 {
-        return at("training.local.proximal", plain);
-    }
+    let plain = "with scaffold agencies take plain steps, from which their control variates are \
+                 read: leave it or scaffold out";
+    require(local.optimiser == OptimiserKind::Sgd, "training.local.optimiser", plain)?;
+    require(local.momentum == 0.0, "training.local.momentum", plain)?;
+    require(local.proximal == 0.0, "training.local.proximal", plain)?;
     // Control variates are changes over this rate.
-    if distance(1, &local, training.rounds.saturating_sub(1)) < LEAST_RATE {
-        let text = format!(
-            "with scaffold the agencies' learning rate must still be at least {LEAST_RATE:e} in the \
-             last round: raise it or take fewer rounds"
-        );
-        return Some(("training.local.decay", text));
-    }
-    if training.server.is_some() {
-        return at("training.server", server);
-    }
-    if training.optimiser != OptimiserKind::Sgd {
-        return at("training.optimiser", server);
-    }
-    if training.momentum != 0.0 {
-        return at("training.momentum", server);
-    }
-    None
+    let last_rate = distance(1, &local, training.rounds.saturating_sub(1));
+    let problem = format!(
+        "with scaffold the agencies' learning rate must still be at least {LEAST_RATE:e} in the \
+         last round: raise it or take fewer rounds"
+    );
+    require(last_rate >= LEAST_RATE, "training.local.decay", problem)?;
+    let server = "with scaffold the server takes the plain mean of the changes, which is what the \
+                  control variates correct for: leave it or scaffold out";
+    require(training.server.is_none(), "training.server", server)?;
+    require(training.optimiser == OptimiserKind::Sgd, "training.optimiser", server)?;
+    require(training.momentum == 0.0, "training.momentum", server)
 }
 
 #[cfg(test)]
@@ -200,7 +180,7 @@ pub(crate) mod tests {
         let mut state = job.initial_state();
         state.control.as_mut().unwrap()[1] = 2.5;
         let bytes = state.encode();
-        assert_eq!(bytes.len(), state.fixed_len());
+        assert_eq!(bytes.len(), crate::state::fixed_len(d, true, features));
         assert_eq!(bytes.len(), 20 + (3 * d + 2 * features) * 4);
         assert_eq!(ModelState::decode(&bytes, d, features, 0, &[]).unwrap(), state);
         let other = ModelState { control: Some(vec![0.0; d]), ..state.clone() };

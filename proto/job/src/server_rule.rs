@@ -7,6 +7,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::spec::{SpecError, require};
+
 /// Which second moment is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -49,19 +51,11 @@ fn default_tau() -> f32 {
 }
 
 impl ServerRule {
-    /// The field that is out of bounds and what it must be.
-    pub(crate) fn problem(&self) -> Option<(&'static str, &'static str)> {
-        let decays = |v: f32| (0.0..1.0).contains(&v);
-        if !decays(self.beta1) {
-            return Some(("beta1", "must be in [0, 1)"));
-        }
-        if !decays(self.beta2) {
-            return Some(("beta2", "must be in [0, 1)"));
-        }
-        if !(1e-9..=1e3).contains(&self.tau) {
-            return Some(("tau", "must be between 1e-9 and 1000"));
-        }
-        None
+    /// Checks every bound; fields are named within the section.
+    pub(crate) fn validate(&self) -> Result<(), SpecError> {
+        require((0.0..1.0).contains(&self.beta1), "beta1", "must be in [0, 1)")?;
+        require((0.0..1.0).contains(&self.beta2), "beta2", "must be in [0, 1)")?;
+        require((1e-9..=1e3).contains(&self.tau), "tau", "must be between 1e-9 and 1000")
     }
 
     /// The second moment before the first round.
@@ -137,14 +131,14 @@ mod tests {
 
     #[test]
     fn bounds() {
-        assert_eq!(rule(Rule::Adam).problem(), None);
+        assert_eq!(rule(Rule::Adam).validate(), Ok(()));
         let bad = [
             (ServerRule { beta1: 1.0, ..rule(Rule::Adam) }, "beta1"),
             (ServerRule { beta2: f32::NAN, ..rule(Rule::Adam) }, "beta2"),
             (ServerRule { tau: 0.0, ..rule(Rule::Adam) }, "tau"),
         ];
         for (rule, field) in bad {
-            assert_eq!(rule.problem().unwrap().0, field);
+            assert_eq!(rule.validate().unwrap_err().field, field);
         }
     }
 }

@@ -5,15 +5,15 @@
 
 mod shape;
 
-use std::fmt;
-
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
+use toml::Table;
 
 use crate::nearest::nearest;
 
 /// One thing that is wrong with a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{field}: {problem}")]
 pub struct Mistake {
     /// Where: the dotted path of a field, or a line.
     pub field: String,
@@ -22,29 +22,14 @@ pub struct Mistake {
 }
 
 /// Why a file cannot be read: everything that is wrong with its form.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[error("{}", lines(.mistakes))]
 pub struct SettingsError {
     /// At least one.
     pub mistakes: Vec<Mistake>,
     /// What can be read of it, with slips put right: to look for further mistakes in, and for nothing else.
-    pub(crate) rest: toml::Table,
+    pub(crate) rest: Table,
 }
-
-impl fmt::Display for Mistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.field, self.problem)
-    }
-}
-
-impl fmt::Display for SettingsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&lines(&self.mistakes))
-    }
-}
-
-impl std::error::Error for Mistake {}
-
-impl std::error::Error for SettingsError {}
 
 /// One mistake as it is; several with their number first and a line for each.
 pub(crate) fn lines(mistakes: &[Mistake]) -> String {
@@ -67,15 +52,8 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
         Ok(value) => return Ok(value),
         Err(error) => error,
     };
-    let mut rest = match toml::from_str::<toml::Table>(text) {
-        Ok(table) => table,
-        Err(error) => {
-            return Err(SettingsError {
-                mistakes: vec![said(text, &error)],
-                rest: toml::Table::new(),
-            });
-        }
-    };
+    let no_toml = |error| SettingsError { mistakes: vec![said(text, &error)], rest: Table::new() };
+    let mut rest = toml::from_str::<Table>(text).map_err(no_toml)?;
     // TOML has days of its own, and people leave their quotation marks out.
     rest.iter_mut().for_each(|(_, value)| as_texts(value));
     if let Ok(value) = from_table::<T>(&rest) {
@@ -96,7 +74,7 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
 }
 
 /// Reads a table by way of its text: a second reader of TOML for every type of a job is a tenth of this crate's code.
-pub(crate) fn from_table<T: DeserializeOwned>(table: &toml::Table) -> Result<T, toml::de::Error> {
+pub(crate) fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, toml::de::Error> {
     let text = toml::to_string(table).map_err(serde::de::Error::custom)?;
     toml::from_str(&text).map_err(|mut error: toml::de::Error| {
         // Its lines are none of the file: the path of the field is told instead.

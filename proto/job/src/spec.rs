@@ -36,6 +36,7 @@ use crate::evaluation::{EvaluationSpec, Measures};
 use crate::fairness::{self, FairnessSpec, RepairSpec};
 use crate::family;
 use crate::query::QuerySpec;
+use crate::serde_defaults::is_default;
 
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
@@ -45,8 +46,8 @@ pub use data::{DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_RECORDS_PER
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
 pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
-pub(crate) use mistakes::Mistakes;
 pub use mistakes::SpecError;
+pub(crate) use mistakes::{Mistakes, require};
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use prompt::PromptPart;
 pub use question::USUAL_SURVIVORS;
@@ -81,16 +82,16 @@ pub struct JobSpec {
     pub dataset: String,
     /// How rows become features and a label.
     // A question has none of these three. The schema is that of the files that people write.
-    #[serde(default = "DataSpec::nothing", skip_serializing_if = "DataSpec::is_nothing")]
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(!default, !skip_serializing_if)]
     pub data: DataSpec,
     /// Model family and size.
-    #[serde(default = "ModelSpec::nothing", skip_serializing_if = "ModelSpec::is_nothing")]
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(!default, !skip_serializing_if)]
     pub model: ModelSpec,
     /// Rounds and the server's optimiser. What is left out follows from the model, epsilon and the records that the agencies
     /// declare.
-    #[serde(default = "TrainingSpec::nothing", skip_serializing_if = "TrainingSpec::is_nothing")]
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(default = "training::follows", !skip_serializing_if)]
     pub training: TrainingSpec,
     /// Privacy mode and its parameters.
@@ -163,10 +164,7 @@ impl JobSpec {
     }
 
     fn validate_local(&self) -> Result<(), SpecError> {
-        if let Some((field, problem)) = crate::scaffold::problem(&self.training, self.privacy.mode)
-        {
-            return Err(SpecError::new(field, problem));
-        }
+        crate::scaffold::check(&self.training, self.privacy.mode)?;
         match (self.privacy.mode, &self.training.local) {
             (PrivacyMode::Silo, None) => Err(SpecError::new(
                 "training.local",
@@ -186,15 +184,10 @@ impl JobSpec {
 
     fn validate_evaluation(&self) -> Result<(), SpecError> {
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
-        if self.data.label.duration.is_some() {
-            let problem = "counts right and wrong answers, which a record that was not followed to the \
+        let problem = "counts right and wrong answers, which a record that was not followed to the \
                            end has none of: leave it out";
-            return Err(SpecError::new("evaluation", problem));
-        }
-        match evaluation.problem(Measures::of(&self.data)) {
-            Some((field, problem)) => Err(SpecError::new(format!("evaluation.{field}"), problem)),
-            None => Ok(()),
-        }
+        require(self.data.label.duration.is_none(), "evaluation", problem)?;
+        evaluation.validate(Measures::of(&self.data)).map_err(|error| error.within("evaluation"))
     }
 
     /// Checks every bound that does not depend on the roster.
@@ -217,7 +210,7 @@ impl JobSpec {
         let mut found = Mistakes::default();
         found.check(check_name("name", &self.name));
         found.check(check_name("dataset", &self.dataset));
-        found.check(check_description(&self.description));
+        found.check(check_line("description", &self.description, MAX_DESCRIPTION_CHARS));
         found.check(check_agencies(&self.agencies, most_agencies));
         found.check(match &self.query {
             Some(query) => self.validate_question(query),
@@ -243,19 +236,17 @@ impl JobSpec {
             false => Ok(()),
         };
         // What follows from two parts is asked where each is right by itself.
-        let data = there("data", self.data.is_nothing()).and_then(|()| self.data.validate());
+        let data = there("data", is_default(&self.data)).and_then(|()| self.data.validate());
         let data = found.check(data.and_then(|()| self.data.check_label_for(&self.model)));
-        let model = there("model", self.model.is_nothing()).and_then(|()| self.model.validate());
+        let model = there("model", is_default(&self.model)).and_then(|()| self.model.validate());
         let model = found.check(model);
         let fits = data && model && found.check(self.model.validate_for(&self.data));
-        let training = there("training", self.training.is_nothing());
+        let training = there("training", is_default(&self.training));
         let training = found.check(training.and_then(|()| self.training.validate()));
         let privacy = found.check(self.privacy.validate());
         let local = training && privacy && found.check(self.validate_local());
-        if let Some((field, problem)) =
-            (fits && local).then(|| crate::personal::problem(self)).flatten()
-        {
-            found.say(field, problem);
+        if fits && local {
+            found.check(crate::personal::check(self));
         }
         found.check(self.validate_persons());
         if data {
@@ -296,24 +287,14 @@ fn check_agencies(agencies: &[String], most: usize) -> Result<(), SpecError> {
     found.end()
 }
 
-fn check_description(text: &str) -> Result<(), SpecError> {
-    check_line("description", text, MAX_DESCRIPTION_CHARS)
-}
-
 /// One printable line of at most so many characters.
 pub(crate) fn check_line(field: &str, text: &str, most: usize) -> Result<(), SpecError> {
-    if text.chars().count() > most || !text.chars().all(is_printable) {
-        let problem = format!("at most {most} printable characters on one line");
-        return Err(SpecError::new(field, problem));
-    }
-    Ok(())
+    let fits = text.chars().count() <= most && text.chars().all(is_printable);
+    require(fits, field, format!("at most {most} printable characters on one line"))
 }
 
 pub(crate) fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
     let ok = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if name.is_empty() || name.len() > 63 || !name.chars().all(ok) {
-        let problem = format!("{name:?} must be 1 to 63 characters of a-z, 0-9 and -");
-        return Err(SpecError::new(field, problem));
-    }
-    Ok(())
+    let fits = (1..=63).contains(&name.len()) && name.chars().all(ok);
+    require(fits, field, format!("{name:?} must be 1 to 63 characters of a-z, 0-9 and -"))
 }

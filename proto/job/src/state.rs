@@ -248,13 +248,6 @@ impl ModelState {
         self.completed += 1;
     }
 
-    /// Length of [`Self::encode`] as far as it follows from the job alone: without a clip norm that has
-    /// moved, and without sums.
-    pub fn fixed_len(&self) -> usize {
-        let third = self.second_moment.is_some() || self.control.is_some();
-        fixed_len(self.parameters.len(), third, self.normalisation.mean.len())
-    }
-
     /// Reads canonical bytes of a state with `parameters` parameters, `features` numeric features, evaluations of `sum`
     /// values each and rounds that compare groups with as many values as `checks` says; anything else is refused. See
     /// [`Plan::read_state`](crate::Plan::read_state).

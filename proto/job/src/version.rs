@@ -15,13 +15,14 @@
 //! with it, and for those that evaluate, whose held-out records and others each pay for their own part alone
 //! (`version/twelve.rs`), whatever else they do. All others have version 3 at most.
 
+mod feature;
 mod twelve;
 
 use tributary_dp::{Accountant, Unit};
 
-use crate::query::QuerySpec;
+use self::feature::Feature;
 use crate::spec::{JobSpec, LabelValues};
-pub(crate) use twelve::{has_parts, news};
+pub(crate) use twelve::has_parts;
 
 /// The newest version that this software speaks.
 pub const MANIFEST_VERSION: u32 = 12;
@@ -97,8 +98,8 @@ impl Version {
     #[must_use]
     pub fn usual_for(spec: &JobSpec, goes_on: bool) -> Self {
         match (&spec.query, goes_on) {
-            _ if news(spec).is_some() => Self::TWELVE,
-            _ if brings_network(spec) => Self::WITH_NETWORK,
+            _ if needs_twelve(spec) => Self::TWELVE,
+            _ if (feature::NETWORKS.is_in)(spec) => Self::WITH_NETWORK,
             _ if spec.names_groups() => Self::NEWEST_WITH_GROUPS,
             _ if spec.study.is_some() => Self::WITH_STUDY,
             (Some(_), _) => Self::ASKING,
@@ -110,23 +111,8 @@ impl Version {
     /// The first version under which a job can be read and its promise holds, whatever its agencies have.
     #[must_use]
     pub fn least_for(spec: &JobSpec) -> Self {
-        if news(spec).is_some() {
-            return Self::TWELVE;
-        }
-        if reads_days(spec) {
-            return Self::WITH_DAYS;
-        }
-        if brings_network(spec) {
-            return Self::WITH_NETWORK;
-        }
-        if spec.names_groups() {
-            return Self::WITH_GROUPS;
-        }
-        if spec.study.is_some() {
-            return Self::WITH_STUDY;
-        }
-        if spec.query.is_some() {
-            return Self::ASKING;
+        if let Some((since, _)) = newest_feature(spec) {
+            return since;
         }
         let windows = spec.privacy.mode.is_private()
             && spec.data.is_language_model()
@@ -144,29 +130,13 @@ impl Version {
     /// What an agency whose software is too old for a job would do, for whoever waits for it.
     #[must_use]
     pub fn if_outdated(spec: &JobSpec) -> &'static str {
-        if let Some(news) = news(spec) {
-            news.lacks
-        } else if reads_days(spec) {
-            "the one there cannot answer questions about days"
-        } else if brings_network(spec) {
-            "the one there cannot train networks that a job brings"
-        } else if spec.names_groups() {
-            "the one there cannot compare groups of people"
-        } else if spec.study.is_some() {
-            "the one there knows no studies"
-        } else if spec.query.is_some() {
-            "the one there cannot answer questions"
+        if let Some((_, feature)) = newest_feature(spec) {
+            feature.lacks
         } else if has_open_label(spec) {
             "the one there cannot read a label without `negative`; name that value to go on without an update"
         } else {
             "the one there would protect less than this job promises"
         }
-    }
-
-    /// Whether a job may have what came with version 12.
-    #[must_use]
-    pub fn knows_news(self) -> bool {
-        self >= Self::TWELVE
     }
 
     /// Whether a question may be over more records than a job may train on. Its sums are whole numbers, so the rounding that
@@ -182,28 +152,10 @@ impl Version {
         self >= Self::GOING_ON
     }
 
-    /// Whether a job may be a question.
-    #[must_use]
-    pub fn asks(self) -> bool {
-        self >= Self::ASKING
-    }
-
     /// Whether a job may name a study.
     #[must_use]
     pub fn knows_studies(self) -> bool {
         self >= Self::WITH_STUDY
-    }
-
-    /// Whether a job may compare groups of people.
-    #[must_use]
-    pub fn compares_groups(self) -> bool {
-        self >= Self::WITH_GROUPS
-    }
-
-    /// Whether a job may bring a network of its own.
-    #[must_use]
-    pub fn knows_networks(self) -> bool {
-        self >= Self::WITH_NETWORK
     }
 
     /// Whether what is said of an agency's part in a gap goes by the gradients as training clips them, and its interval by
@@ -219,12 +171,6 @@ impl Version {
     #[must_use]
     pub fn makes_room(self) -> bool {
         self >= Self::WITH_ROOM
-    }
-
-    /// Whether a question may read days.
-    #[must_use]
-    pub fn knows_days(self) -> bool {
-        self >= Self::WITH_DAYS
     }
 
     /// Whether the noise of a question is over what one row, or one person, can change in all of its tables together. Up to
@@ -312,14 +258,29 @@ impl Version {
     }
 }
 
-/// Whether the model is a network that no family knows.
-pub(crate) fn brings_network(spec: &JobSpec) -> bool {
-    spec.model.family().own_network().is_some()
+/// What came with versions before the newest.
+const EARLIER: [(Version, &Feature); 5] = [
+    (Version::ASKING, &feature::QUESTIONS),
+    (Version::WITH_DAYS, &feature::DAYS),
+    (Version::WITH_STUDY, &feature::STUDIES),
+    (Version::WITH_GROUPS, &feature::GROUPS),
+    (Version::WITH_NETWORK, &feature::NETWORKS),
+];
+
+/// What a job has that some version does not know, each with the first one that does.
+pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'static Feature)> {
+    let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
+    EARLIER.into_iter().chain(twelve).filter(move |(_, feature)| (feature.is_in)(spec))
 }
 
-/// Whether it is a question that reads days.
-fn reads_days(spec: &JobSpec) -> bool {
-    spec.query.as_ref().is_some_and(QuerySpec::reads_days)
+/// The first of those that came last.
+fn newest_feature(spec: &JobSpec) -> Option<(Version, &'static Feature)> {
+    features(spec).min_by_key(|(since, _)| std::cmp::Reverse(*since))
+}
+
+/// Whether a job has something that came with version 12.
+pub(crate) fn needs_twelve(spec: &JobSpec) -> bool {
+    features(spec).any(|(since, _)| since == Version::TWELVE)
 }
 
 /// Whether the noise of training follows from an epsilon.

@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use tributary_job::json;
 use tributary_job::spec::ModelSpec;
 
 use crate::compute::Compute;
@@ -43,6 +44,7 @@ pub(super) enum Started {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Network {
     /// Family and size.
+    #[serde(serialize_with = "json::write_model", deserialize_with = "json::read_model")]
     pub model: ModelSpec,
     /// Inputs of a row.
     pub inputs: usize,

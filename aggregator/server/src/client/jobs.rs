@@ -32,7 +32,7 @@ impl Client {
             notes = open_settings::choose(&mut settled, offered);
         }
         let other = from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?;
-        let ask = SubmitJob { job_toml: toml::to_string(&settled)?, from_job: other };
+        let ask = SubmitJob { job_toml: settled.to_full_toml()?, from_job: other };
         let reply = self.client.submit_job(v1::SubmitJobRequest::from(ask)).await.map_err(words)?;
         let done = Submitted::try_from(reply.into_inner())?;
         // An older aggregator leaves the wish out without a word, and would spend the budget on a new beginning.

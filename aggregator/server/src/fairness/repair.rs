@@ -62,7 +62,7 @@ pub fn repaired(id: &str, file: &str, found: &Fairness) -> anyhow::Result<String
          # of {by} as in another; it sees about {share:.0} % of the records. The rates follow from counts that job {id} has\n\
          # published: nobody has looked at records for them. Whether it helps says the gate of this job, which has a cost of its\n\
          # own; often the model is a little less accurate. `aggregator job submit` takes this file.{lost}\n\n{}",
-        toml::to_string(&spec)?
+        spec.to_full_toml()?
     ))
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use tributary_job::{JobSpec, Manifest};
+use tributary_job::JobSpec;
 use tributary_store::{Commit, FailureCause, JobState, Queued, StoreError, StoredProject};
 
 use super::Hub;
@@ -50,7 +50,7 @@ impl Hub {
     async fn take_up(&mut self, id: &str) -> anyhow::Result<()> {
         let job = self.store.job(id).await?.filter(|job| job.state == JobState::Training);
         let Some(job) = job else { return Ok(()) };
-        match serde_json::from_str::<Manifest>(job.manifest.as_deref().unwrap_or_default()) {
+        match tributary_job::json::manifest(job.manifest.as_deref().unwrap_or_default()) {
             Ok(manifest) => {
                 // Their nodes come again, and say how far they are.
                 if self.left.remove(id) {

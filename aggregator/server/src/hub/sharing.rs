@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tributary_job::{JobSpec, Manifest};
+use tributary_job::JobSpec;
 use tributary_store::{Ownership, StoreError};
 
 use super::Hub;
@@ -147,8 +147,7 @@ impl Hub {
                 continue;
             }
             let Some(job) = self.store.job(id).await? else { continue };
-            let manifest =
-                job.manifest.and_then(|text| serde_json::from_str::<Manifest>(&text).ok());
+            let manifest = job.manifest.and_then(|text| tributary_job::json::manifest(&text).ok());
             let spec = manifest.map(|manifest| manifest.spec);
             let spec = spec.or_else(|| JobSpec::from_toml(&job.specification).ok());
             // Whoever takes one that cannot be read ends it.

@@ -9,6 +9,7 @@ use tributary_secagg::Digest;
 use tributary_value::calendar::Moment;
 
 use super::{CardError, ColumnCard, MAX_COLUMNS, Terms};
+use crate::serde_defaults::is_default;
 use crate::settings::{self, SettingsError};
 use crate::spec::{Mistakes, check_line, check_name};
 
@@ -58,7 +59,7 @@ pub struct DatasetCard {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, ColumnCard>,
     /// What the agency's program fills in. No file has it.
-    #[serde(default, skip_serializing_if = "Facts::are_missing")]
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
     pub facts: Facts,
 }
@@ -101,13 +102,13 @@ impl DatasetCard {
             Ok(card) => (Some(card), Mistakes::default()),
             Err(SettingsError { mistakes, mut rest }) => {
                 fill_gaps(&mut rest);
-                (rest.try_into::<Self>().ok(), Mistakes::of(mistakes))
+                (settings::from_table::<Self>(&rest).ok(), Mistakes::of(mistakes))
             }
         };
         if let Some(card) = &card {
             card.look(&mut found);
             let problem = "is filled in by the program: leave it out";
-            found.unless(card.facts.are_missing(), "facts", problem);
+            found.unless(is_default(&card.facts), "facts", problem);
         }
         CardError::end("card", found)?;
         let card = card.ok_or_else(|| CardError::new("card", "the file", "cannot be read"))?;
@@ -191,11 +192,6 @@ impl DatasetCard {
 }
 
 impl Facts {
-    /// Whether nobody has filled them in.
-    fn are_missing(&self) -> bool {
-        *self == Self::default()
-    }
-
     fn check(&self) -> Result<(), CardError> {
         let mut found = Mistakes::default();
         found.check(check_name("facts.agency", &self.agency));

@@ -15,10 +15,8 @@ mod terms;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
-
 use crate::settings::{Mistake, lines};
-use crate::spec::{Mistakes, SpecError};
+use crate::spec::Mistakes;
 
 pub use card::{Contact, DatasetCard, Facts, MAX_CARD_BYTES, card_digest};
 pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, NumberCard};
@@ -28,21 +26,14 @@ pub use study::{Asked, Research, Study, study_digest};
 pub use terms::{Terms, Use};
 
 /// Why a card or a study is refused: everything that is wrong with it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{what}: {}", lines(.mistakes))]
 pub struct CardError {
     /// Which of the two.
     what: &'static str,
     /// At least one.
     pub mistakes: Vec<Mistake>,
 }
-
-impl fmt::Display for CardError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.what, lines(&self.mistakes))
-    }
-}
-
-impl std::error::Error for CardError {}
 
 impl CardError {
     fn new(what: &'static str, field: &str, problem: impl Into<String>) -> Self {
@@ -61,9 +52,6 @@ impl CardError {
 
     /// An error, if anything was found.
     fn end(what: &'static str, found: Mistakes) -> Result<(), Self> {
-        found.end().map_err(|SpecError { field, problem, others }| {
-            let first = Mistake { field, problem };
-            Self::of(what, [first].into_iter().chain(others).collect())
-        })
+        found.end().map_err(|error| Self::of(what, error.mistakes()))
     }
 }

@@ -15,6 +15,7 @@ use super::CardError;
 use super::card::{MAX_WORDS_CHARS, is_day, said};
 use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
 use crate::Operation;
+use crate::serde_defaults::is_default;
 use crate::settings::{self, SettingsError};
 use crate::spec::{Mistakes, check_line, check_name};
 
@@ -65,11 +66,11 @@ pub struct Study {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Whether it is that project's charter, which no job names as its study. No file has it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
     pub charter: bool,
     /// What the aggregator fills in. No file has it.
-    #[serde(default, skip_serializing_if = "Asked::is_missing")]
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
     pub asked: Asked,
 }
@@ -110,7 +111,7 @@ impl Study {
             study.map_err(|SettingsError { mistakes, .. }| CardError::of("study", mistakes))?;
         let mut found = Mistakes::default();
         found.unless(
-            study.asked.is_missing(),
+            is_default(&study.asked),
             "asked",
             "is filled in by the program: leave it out",
         );
@@ -202,12 +203,6 @@ impl Study {
         found.unless(is_day(&self.asked.on), "asked.on", "a day, YYYY-MM-DD");
         // Days in this form are in the order of their letters.
         found.unless(self.until >= self.asked.on, "until", "is over already");
-    }
-}
-
-impl Asked {
-    fn is_missing(&self) -> bool {
-        *self == Self::default()
     }
 }
 

@@ -10,6 +10,7 @@ use super::bins::Bins;
 use super::counts::Counts;
 use super::keep::Keep;
 use super::{DEVIANCE, LOSS_CAP, Measures, SQUARED_ERROR};
+use crate::spec::{SpecError, require};
 
 /// What evaluations are compared by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -105,22 +106,16 @@ impl Metric {
 }
 
 impl StoppingSpec {
-    pub(super) fn problem(&self, measures: Measures) -> Option<(&'static str, &'static str)> {
-        if self.metric == Metric::Auc && measures != Measures::Binary {
-            return Some(("stopping.metric", "\"auc\" needs a binary label; use log_loss"));
-        }
-        if self.metric == Metric::Accuracy && measures == Measures::Numbers {
-            let problem =
-                "numbers are neither right nor wrong; use log_loss, which is their squared error";
-            return Some(("stopping.metric", problem));
-        }
-        if !(1..=1000).contains(&self.patience) {
-            return Some(("stopping.patience", "must be between 1 and 1000"));
-        }
-        if self.min_improvement.is_some_and(|m| !(0.0..=LOSS_CAP).contains(&m)) {
-            return Some(("stopping.min_improvement", "must be between 0 and 8"));
-        }
-        None
+    pub(super) fn validate(&self, measures: Measures) -> Result<(), SpecError> {
+        let (field, problem) = ("stopping.metric", "\"auc\" needs a binary label; use log_loss");
+        require(self.metric != Metric::Auc || measures == Measures::Binary, field, problem)?;
+        let problem =
+            "numbers are neither right nor wrong; use log_loss, which is their squared error";
+        require(self.metric != Metric::Accuracy || measures != Measures::Numbers, field, problem)?;
+        let patience = (1..=1000).contains(&self.patience);
+        require(patience, "stopping.patience", "must be between 1 and 1000")?;
+        let improvement = self.min_improvement.is_none_or(|m| (0.0..=LOSS_CAP).contains(&m));
+        require(improvement, "stopping.min_improvement", "must be between 0 and 8")
     }
 }
 

@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::constants::MAX_WIDTH;
+use crate::serde_defaults::is_default;
 use crate::spec::{GroupSpec, JobSpec, LabelValues, Mistakes, PrivacyMode, SpecError};
 
 /// Most lines of a gate.
@@ -28,7 +29,7 @@ pub struct FairnessSpec {
     /// Whether two more rounds say whose data widened the gap, if the model does not pass: with each agency's name stands
     /// a number about its data alone. Policies have to name `direction` and `attribution` for it; needs the family
     /// `mlp` or `trees`.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub attribution: bool,
     /// What has to hold for the model to pass; 1 to 16 lines.
     pub gate: Vec<GateSpec>,
@@ -89,10 +90,6 @@ fn default_noise() -> f64 {
 
 fn default_threshold() -> f64 {
     0.5
-}
-
-fn is_false(value: &bool) -> bool {
-    !*value
 }
 
 impl Metric {

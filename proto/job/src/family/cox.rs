@@ -5,9 +5,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Export, Family, Memory, TrainedBy};
+use super::{Family, Memory, TrainedBy};
 use crate::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, SpecError};
+use crate::spec::{DataSpec, SpecError, require};
 
 /// Most intervals.
 pub const MAX_INTERVALS: usize = 256;
@@ -37,16 +37,10 @@ impl Family for Cox {
 
     /// Whether the data say how long each record was followed.
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
-        if data.text.is_some() {
-            let problem = "\"cox\" reads columns; text needs \"decoder\" or \"encoder\"";
-            return Err(SpecError::new("model.family", problem));
-        }
-        if data.label.duration.is_none() {
-            let problem = "is missing: family \"cox\" needs the column that says how long each record was \
+        super::check_no_text(data, self.name(), "columns")?;
+        let problem = "is missing: family \"cox\" needs the column that says how long each record was \
                            followed, beside the one that says whether the event came";
-            return Err(SpecError::new("data.label.duration", problem));
-        }
-        Ok(())
+        require(data.label.duration.is_some(), "data.label.duration", problem)
     }
 
     fn learns_times(&self) -> bool {
@@ -67,8 +61,8 @@ impl Family for Cox {
     fn layout(&self, inputs: usize, _: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         let intervals = vec![self.intervals.len()];
-        layout.push("coefficients.weight".into(), vec![1, inputs], inputs, Initial::Zeros);
-        layout.push("baseline.log_hazard".into(), intervals, 1, Initial::MinusTwo);
+        layout.push("coefficients.weight".into(), vec![1, inputs], inputs, Initial::All(0.0));
+        layout.push("baseline.log_hazard".into(), intervals, 1, Initial::All(-2.0));
         layout
     }
 
@@ -87,10 +81,6 @@ impl Family for Cox {
              an event",
             self.intervals.len()
         )
-    }
-
-    fn export(&self, _: &DataSpec) -> Export<'_> {
-        Export::Tensors
     }
 }
 

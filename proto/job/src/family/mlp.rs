@@ -5,9 +5,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Export, Family, LastLayer, Memory, TrainedBy};
+use super::{Family, LastLayer, Memory, TrainedBy};
 use crate::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, LabelValues, SpecError};
+use crate::spec::{DataSpec, LabelValues, SpecError, require};
 
 /// Fully connected layers with ReLU between them, ending in one logit (binary cross-entropy), one per class (softmax
 /// cross-entropy), a number (squared error) or the logarithm of a rate (Poisson). An empty `hidden` is logistic, linear or
@@ -25,19 +25,12 @@ impl Family for Mlp {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        if self.hidden.len() > 8 || self.hidden.iter().any(|w| *w == 0 || *w > 65_536) {
-            let problem = "at most 8 layers of 1 to 65,536 units each";
-            return Err(SpecError::new("model.hidden", problem));
-        }
-        Ok(())
+        let fits = self.hidden.len() <= 8 && self.hidden.iter().all(|w| (1..=65_536).contains(w));
+        require(fits, "model.hidden", "at most 8 layers of 1 to 65,536 units each")
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
-        if data.text.is_some() {
-            let problem = "\"mlp\" reads columns; text needs \"decoder\" or \"encoder\"";
-            return Err(SpecError::new("model.family", problem));
-        }
-        Ok(())
+        super::check_no_text(data, self.name(), "columns")
     }
 
     fn learns_any_label(&self) -> bool {
@@ -61,10 +54,7 @@ impl Family for Mlp {
         widths.push(outputs);
         let mut layout = ParameterLayout::empty();
         for (i, pair) in widths.windows(2).enumerate() {
-            let (fan_in, out) = (pair[0], pair[1]);
-            for (suffix, shape) in [("weight", vec![out, fan_in]), ("bias", vec![out])] {
-                layout.push(format!("layers.{i}.{suffix}"), shape, fan_in, Initial::Uniform);
-            }
+            layout.push_linear(&format!("layers.{i}"), pair[0], pair[1], Initial::Uniform);
         }
         layout
     }
@@ -105,10 +95,6 @@ impl Family for Mlp {
                 widths.join(", ")
             ),
         }
-    }
-
-    fn export(&self, _: &DataSpec) -> Export<'_> {
-        Export::Tensors
     }
 }
 

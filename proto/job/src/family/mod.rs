@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::layout::ParameterLayout;
-use crate::spec::{DataSpec, Mistakes, SpecError};
+use crate::spec::{DataSpec, Mistakes, SpecError, require};
 
 pub use cnn::{Cnn, CnnBlock, CnnShape, ImageShape};
 pub use cox::{Cox, MAX_INTERVALS};
@@ -32,7 +32,7 @@ pub use pretrained::Pretrained;
 pub use trees::Trees;
 
 /// Model family with its size.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "family", rename_all = "snake_case")]
 #[allow(missing_docs, reason = "it would replace the struct's text in the reference")]
 pub enum ModelSpec {
@@ -45,6 +45,7 @@ pub enum ModelSpec {
     Trees(Trees),
     Pretrained(Pretrained),
     /// That of a question, which trains none.
+    #[default]
     #[serde(skip)]
     None,
 }
@@ -146,7 +147,7 @@ pub trait Family {
 
     /// Whether it learns times to an event.
     fn learns_times(&self) -> bool {
-        false
+        !self.intervals().is_empty()
     }
 
     /// Ends of the intervals in which it tells such times apart; empty of a model that learns none.
@@ -208,7 +209,9 @@ pub trait Family {
     }
 
     /// How others load it once it is released.
-    fn export(&self, data: &DataSpec) -> Export<'_>;
+    fn export(&self, _: &DataSpec) -> Export<'_> {
+        Export::Tensors
+    }
 }
 
 impl Memory {
@@ -226,15 +229,6 @@ impl ParameterLayout {
 }
 
 impl ModelSpec {
-    /// What a job has that trains no model.
-    pub(crate) fn nothing() -> Self {
-        Self::None
-    }
-
-    pub(crate) fn is_nothing(&self) -> bool {
-        matches!(self, Self::None)
-    }
-
     /// What the family says of itself.
     pub fn family(&self) -> &dyn Family {
         match self {
@@ -282,12 +276,14 @@ impl ModelSpec {
     pub(crate) fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         let family = self.family();
         let name = family.name();
-        if data.label.duration.is_some() && !family.learns_times() {
-            let problem = format!(
-                "family {name:?} learns no times; \"trees\" and \"cox\" do, and \"graph\" with `intervals`"
-            );
-            return Err(SpecError::new("data.label.duration", problem));
-        }
+        let problem = format!(
+            "family {name:?} learns no times; \"trees\" and \"cox\" do, and \"graph\" with `intervals`"
+        );
+        require(
+            data.label.duration.is_none() || family.learns_times(),
+            "data.label.duration",
+            problem,
+        )?;
         if !family.learns_any_label() {
             check_is_plain(data, family)?;
         }
@@ -296,10 +292,8 @@ impl ModelSpec {
             return Err(SpecError::new("data.text.masked", problem));
         }
         let has_pair = data.text.as_ref().is_some_and(|text| text.pair.is_some());
-        if has_pair && !matches!(self, Self::Encoder(_)) {
-            let problem = format!("family {name:?} compares no texts; \"encoder\" does, on a base");
-            return Err(SpecError::new("data.text.pair", problem));
-        }
+        let problem = format!("family {name:?} compares no texts; \"encoder\" does, on a base");
+        require(!has_pair || matches!(self, Self::Encoder(_)), "data.text.pair", problem)?;
         family.validate_for(data)
     }
 }
@@ -319,11 +313,8 @@ fn check_is_plain(data: &DataSpec, family: &dyn Family) -> Result<(), SpecError>
             format!("family {name:?} learns no labels that are numbers or counts; {instead}");
         return Err(SpecError::new("data.label", problem));
     }
-    if !data.label.class_weights.is_empty() {
-        let problem = format!("family {name:?} gives classes no weights; \"mlp\" and \"trees\" do");
-        return Err(SpecError::new("data.label.class_weights", problem));
-    }
-    Ok(())
+    let problem = format!("family {name:?} gives classes no weights; \"mlp\" and \"trees\" do");
+    require(data.label.class_weights.is_empty(), "data.label.class_weights", problem)
 }
 
 /// Sizes with their fields and the most that each may be.
@@ -336,8 +327,11 @@ fn all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> Mistakes {
 }
 
 fn bounded(field: &str, value: u32, most: u32) -> Result<(), SpecError> {
-    if (1..=most).contains(&value) {
-        return Ok(());
-    }
-    Err(SpecError::new(field, format!("{value}: must be between 1 and {most}")))
+    require((1..=most).contains(&value), field, format!("{value}: must be between 1 and {most}"))
+}
+
+/// Refuses text, for a family that `reads` something else.
+fn check_no_text(data: &DataSpec, family: &str, reads: &str) -> Result<(), SpecError> {
+    let problem = format!("{family:?} reads {reads}; text needs \"decoder\" or \"encoder\"");
+    require(data.text.is_none(), "model.family", problem)
 }

@@ -2,7 +2,7 @@
 //!
 //! No job file and no manifest can name it.
 
-use super::{Export, Family, Memory, TrainedBy};
+use super::{Family, Memory, TrainedBy};
 use crate::layout::ParameterLayout;
 use crate::spec::{DataSpec, SpecError};
 
@@ -40,9 +40,5 @@ impl Family for NoModel {
 
     fn in_words(&self, _: usize) -> String {
         "no model".to_owned()
-    }
-
-    fn export(&self, _: &DataSpec) -> Export<'_> {
-        Export::Tensors
     }
 }

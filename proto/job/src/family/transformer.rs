@@ -5,21 +5,13 @@
 use crate::spec::{DataSpec, SpecError};
 
 /// Windows computed at a time, if the job does not say.
-const DEFAULT_MICROBATCH: u32 = 16;
+pub(super) const MICROBATCH: u32 = 16;
 
 /// Most positions of a microbatch, windows times context.
 const MAX_MICROBATCH_POSITIONS: u64 = 1 << 16;
 
 /// Most logits of a microbatch: a gigabyte in f32.
 const MAX_MICROBATCH_LOGITS: u64 = 1 << 28;
-
-pub(super) fn default_microbatch() -> u32 {
-    DEFAULT_MICROBATCH
-}
-
-pub(super) fn is_default_microbatch(rows: &u32) -> bool {
-    *rows == DEFAULT_MICROBATCH
-}
 
 /// What a microbatch takes of a node's memory is bounded before anything is made.
 pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result<(), SpecError> {

@@ -7,6 +7,7 @@ use tributary_secagg::{LaneBits, Lanes};
 use crate::operation::Operation;
 use crate::personal::Personal;
 use crate::scaffold;
+use crate::serde_defaults::is_default;
 use crate::spec::{JobSpec, LocalSpec};
 use crate::state::{ModelState, Noise};
 use crate::version::Version;
@@ -25,11 +26,11 @@ pub struct OperationPlan {
     /// leaves out what is above.
     pub max_records: u64,
     /// Share of the units that is held out: training leaves them out, evaluation takes them alone.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub holdout: f64,
     /// Whether a person counts once in what is measured, by the mean of its records. Else its records count as far as
     /// clipping lets them, which is more where they differ.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "is_default")]
     pub counts_once: bool,
     /// What is clipped as one: a record, a person's records, or the agency's whole contribution.
     pub unit: Unit,
@@ -56,10 +57,6 @@ pub struct OperationPlan {
     /// Attempts that may be charged over the whole job, every spare one included. The job's hash covers them.
     #[serde(skip)]
     pub attempts: u32,
-}
-
-fn is_zero(share: &f64) -> bool {
-    *share == 0.0
 }
 
 impl OperationPlan {

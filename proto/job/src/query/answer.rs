@@ -7,7 +7,6 @@
 
 use std::cmp::Ordering;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_dp::{Grid, Release};
 
@@ -29,7 +28,7 @@ const LEAST_DEVIATIONS: f64 = 3.0;
 const HIDDEN_DEVIATIONS: f64 = 2.0;
 
 /// What is shown of the sums.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Selection {
     /// The columns.
@@ -49,7 +48,7 @@ pub struct Selection {
 }
 
 /// A column of the answer.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Output {
     /// Its name.
@@ -59,7 +58,7 @@ pub struct Output {
 }
 
 /// A condition on a group of the answer.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Having {
     /// Every one of these holds.
@@ -82,7 +81,7 @@ pub enum Having {
 }
 
 /// A sorting of groups.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Order {
     /// By what.

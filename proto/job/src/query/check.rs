@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Column, Filter, Formula, Having, Key, Layout, Moments, QuerySpec, Tally};
-use crate::spec::{MAX_RECORDS_PER_PERSON, Mistakes, SpecError, check_line};
+use crate::spec::{MAX_RECORDS_PER_PERSON, Mistakes, SpecError, check_line, require};
 
 /// Most sums of a question: numbers in the vector that an agency sends.
 pub const MAX_CELLS: usize = 1 << 18;
@@ -252,17 +252,13 @@ fn is_number(field: &str, column: &str, columns: &Columns) -> Result<bool, SpecE
 
 fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
     check_line(field, name, MAX_TEXT)?;
-    match !name.is_empty() && name.trim() == name && name.len() <= MAX_TEXT {
-        true => Ok(()),
-        false => Err(SpecError::new(field, "a name is 1 to 256 bytes without blanks around it")),
-    }
+    let fits = !name.is_empty() && name.trim() == name && name.len() <= MAX_TEXT;
+    require(fits, field, "a name is 1 to 256 bytes without blanks around it")
 }
 
 fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Result<(), SpecError> {
     let Some(filter) = filter else { return Ok(()) };
-    if filter.depth() > MAX_DEPTH {
-        return Err(SpecError::new(field, "at most 20 levels of conditions"));
-    }
+    require(filter.depth() <= MAX_DEPTH, field, "at most 20 levels of conditions")?;
     let (mut found, mut open) = (Mistakes::default(), vec![filter]);
     while let Some(part) = open.pop() {
         open.extend(part.parts());

@@ -1,6 +1,5 @@
 //! What the columns of an answer are: functions of one group's sums.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::QuerySpec;
@@ -10,7 +9,7 @@ use super::tally::{Layout, Measure, Moments, TableLayout, Tally};
 /// A column of the answer, or a part of one. `table` is the place of a [`Tally`] in the question; each needs the sums
 /// that its definition has, and a question that lacks them is refused. Where there is nothing to compute from, the
 /// result is missing, as SQL's NULL is.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Formula {
     /// A constant.
@@ -89,7 +88,7 @@ pub enum Formula {
 }
 
 /// Arithmetic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Operator {
     /// `+`
@@ -331,27 +330,26 @@ impl Formula {
         match self {
             Self::Number(number) => number.is_finite(),
             Self::Quantile { at, .. } => (0.0..=1.0).contains(at),
-            Self::Root(of) => of.is_finite(),
-            Self::Combined { left, right, .. } => left.is_finite() && right.is_finite(),
-            _ => true,
+            _ => self.parts().into_iter().all(Self::is_finite),
         }
     }
 
     /// Number of formulas, this one included.
     pub(super) fn size(&self) -> usize {
-        match self {
-            Self::Root(of) => 1 + of.size(),
-            Self::Combined { left, right, .. } => 1 + left.size() + right.size(),
-            _ => 1,
-        }
+        1 + self.parts().into_iter().map(Self::size).sum::<usize>()
     }
 
     /// Levels of formulas within formulas.
     pub(super) fn depth(&self) -> usize {
+        1 + self.parts().into_iter().map(Self::depth).max().unwrap_or(0)
+    }
+
+    /// The formulas that it is made of.
+    fn parts(&self) -> Vec<&Self> {
         match self {
-            Self::Root(of) => 1 + of.depth(),
-            Self::Combined { left, right, .. } => 1 + left.depth().max(right.depth()),
-            _ => 1,
+            Self::Root(of) => vec![&**of],
+            Self::Combined { left, right, .. } => vec![&**left, &**right],
+            _ => Vec::new(),
         }
     }
 }
@@ -381,22 +379,17 @@ impl<'a> Sums<'a> {
 
     /// All rows, or persons.
     pub(super) fn rows(&self) -> Option<Count> {
-        let (plus, minus, weight) = (None, None, f64::from(self.tally.weight.max(1)));
+        let weight = f64::from(self.tally.weight.max(1));
+        let count = |from, cells, plus| Count { from, cells, plus, minus: None, weight };
         if self.tally.bands.is_some() {
-            return Some(Count {
-                from: self.place.at,
-                cells: self.place.bands,
-                plus,
-                minus,
-                weight,
-            });
+            return Some(count(self.place.at, self.place.bands, None));
         }
         if let Some(from) = self.at(Measure::Rows) {
-            return Some(Count { from, cells: 1, plus, minus, weight });
+            return Some(count(from, 1, None));
         }
         let present = |Moments { columns, .. }: &Moments| {
             let from = self.at(Measure::Product(columns, [0, 0]))?;
-            Some(Count { from, cells: 1, plus: self.at(Measure::Missing(columns)), minus, weight })
+            Some(count(from, 1, self.at(Measure::Missing(columns))))
         };
         self.tally.moments.iter().find_map(present)
     }

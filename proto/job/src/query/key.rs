@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Column;
@@ -10,7 +9,7 @@ use super::Column;
 /// How a column divides rows into cells. Which cells there are is public, whatever the rows hold: behind the listed ones
 /// comes one for everything else (bands have none: what lies outside of all belongs to the nearest, and a band that lies
 /// wholly beyond the column's bounds is no group) and one for rows whose cell is missing.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Key {
     /// The values that a column of texts lists.

@@ -24,7 +24,6 @@ mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use answer::{Accuracy, Answer, AnswerValue, Figure, Having, Order, Output, Selection};
@@ -38,7 +37,7 @@ pub use time::{TimeField, TimePart, TimeUnit};
 pub use tributary_dp::Grid;
 
 /// A question.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QuerySpec {
     /// What is read of each row, with how its cells are understood: columns by their names, and what is taken of days by
@@ -62,7 +61,7 @@ pub struct QuerySpec {
 }
 
 /// How the cells of a column are understood.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Column {
     /// Numbers. In sums one outside of the bounds counts as the nearer of them; conditions see it as it is.
@@ -92,7 +91,7 @@ pub enum Column {
 
 /// A person as the unit that is protected. What noise covers is that somebody is there at all: one row more of who is
 /// there anyway may push another one of theirs out, and change the sums by up to twice what a row adds.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Person {
     /// Column that says whose a row is. A row that does not say it does not count.

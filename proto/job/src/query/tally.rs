@@ -1,6 +1,5 @@
 //! A table of sums at an agency: what a row adds to its cell, and where each sum is in the vector that is sent.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Filter, Key, QuerySpec};
@@ -10,7 +9,7 @@ use super::{Filter, Key, QuerySpec};
 pub const MOST_SUMS: usize = 1 << 22;
 
 /// One table. A row that counts falls into one of its cells and adds each measure there.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tally {
     /// Which rows count, of those that the question is about; all without it.
@@ -35,7 +34,7 @@ pub struct Tally {
 }
 
 /// Sums over the rows in which none of some columns is missing, and the number of the other rows.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Moments {
     /// One column, or two in ascending order.

@@ -3,12 +3,11 @@
 //! A day is compared, listed and divided as a number is, so that conditions, groups and sums need no second way. All clocks
 //! are those on the wall at the agency.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_value::calendar::{Civil, DAY, Moment};
 
 /// What is taken of a day or moment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimePart {
     /// The unit that it lies in: how many of these after 1970-01-01.
@@ -18,7 +17,7 @@ pub enum TimePart {
 }
 
 /// A length of time that calendars know.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimeUnit {
     /// A second, the finest that is told apart.
@@ -40,7 +39,7 @@ pub enum TimeUnit {
 }
 
 /// A number on a calendar or clock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimeField {
     /// The year.

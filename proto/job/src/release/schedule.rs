@@ -6,6 +6,7 @@
 use serde::Serialize;
 
 use crate::operation::Operation;
+use crate::serde_defaults::is_default;
 use crate::spec::JobSpec;
 
 /// The rounds after the last evaluation. Those behind the first run only if the model does not pass.
@@ -24,15 +25,11 @@ pub struct Schedule {
     /// Evaluation rounds.
     pub evaluations: u32,
     /// Whether the only round is a question's.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "is_default")]
     pub asks: bool,
     /// Rounds after the last evaluation that compare groups; fewer run where the model passes.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub checks: u32,
-}
-
-fn is_zero(rounds: &u32) -> bool {
-    *rounds == 0
 }
 
 impl Schedule {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::groups::{self, GroupSpec};
 use super::text::TextSpec;
 use super::{FeatureSpec, LabelSpec, LabelValues, Mistakes, SpecError};
+use crate::serde_defaults::is_default;
 
 /// Longest name of a column and longest text of a cell that a job may list, bytes.
 pub const MAX_TEXT: usize = 256;
@@ -30,11 +31,11 @@ pub const MAX_RECORDS_PER_PERSON: u32 = 256;
 pub(super) const NO_LABEL: &str = "is missing: say what is to be learned";
 
 /// How rows of an agency's table become a label and a feature vector.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DataSpec {
     /// The label; left out in language models, which predict tokens, and where `model.target` says what is learned.
-    #[serde(default = "LabelSpec::next_token", skip_serializing_if = "LabelSpec::is_next_token")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub label: LabelSpec,
     /// Features in order; none where rows are text.
     #[serde(default)]
@@ -58,24 +59,13 @@ pub struct DataSpec {
 impl DataSpec {
     /// A table without persons.
     pub fn new(label: LabelSpec, features: Vec<FeatureSpec>) -> Self {
-        let (text, person_column, max_records_per_person) = (None, None, None);
-        let groups = Vec::new();
-        Self { label, features, text, person_column, max_records_per_person, groups }
+        Self { label, features, ..Self::default() }
     }
 
     /// What a model is fed with: it knows no groups.
     #[must_use]
     pub fn without_groups(&self) -> Self {
         Self { groups: Vec::new(), ..self.clone() }
-    }
-
-    /// What a job has that trains no model: no column is read.
-    pub(crate) fn nothing() -> Self {
-        Self::new(LabelSpec::next_token(), Vec::new())
-    }
-
-    pub(crate) fn is_nothing(&self) -> bool {
-        *self == Self::nothing()
     }
 
     /// Number of model inputs: where rows are text the tokens of a window, and without a label one more:
@@ -130,13 +120,7 @@ impl DataSpec {
 
     /// These columns, in the order of the coordinates.
     pub fn standardised(&self) -> impl Iterator<Item = &str> {
-        let features =
-            self.features.iter().filter(|f| f.is_standardised()).map(|feature| match feature {
-                FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. } => {
-                    column.as_str()
-                }
-                FeatureSpec::Block { prefix, .. } => prefix.as_str(),
-            });
+        let features = self.features.iter().filter(|f| f.is_standardised()).map(FeatureSpec::name);
         features.chain(self.label.standardised())
     }
 
@@ -186,13 +170,10 @@ impl DataSpec {
             name("data.groups", &groups.column)?;
             groups.values.iter().try_for_each(|value| short("data.groups", value))
         })?;
-        self.features.iter().try_for_each(|feature| match feature {
-            FeatureSpec::Numeric { column, .. } => name("data.features", column),
-            FeatureSpec::Block { prefix, .. } => name("data.features", prefix),
-            FeatureSpec::Category { column, values } => {
-                name("data.features", column)?;
-                values.iter().try_for_each(|value| short("data.features", value))
-            }
+        self.features.iter().try_for_each(|feature| {
+            name("data.features", feature.name())?;
+            let FeatureSpec::Category { values, .. } = feature else { return Ok(()) };
+            values.iter().try_for_each(|value| short("data.features", value))
         })
     }
 

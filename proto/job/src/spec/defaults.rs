@@ -3,73 +3,52 @@
 //! Filled in when the file is read: manifests, and agencies with older software, see numbers and never a gap. What follows
 //! from counts, too, is in `settle.rs`.
 
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use toml::de::DeTable;
 
-use super::settle::{CLIP_NORM, GivenTraining, OpenSettings, SAMPLING_RATE, STAND_IN_RECORDS};
+use super::settle::{CLIP_NORM, OpenSettings, SAMPLING_RATE, STAND_IN_RECORDS, UsualSettings};
 use super::{JobSpec, SecureAggregationSpec};
 use crate::family;
 
 /// Delta in mode `none`, which has no use for it.
 const DELTA: f64 = 1e-6;
 
-/// Which of the parts that have defaults a file names.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct GivenFields {
-    secure_aggregation: Option<GivenThresholds>,
-    privacy: GivenPrivacyFields,
-    training: GivenTraining,
-}
+/// Which settings a file names, whatever their values.
+pub(super) struct Given<'a>(DeTable<'a>);
 
-impl GivenFields {
+impl<'a> Given<'a> {
+    /// Nothing of a text that is no TOML.
+    pub(super) fn of(text: &'a str) -> Self {
+        Self(DeTable::parse(text).map(|file| file.into_inner()).unwrap_or_default())
+    }
+
+    fn lacks(&self, section: &str, key: &str) -> bool {
+        self.0.get(section).is_none_or(|section| section.get_ref().get(key).is_none())
+    }
+
     /// What follows from the model and the records of the agencies.
     pub(super) fn open(&self) -> OpenSettings {
-        let (clip_norm, sampling_rate) = (&self.privacy.clip_norm, &self.privacy.sampling_rate);
-        OpenSettings::of(&self.training, clip_norm.is_none(), sampling_rate.is_none())
+        OpenSettings::of(|section, key| self.lacks(section, key))
     }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct GivenThresholds {
-    dropout_fraction: Option<IgnoredAny>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct GivenPrivacyFields {
-    delta: Option<IgnoredAny>,
-    clip_norm: Option<IgnoredAny>,
-    sampling_rate: Option<IgnoredAny>,
-    statistics_noise_multiplier: Option<IgnoredAny>,
 }
 
 /// Fills in what the file has left out.
-pub(super) fn fill(spec: &mut JobSpec, given: &GivenFields) {
+pub(super) fn fill(spec: &mut JobSpec, given: &Given<'_>) {
     let (agencies, thresholds) = (spec.agencies.len(), &mut spec.secure_aggregation);
-    match &given.secure_aggregation {
-        None => *thresholds = SecureAggregationSpec::for_agencies(agencies),
-        Some(section) if section.dropout_fraction.is_none() => thresholds.fit_dropouts(agencies),
-        Some(_) => {}
+    if !given.0.contains_key("secure_aggregation") {
+        *thresholds = SecureAggregationSpec::for_agencies(agencies);
+    } else if given.lacks("secure_aggregation", "dropout_fraction") {
+        thresholds.fit_dropouts(agencies);
     }
-    let (is_question, given_there) = (spec.query.is_some(), &given.privacy);
-    let privacy = &mut spec.privacy;
-    if given_there.delta.is_none() && !privacy.mode.is_private() {
+    let (privacy, lacks) = (&mut spec.privacy, |key: &str| given.lacks("privacy", key));
+    if lacks("delta") && !privacy.mode.is_private() {
         privacy.delta = DELTA;
     }
-    if is_question {
-        for (value, given, default) in [
-            (&mut privacy.clip_norm, &given_there.clip_norm, CLIP_NORM),
-            (&mut privacy.sampling_rate, &given_there.sampling_rate, SAMPLING_RATE),
-        ] {
-            if given.is_none() {
-                *value = default;
-            }
-        }
-        return;
+    if spec.query.is_some() {
+        let (clip_norm, sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
+        let usual = UsualSettings { clip_norm, sampling_rate, ..UsualSettings::STAND_IN };
+        return given.open().fill_privacy(privacy, &usual);
     }
-    if spec.model.family().forest().is_some() && given_there.statistics_noise_multiplier.is_none() {
+    if spec.model.family().forest().is_some() && lacks("statistics_noise_multiplier") {
         privacy.statistics_noise_multiplier = family::trees::noise_of_counts(privacy);
     }
     spec.open = given.open();
@@ -93,6 +72,13 @@ mod tests {
         let names: Vec<String> = (0..agencies).map(|i| format!("\"a{i}\"")).collect();
         let text = without_thresholds(JOB);
         text.replace(r#"["a", "b", "c", "d", "e"]"#, &format!("[{}]", names.join(",")))
+    }
+
+    #[test]
+    fn settings_are_seen_beside_a_seed_of_all_64_bits() {
+        let text = JOB.replace("rounds = 10", &format!("rounds = 10\nseed = {}", u64::MAX));
+        let training = JobSpec::from_toml(&text).unwrap().training;
+        assert_eq!((training.rounds, training.seed), (10, u64::MAX));
     }
 
     #[test]

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::SpecError;
+use super::{SpecError, require};
+use crate::serde_defaults::is_default;
 
 /// One source column, or a block of them, and what it becomes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -24,7 +25,7 @@ pub enum FeatureSpec {
         #[serde(default)]
         transform: Transform,
         /// What the input is scaled to.
-        #[serde(default, skip_serializing_if = "Scaling::is_standard")]
+        #[serde(default, skip_serializing_if = "is_default")]
         scaling: Scaling,
     },
     /// One 0/1 input per listed value; an unlisted or empty cell is all zeros.
@@ -105,48 +106,34 @@ impl FeatureSpec {
         matches!(self, Self::Numeric { scaling: Scaling::Standard, .. })
     }
 
-    /// How errors call it.
-    fn path(&self) -> String {
+    /// Its column, or what the columns of a block begin with.
+    pub(super) fn name(&self) -> &str {
         match self {
-            Self::Numeric { column: name, .. }
-            | Self::Category { column: name, .. }
-            | Self::Block { prefix: name, .. } => format!("data.features.{name}"),
+            Self::Numeric { column, .. } | Self::Category { column, .. } => column,
+            Self::Block { prefix, .. } => prefix,
         }
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let bounds = |min: &f64, max: &f64| {
-            if min.is_finite() && max.is_finite() && min < max {
-                return Ok(());
-            }
-            Err(SpecError::new(self.path(), "needs finite bounds with min < max"))
-        };
+        let field = format!("data.features.{}", self.name());
+        if let Self::Numeric { min, max, .. } | Self::Block { min, max, .. } = self {
+            let is_range = min.is_finite() && max.is_finite() && min < max;
+            require(is_range, &field, "needs finite bounds with min < max")?;
+        }
         match self {
-            Self::Numeric { min, max, transform, .. } => {
-                bounds(min, max)?;
-                if *transform == Transform::Log1p && *min < 0.0 {
-                    return Err(SpecError::new(self.path(), "log1p needs min >= 0"));
-                }
-            }
+            Self::Numeric { min, transform, .. } => require(
+                *transform != Transform::Log1p || *min >= 0.0,
+                &field,
+                "log1p needs min >= 0",
+            ),
             Self::Category { values, .. } => {
                 let distinct: BTreeSet<_> = values.iter().collect();
-                if values.is_empty() || distinct.len() != values.len() {
-                    return Err(SpecError::new(self.path(), "needs distinct values, at least one"));
-                }
+                let fine = !values.is_empty() && distinct.len() == values.len();
+                require(fine, &field, "needs distinct values, at least one")
             }
-            Self::Block { count, min, max, .. } => {
-                bounds(min, max)?;
-                if *count == 0 {
-                    return Err(SpecError::new(self.path(), "needs a count of at least one"));
-                }
+            Self::Block { count, .. } => {
+                require(*count > 0, &field, "needs a count of at least one")
             }
         }
-        Ok(())
-    }
-}
-
-impl Scaling {
-    fn is_standard(&self) -> bool {
-        *self == Self::Standard
     }
 }

@@ -52,13 +52,6 @@ impl GroupSpec {
             .collect()
     }
 
-    /// The place of the group with this value; white space around it does not count.
-    #[must_use]
-    pub fn of_text(&self, text: &str) -> u8 {
-        let place = self.values.iter().position(|value| value.trim() == text.trim());
-        place.unwrap_or(self.count()) as u8
-    }
-
     /// The place of the group that a number lies in.
     #[must_use]
     pub fn of_number(&self, number: f64) -> u8 {
@@ -130,7 +123,7 @@ mod tests {
     #[test]
     fn every_cell_has_one_place() {
         let sex = values(&["female", "male"]);
-        assert_eq!(["female", " male", "", "F"].map(|cell| sex.of_text(cell)), [0, 1, 2, 2]);
+
         let age = edges(&[40.0, 65.5]);
         assert_eq!(age.names(), ["< 40", "40 to 65.5", "65.5 and more"]);
         let places = [-1.0, 39.9, 40.0, 65.5, f64::INFINITY, f64::NAN];

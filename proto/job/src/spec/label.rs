@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::written::LabelFields;
-use super::SpecError;
+use super::{SpecError, require};
 
 /// Most classes of a label.
 pub const MAX_CLASSES: usize = 1000;
@@ -18,7 +18,7 @@ pub const MAX_CLASSES: usize = 1000;
 const LARGEST_COUNT: f64 = 16_777_216.0;
 
 /// The label: its column and what its cells may be.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "LabelFields", into = "LabelFields")]
 pub struct LabelSpec {
     /// Column of the label. A row whose cell is not one of the values is refused.
@@ -36,7 +36,7 @@ pub struct LabelSpec {
 }
 
 /// What a label's cells may be.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub enum LabelValues {
     /// Two values; the model has one logit, trained with binary cross-entropy.
     Binary {
@@ -62,6 +62,7 @@ pub enum LabelValues {
     },
     /// No column: every token's label is the one that follows it, or a hidden token is its own. Where rows are columns, some
     /// of their numbers are learned.
+    #[default]
     NextToken,
 }
 
@@ -72,12 +73,7 @@ impl LabelSpec {
     }
 
     fn new(column: impl Into<String>, values: LabelValues) -> Self {
-        let (duration, exposure, class_weights) = (None, None, BTreeMap::new());
-        Self { column: column.into(), values, duration, exposure, class_weights }
-    }
-
-    pub(super) fn is_next_token(&self) -> bool {
-        self.values == LabelValues::NextToken
+        Self { column: column.into(), values, ..Self::default() }
     }
 
     /// A label of two values.
@@ -174,19 +170,13 @@ impl LabelSpec {
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         if let Some(duration) = &self.duration {
-            if *duration == self.column {
-                let problem = format!("{duration} is the label's own column");
-                return Err(SpecError::new("data.label.duration", problem));
-            }
-            if !matches!(self.values, LabelValues::Binary { .. }) {
-                let problem = "a time to an event needs positive and negative";
-                return Err(SpecError::new("data.label", problem));
-            }
+            let problem = format!("{duration} is the label's own column");
+            require(*duration != self.column, "data.label.duration", problem)?;
+            let problem = "a time to an event needs positive and negative";
+            require(matches!(self.values, LabelValues::Binary { .. }), "data.label", problem)?;
         }
-        if self.exposure.as_ref() == Some(&self.column) {
-            let problem = format!("{} is the label's own column", self.column);
-            return Err(SpecError::new("data.label.exposure", problem));
-        }
+        let problem = format!("{} is the label's own column", self.column);
+        require(self.exposure.as_ref() != Some(&self.column), "data.label.exposure", problem)?;
         self.check_weights()?;
         match &self.values {
             LabelValues::Binary { positive, negative } if negative.as_ref() == Some(positive) => {

@@ -1,14 +1,13 @@
 //! What is wrong with a specification: everything that was found, the first mistake in front.
 
-use std::fmt;
-
 use crate::settings::{Mistake, lines};
 
 /// Most mistakes that are kept: a list as long as a job may be helps nobody.
 const MOST: usize = 32;
 
 /// Why a specification is refused: the field and what it must be, and what else is wrong.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("job specification: {}", lines(&self.mistakes()))]
 pub struct SpecError {
     /// Dotted path of the field.
     pub field: String,
@@ -18,19 +17,15 @@ pub struct SpecError {
     pub others: Vec<Mistake>,
 }
 
-impl fmt::Display for SpecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let first = Mistake { field: self.field.clone(), problem: self.problem.clone() };
-        let all: Vec<Mistake> = [first].into_iter().chain(self.others.iter().cloned()).collect();
-        write!(f, "job specification: {}", lines(&all))
-    }
-}
-
-impl std::error::Error for SpecError {}
-
 impl SpecError {
     pub(crate) fn new(field: impl Into<String>, problem: impl Into<String>) -> Self {
         Self { field: field.into(), problem: problem.into(), others: Vec::new() }
+    }
+
+    /// All of them, the first one in front.
+    pub(crate) fn mistakes(&self) -> Vec<Mistake> {
+        let first = Mistake { field: self.field.clone(), problem: self.problem.clone() };
+        [first].into_iter().chain(self.others.iter().cloned()).collect()
     }
 
     /// The same, found in a section of the job.
@@ -47,6 +42,15 @@ impl SpecError {
     pub(crate) fn first(self) -> Self {
         Self { others: Vec::new(), ..self }
     }
+}
+
+/// The mistake where `fine` is false: as [`Mistakes::unless`], for checks that end with their first mistake.
+pub(crate) fn require(
+    fine: bool,
+    field: &str,
+    problem: impl Into<String>,
+) -> Result<(), SpecError> {
+    if fine { Ok(()) } else { Err(SpecError::new(field, problem)) }
 }
 
 /// Collects mistakes in the order in which they are found.

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_dp::{Compact, NoiseScope};
 
-use super::{Mistakes, SpecError};
+use super::{Mistakes, SpecError, require};
 
 /// Who is protected against whom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -124,29 +124,27 @@ pub struct PrivacySpec {
 /// each training round also releases how many units were within the clip norm, and everybody computes
 /// the next clip norm from it.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub struct AdaptiveClip {
     /// Share of units that should be within the clip norm, in (0, 1).
-    #[serde(default = "default_quantile")]
     pub quantile: f64,
     /// How far one round moves the clip norm: by a factor of `1 - learning_rate (b - quantile)`, b the
     /// noisy share within.
-    #[serde(default = "default_clip_rate")]
     pub learning_rate: f64,
     /// Standard deviation of the count's noise, in units, counting the honest shares; a twentieth of
     /// the planned batch by default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub count_noise: Option<f64>,
+}
+
+impl Default for AdaptiveClip {
+    fn default() -> Self {
+        Self { quantile: 0.5, learning_rate: 0.2, count_noise: None }
+    }
 }
 
 pub(super) fn default_statistics_noise() -> f64 {
     20.0
-}
-fn default_quantile() -> f64 {
-    0.5
-}
-fn default_clip_rate() -> f64 {
-    0.2
 }
 
 impl PrivacySpec {
@@ -198,20 +196,17 @@ impl PrivacySpec {
     }
 
     fn validate_statistics(&self) -> Result<(), SpecError> {
-        if self.statistics_noise_multiplier.is_finite() && self.statistics_noise_multiplier > 0.0 {
-            return Ok(());
-        }
-        Err(SpecError::new("privacy.statistics_noise_multiplier", "must be finite and positive"))
+        let (noise, field) =
+            (self.statistics_noise_multiplier, "privacy.statistics_noise_multiplier");
+        require(noise.is_finite() && noise > 0.0, field, "must be finite and positive")
     }
 }
 
 impl AdaptiveClip {
     fn validate(&self, mode: PrivacyMode) -> Result<(), SpecError> {
         let field = |name: &str| format!("privacy.adaptive_clip.{name}");
-        if !mode.is_private() {
-            let text = "mode \"none\" has no clip norm to adapt: remove it";
-            return Err(SpecError::new("privacy.adaptive_clip", text));
-        }
+        let problem = "mode \"none\" has no clip norm to adapt: remove it";
+        require(mode.is_private(), "privacy.adaptive_clip", problem)?;
         let mut found = Mistakes::default();
         let quantile = self.quantile > 0.0 && self.quantile < 1.0;
         found.unless(quantile, &field("quantile"), "must be in (0, 1)");

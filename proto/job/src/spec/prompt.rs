@@ -4,7 +4,7 @@
 
 use tributary_value::matching::fold;
 
-use super::{DataSpec, SpecError, TextSpec};
+use super::{DataSpec, SpecError, TextSpec, require};
 
 /// Longest text around a cell, bytes.
 const MAX_PROMPT: usize = 8192;
@@ -66,38 +66,23 @@ impl TextSpec {
 
     /// Checks what stands around a text.
     pub(super) fn check_prompt(&self, data: &DataSpec) -> Result<(), SpecError> {
-        let refuse = |field: &str, problem: &str| Err(SpecError::new(field, problem));
         let Some(prompt) = &self.prompt else {
-            return match &self.end {
-                Some(_) => refuse("data.text.end", "has no meaning without data.text.prompt"),
-                None => Ok(()),
-            };
+            let problem = "has no meaning without data.text.prompt";
+            return require(self.end.is_none(), "data.text.end", problem);
         };
+        let field = "data.text.prompt";
         let longest = prompt.len().max(self.end.as_ref().map_or(0, String::len));
-        if longest > MAX_PROMPT {
-            return refuse("data.text.prompt", "at most 8,192 bytes, and data.text.end likewise");
-        }
-        if !data.is_language_model() || self.masked {
-            let problem = "goes before an answer that is learned: leave it out where texts have a label or hidden tokens";
-            return refuse("data.text.prompt", problem);
-        }
-        if let Err(problem) = parts(prompt) {
-            return refuse("data.text.prompt", problem);
-        }
-        if self.prompt_columns().count() > MAX_COLUMNS {
-            return refuse("data.text.prompt", "has room for 64 cells");
-        }
+        require(longest <= MAX_PROMPT, field, "at most 8,192 bytes, and data.text.end likewise")?;
+        let problem = "goes before an answer that is learned: leave it out where texts have a label or hidden tokens";
+        require(data.is_language_model() && !self.masked, field, problem)?;
+        parts(prompt).map_err(|problem| SpecError::new(field, problem))?;
+        require(self.prompt_columns().count() <= MAX_COLUMNS, field, "has room for 64 cells")?;
         let person = data.person_column.as_deref();
-        for column in self.prompt_columns() {
+        self.prompt_columns().try_for_each(|column| {
             // As a table finds its columns.
-            if fold(column) == fold(&self.column) {
-                return refuse("data.text.prompt", "names the answer itself");
-            }
-            if Some(column) == person {
-                return refuse("data.text.prompt", "names the column that tells persons apart");
-            }
-        }
-        Ok(())
+            require(fold(column) != fold(&self.column), field, "names the answer itself")?;
+            require(Some(column) != person, field, "names the column that tells persons apart")
+        })
     }
 }
 

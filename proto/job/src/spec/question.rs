@@ -14,6 +14,7 @@ use super::{
     PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
 };
 use crate::query::QuerySpec;
+use crate::serde_defaults::is_default;
 
 /// What the names of questions begin with, before digits of a hash.
 const PREFIX: &str = "query-";
@@ -44,9 +45,9 @@ impl JobSpec {
             description: description(&query),
             agencies: agencies.to_vec(),
             dataset: dataset.to_owned(),
-            data: DataSpec::nothing(),
-            model: ModelSpec::nothing(),
-            training: TrainingSpec::nothing(),
+            data: DataSpec::default(),
+            model: ModelSpec::default(),
+            training: TrainingSpec::default(),
             privacy: PrivacySpec::of_question(&query, delta),
             evaluation: None,
             fairness: None,
@@ -125,9 +126,9 @@ impl JobSpec {
     pub(super) fn validate_question(&self, query: &QuerySpec) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
         for (section, is_absent) in [
-            ("data", self.data.is_nothing()),
-            ("model", self.model.is_nothing()),
-            ("training", self.training.is_nothing()),
+            ("data", is_default(&self.data)),
+            ("model", is_default(&self.model)),
+            ("training", is_default(&self.training)),
             ("evaluation", self.evaluation.is_none()),
             ("fairness", self.fairness.is_none()),
             ("repair", self.repair.is_none()),

@@ -18,16 +18,10 @@ impl JobSpec {
     /// # Errors
     /// All mistakes of the file.
     pub fn from_toml(text: &str) -> Result<Self, SpecError> {
-        match settings::parse::<Self>(text) {
-            Ok(spec) => {
-                let given: defaults::GivenFields = toml::from_str(text).unwrap_or_default();
-                spec.filled(&given)
-            }
-            Err(unread) => Err(further_mistakes(unread)),
-        }
+        settings::parse::<Self>(text).map_err(further_mistakes)?.filled(&defaults::Given::of(text))
     }
 
-    fn filled(mut self, given: &defaults::GivenFields) -> Result<Self, SpecError> {
+    fn filled(mut self, given: &defaults::Given<'_>) -> Result<Self, SpecError> {
         defaults::fill(&mut self, given);
         self.validate()?;
         Ok(self)
@@ -39,7 +33,8 @@ impl JobSpec {
 fn further_mistakes(unread: settings::SettingsError) -> SpecError {
     let settings::SettingsError { mistakes, rest } = unread;
     let mut found = Mistakes::of(mistakes);
-    let given: defaults::GivenFields = settings::from_table(&rest).unwrap_or_default();
+    let text = toml::to_string(&rest).unwrap_or_default();
+    let given = defaults::Given::of(&text);
     if let Ok(spec) = settings::from_table::<JobSpec>(&rest) {
         found.check(spec.filled(&given).map(drop));
     } else {
@@ -71,10 +66,7 @@ fn further_mistakes(unread: settings::SettingsError) -> SpecError {
             found.check(result.unwrap_or(Ok(())));
         }
     }
-    match found.end() {
-        Err(error) => error,
-        Ok(()) => SpecError::new("the file", "cannot be read"),
-    }
+    found.end().err().unwrap_or_else(|| SpecError::new("the file", "cannot be read"))
 }
 
 /// A part of a file, if it can be read by itself.

@@ -1,6 +1,6 @@
 //! How a number becomes an input by its public bounds, and back.
 
-use super::Transform;
+use super::{FeatureSpec, Transform};
 
 /// The scale of a column of numbers.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -22,6 +22,20 @@ impl Scale {
         let width = transformed(transform, max) - low;
         let fits = width.is_finite() && width > 0.0;
         fits.then_some(Self { min, max, transform, centred, low, width })
+    }
+
+    /// That of a feature's columns; `None` of a category, and as for [`Self::new`].
+    #[must_use]
+    pub fn of(feature: &FeatureSpec) -> Option<Self> {
+        match *feature {
+            FeatureSpec::Numeric { min, max, transform, .. } => {
+                Self::new((min, max), transform, true)
+            }
+            FeatureSpec::Block { min, max, .. } => {
+                Self::new((min, max), Transform::Identity, false)
+            }
+            FeatureSpec::Category { .. } => None,
+        }
     }
 
     /// Whether a number is within the bounds.

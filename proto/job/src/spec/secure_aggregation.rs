@@ -17,40 +17,31 @@ const SPARSE_DROPOUT: f64 = 0.1;
 
 /// Thresholds of secure aggregation (see `proto/secagg`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub struct SecureAggregationSpec {
     /// Fraction gamma of the roster that may collude with the aggregator; at least one agency is counted.
-    #[serde(default = "default_corrupt")]
     pub corrupt_fraction: f64,
     /// Fraction delta of the roster that may drop out of a round. If it is left out and the roster is too large for 0.2
     /// (from some 360 agencies on where a fifth may collude), it is 0.1. A job in mode "none" waits for everybody.
-    #[serde(default = "default_dropout")]
     pub dropout_fraction: f64,
     /// Smallest survivor set whose sum may be opened, if larger than what follows from the rest.
-    #[serde(default = "default_floor")]
     pub min_survivors: u16,
     /// Attempts per round before the job stops.
-    #[serde(default = "default_attempts")]
     pub max_attempts: u16,
     /// Attempts beyond one per training round that the whole job may spend; charged in advance.
-    #[serde(default = "default_spare")]
     pub spare_attempts: u32,
 }
 
-fn default_corrupt() -> f64 {
-    0.2
-}
-fn default_dropout() -> f64 {
-    0.2
-}
-fn default_floor() -> u16 {
-    5
-}
-fn default_attempts() -> u16 {
-    3
-}
-fn default_spare() -> u32 {
-    10
+impl Default for SecureAggregationSpec {
+    fn default() -> Self {
+        Self {
+            corrupt_fraction: 0.2,
+            dropout_fraction: 0.2,
+            min_survivors: 5,
+            max_attempts: 3,
+            spare_attempts: 10,
+        }
+    }
 }
 
 impl SecureAggregationSpec {
@@ -61,13 +52,10 @@ impl SecureAggregationSpec {
     pub fn for_agencies(agencies: usize) -> Self {
         let one = 1.0 / agencies.max(3) as f64;
         let complete = agencies <= usize::from(MAX_COMPLETE_GRAPH);
-        Self {
-            corrupt_fraction: default_corrupt(),
-            dropout_fraction: if complete { default_dropout().max(one) } else { SPARSE_DROPOUT },
-            min_survivors: MIN_SURVIVORS,
-            max_attempts: default_attempts(),
-            spare_attempts: default_spare(),
-        }
+        let section = Self::default();
+        let dropout_fraction =
+            if complete { section.dropout_fraction.max(one) } else { SPARSE_DROPOUT };
+        Self { dropout_fraction, min_survivors: MIN_SURVIVORS, ..section }
     }
 
     /// As [`Self::for_agencies`] for a handful: what a reader of the type sees.

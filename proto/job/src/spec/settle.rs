@@ -8,9 +8,6 @@
 mod networks;
 mod trees;
 
-use serde::Deserialize;
-use serde::de::IgnoredAny;
-
 use super::{JobSpec, ModelSpec, OptimiserKind, PrivacySpec, TrainingSpec};
 use crate::family::{self, trees::Trees};
 
@@ -66,31 +63,17 @@ impl PartialEq for OpenSettings {
     }
 }
 
-/// Which of these settings a section of a file has.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct GivenTraining {
-    rounds: Option<IgnoredAny>,
-    learning_rate: Option<IgnoredAny>,
-    final_learning_rate: Option<IgnoredAny>,
-    momentum: Option<IgnoredAny>,
-    #[serde(alias = "optimizer")]
-    optimiser: Option<IgnoredAny>,
-    server: Option<IgnoredAny>,
-    local: Option<IgnoredAny>,
-}
-
 impl OpenSettings {
-    /// Of a file with these settings. Those of privacy are open where it does not have them.
-    pub(super) fn of(given: &GivenTraining, clip_norm: bool, sampling_rate: bool) -> Self {
-        let said = [&given.final_learning_rate, &given.momentum, &given.optimiser];
-        let rule = [&given.learning_rate, &given.server, &given.local];
+    /// Of a file that `lacks` some keys of its sections.
+    pub(super) fn of(lacks: impl Fn(&str, &str) -> bool) -> Self {
+        let said = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
+        let rule = ["learning_rate", "server", "local"];
         Self {
-            rounds: given.rounds.is_none(),
-            learning_rate: given.learning_rate.is_none(),
-            step: said.into_iter().chain(rule).all(Option::is_none),
-            clip_norm,
-            sampling_rate,
+            rounds: lacks("training", "rounds"),
+            learning_rate: lacks("training", "learning_rate"),
+            step: said.into_iter().chain(rule).all(|key| lacks("training", key)),
+            clip_norm: lacks("privacy", "clip_norm"),
+            sampling_rate: lacks("privacy", "sampling_rate"),
         }
     }
 
@@ -167,7 +150,7 @@ impl JobSpec {
     /// # Errors
     /// If it cannot be expressed in TOML.
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
-        let text = toml::to_string(self)?;
+        let text = self.to_full_toml()?;
         let Ok(mut file) = toml::from_str::<toml::Table>(&text) else { return Ok(text) };
         let trees = self.follows().into_iter().map(|name| ("model", name));
         for (section, name) in self.open.names().into_iter().chain(trees) {
@@ -194,6 +177,14 @@ impl JobSpec {
             }
             false => Vec::new(),
         }
+    }
+
+    /// The job as a file with every setting, also those that are open. Not generic, so that other crates do not compile it again.
+    ///
+    /// # Errors
+    /// If it cannot be expressed in TOML.
+    pub fn to_full_toml(&self) -> Result<String, toml::ser::Error> {
+        toml::to_string(self)
     }
 
     /// The same job, settled.

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::data::DataSpec;
-use super::{LabelValues, SpecError};
+use super::{LabelValues, SpecError, require};
 
 /// Most tokens of a vocabulary: their numbers are exact in f32.
 pub const MAX_VOCABULARY: u32 = 1 << 20;
@@ -82,43 +82,26 @@ pub enum TokenizerSpec {
 /// 64 hex digits in lower case.
 pub(crate) fn check_sha256(field: &str, text: &str) -> Result<(), SpecError> {
     let digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
-    if text.len() == 64 && text.bytes().all(digit) {
-        return Ok(());
-    }
-    Err(SpecError::new(field, "a SHA-256 is 64 hex digits in lower case"))
+    let is_hash = text.len() == 64 && text.bytes().all(digit);
+    require(is_hash, field, "a SHA-256 is 64 hex digits in lower case")
 }
 
 impl TextSpec {
     pub(super) fn validate(&self, data: &DataSpec) -> Result<(), SpecError> {
-        if !data.features.is_empty() {
-            let problem = "text and columns do not go together in one job: leave features out";
-            return Err(SpecError::new("data.features", problem));
-        }
-        if self.column == data.label.column {
-            return Err(SpecError::new("data.text.column", "is the label"));
-        }
-        if !(MIN_CONTEXT..=MAX_CONTEXT).contains(&self.context) {
-            let problem =
-                format!("{}: between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
-            return Err(SpecError::new("data.text.context", problem));
-        }
-        if self.masked && !data.is_language_model() {
-            let problem =
-                "hidden tokens are learned where there is no label: leave one of the two out";
-            return Err(SpecError::new("data.text.masked", problem));
-        }
+        let problem = "text and columns do not go together in one job: leave features out";
+        require(data.features.is_empty(), "data.features", problem)?;
+        require(self.column != data.label.column, "data.text.column", "is the label")?;
+        let problem = format!("{}: between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
+        require((MIN_CONTEXT..=MAX_CONTEXT).contains(&self.context), "data.text.context", problem)?;
+        let problem = "hidden tokens are learned where there is no label: leave one of the two out";
+        require(!self.masked || data.is_language_model(), "data.text.masked", problem)?;
         if let Some(pair) = &self.pair {
             let is_binary = matches!(data.label.values, LabelValues::Binary { .. });
-            let problem = match data.has_label() && is_binary {
-                false => {
-                    "needs a label of two values, which says whether the texts belong together"
-                }
-                true if [&self.column, &data.label.column].contains(&pair) => "is another column",
-                true => "",
-            };
-            if !problem.is_empty() {
-                return Err(SpecError::new("data.text.pair", problem));
-            }
+            let problem =
+                "needs a label of two values, which says whether the texts belong together";
+            require(is_binary, "data.text.pair", problem)?;
+            let is_other = ![&self.column, &data.label.column].contains(&pair);
+            require(is_other, "data.text.pair", "is another column")?;
         }
         self.check_prompt(data)?;
         self.tokenizer.validate()
@@ -158,23 +141,17 @@ impl TokenizerSpec {
             Self::Bytes => return Ok(()),
             Self::File { sha256, vocabulary } => {
                 check_sha256("data.text.tokenizer.sha256", sha256)?;
-                if (2..=MAX_VOCABULARY).contains(vocabulary) {
-                    return Ok(());
-                }
-                let problem = format!("between 2 and {MAX_VOCABULARY}");
-                return Err(SpecError::new("data.text.tokenizer.vocabulary", problem));
+                let (field, problem) =
+                    ("data.text.tokenizer.vocabulary", format!("between 2 and {MAX_VOCABULARY}"));
+                return require((2..=MAX_VOCABULARY).contains(vocabulary), field, problem);
             }
             Self::Characters { characters } => characters,
         };
         let field = "data.text.tokenizer.characters";
         let distinct: BTreeSet<char> = characters.chars().collect();
-        if distinct.len() != characters.chars().count() || distinct.len() >= MAX_VOCABULARY as usize
-        {
-            return Err(SpecError::new(field, "each character once, and fewer than a million"));
-        }
-        match distinct.contains(&'\n') {
-            true => Ok(()),
-            false => Err(SpecError::new(field, "a line feed must be among them: it ends a text")),
-        }
+        let (count, most) = (characters.chars().count(), MAX_VOCABULARY as usize);
+        let problem = "each character once, and fewer than a million";
+        require(distinct.len() == count && count < most, field, problem)?;
+        require(distinct.contains(&'\n'), field, "a line feed must be among them: it ends a text")
     }
 }

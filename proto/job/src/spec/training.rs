@@ -6,40 +6,36 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Mistakes, SpecError};
+use crate::serde_defaults::is_default;
 use crate::server_rule::ServerRule;
 
 /// Rounds, and the server's optimiser on the summed, clipped, noised gradients.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
 pub struct TrainingSpec {
     /// Training rounds, one secure sum each. Left out, they follow from the model, epsilon and the records that the
     /// agencies declare.
-    #[serde(default)]
     #[schemars(default = "follows")]
     pub rounds: u32,
     /// Learning rate of the first round. Left out, it follows likewise, and so does the optimiser where nothing is said
     /// of the step.
-    #[serde(default)]
     #[schemars(default = "follows")]
     pub learning_rate: f32,
     /// Learning rate of the last round; linear in between. Defaults to `learning_rate`.
-    #[serde(default)]
     pub final_learning_rate: Option<f32>,
     /// Heavy-ball momentum in `[0, 1)`; with Adam the decay of the first moment.
-    #[serde(default)]
     pub momentum: f32,
     /// The server's rule; `sgd` if left out.
-    #[serde(default, alias = "optimizer", skip_serializing_if = "OptimiserKind::is_sgd")]
+    #[serde(alias = "optimizer", skip_serializing_if = "is_default")]
     pub optimiser: OptimiserKind,
     /// An adaptive step at the server by Reddi et al.; without it the rule is `optimiser`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<ServerRule>,
     /// Seed of the initial model.
-    #[serde(default)]
     pub seed: u64,
     /// Training at the agency between two rounds: then what travels is the change of the model and
     /// not one gradient. Needed in mode `silo`, possible in mode `none`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub local: Option<LocalSpec>,
     /// Tensors that every agency keeps for itself, by name, by layer (`"layers.1"`) or with `*` for any
     /// characters (`"*norm*"`): the last layer (FedPer, Arivazhagan et al. 2019, "Federated learning with
@@ -47,7 +43,7 @@ pub struct TrainingSpec {
     /// non-IID features via local batch normalization"), or others. They begin as `seed` says, are trained
     /// at the agency and never leave it: vectors, sums and the released model have the other tensors
     /// alone. Needs `local`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
 }
 
@@ -79,7 +75,7 @@ pub struct LocalSpec {
     #[serde(default)]
     pub momentum: f32,
     /// The agency's rule, `sgd` if left out; it starts afresh in every round.
-    #[serde(default, alias = "optimizer", skip_serializing_if = "OptimiserKind::is_sgd")]
+    #[serde(default, alias = "optimizer", skip_serializing_if = "is_default")]
     pub optimiser: OptimiserKind,
     /// Training round r (from 0) trains at `learning_rate * decay^r`; in `(0, 1]`, 1 if left
     /// out.
@@ -88,23 +84,15 @@ pub struct LocalSpec {
     /// FedProx (Li et al. 2020, "Federated optimization in heterogeneous networks", Algorithm 2): mu of
     /// the term `mu / 2 |w - w_shared|^2` that ties an agency's model to the shared one. 0, if left
     /// out, is FedAvg.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub proximal: f32,
     /// SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
     /// learning", Algorithm 1, option II): every agency keeps an estimate of its own mean gradient, its
     /// control variate, and corrects its steps by it. All agencies take equally many steps: those of
     /// `epochs` passes over as many records as an agency has on average. In mode `none` alone, and with
     /// plain steps at the agencies and at the server.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub scaffold: bool,
-}
-
-fn is_zero(value: &f32) -> bool {
-    *value == 0.0
-}
-
-fn is_false(value: &bool) -> bool {
-    !*value
 }
 
 fn one() -> f32 {
@@ -115,32 +103,7 @@ fn is_one(value: &f32) -> bool {
     *value == 1.0
 }
 
-impl OptimiserKind {
-    fn is_sgd(&self) -> bool {
-        *self == Self::Sgd
-    }
-}
-
 impl TrainingSpec {
-    /// What a job has that trains no model: no round.
-    pub(crate) fn nothing() -> Self {
-        Self {
-            rounds: 0,
-            learning_rate: 0.0,
-            final_learning_rate: None,
-            momentum: 0.0,
-            optimiser: OptimiserKind::Sgd,
-            server: None,
-            seed: 0,
-            local: None,
-            personal: Vec::new(),
-        }
-    }
-
-    pub(crate) fn is_nothing(&self) -> bool {
-        *self == Self::nothing()
-    }
-
     /// Whether the server's rule has a second moment, which is as long as the model and part of every state.
     pub fn has_second_moment(&self) -> bool {
         self.server.is_some() || self.optimiser == OptimiserKind::Adam
@@ -167,13 +130,11 @@ impl TrainingSpec {
         let momentum = (0.0..1.0).contains(&self.momentum);
         found.unless(momentum, "training.momentum", "must be in [0, 1)");
         if let Some(rule) = &self.server {
-            if let Some((field, problem)) = rule.problem() {
-                found.say(format!("training.server.{field}"), problem);
-            }
+            found.check(rule.validate().map_err(|error| error.within("training.server")));
             let text = "training.server has beta1 instead: leave it out";
             found.unless(self.momentum == 0.0, "training.momentum", text);
             let text = "training.server takes its place: leave it out";
-            found.unless(self.optimiser.is_sgd(), "training.optimiser", text);
+            found.unless(self.optimiser == OptimiserKind::Sgd, "training.optimiser", text);
         }
         found.check(self.local.as_ref().map_or(Ok(()), LocalSpec::validate));
         found.end()

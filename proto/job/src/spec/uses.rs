@@ -21,14 +21,12 @@ impl FeatureUse<'_> {
     /// The column, or the first and the last of a block.
     #[must_use]
     pub fn name(&self) -> String {
+        let (name, Range { start, end }) = (self.feature.name(), &self.numbers);
         match self.feature {
-            FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. } => {
-                column.clone()
+            FeatureSpec::Block { .. } => {
+                format!("{name}{start} to {name}{}", end.saturating_sub(1))
             }
-            FeatureSpec::Block { prefix, .. } => {
-                let Range { start, end } = self.numbers;
-                format!("{prefix}{start} to {prefix}{}", end.saturating_sub(1))
-            }
+            _ => name.to_owned(),
         }
     }
 }

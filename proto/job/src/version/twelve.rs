@@ -5,107 +5,92 @@ use tributary_dp::Unit;
 use crate::family::Graph;
 use crate::spec::{JobSpec, ModelSpec, TextSpec};
 
-/// Something that came with version 12.
-pub(crate) struct News {
-    /// Whether a job has it.
-    is_in: fn(&JobSpec) -> bool,
-    /// The field where it stands.
-    pub(crate) field: &'static str,
-    /// What earlier manifests do not know.
-    pub(crate) what: &'static str,
-    /// What an agency with older software is said to lack.
-    pub(crate) lacks: &'static str,
-}
+use super::feature::Feature;
 
 /// Most numbers that earlier versions read of a record.
 const INPUTS: usize = 100_000;
 
 /// All of it.
-const ALL: [News; 13] = [
-    News {
+pub(super) static ALL: [Feature; 13] = [
+    Feature {
         is_in: |spec| spec.project.is_some(),
         field: "project",
         what: "projects",
         lacks: "the one there knows no projects",
     },
-    News {
+    Feature {
         is_in: |spec| spec.model.family().forest().is_some(),
         field: "model.family",
         what: "trees",
         lacks: "the one there cannot train trees",
     },
-    News {
+    Feature {
         is_in: |spec| spec.data.label.is_number(),
         field: "data.label",
         what: "labels that are numbers or counts",
         lacks: "the one there cannot learn labels that are numbers or counts",
     },
-    News {
+    Feature {
         is_in: |spec| !spec.data.label.class_weights.is_empty(),
         field: "data.label.class_weights",
         what: "weights of classes",
         lacks: "the one there cannot weigh classes; leave out class_weights to go on without an update",
     },
-    News {
+    Feature {
         is_in: |spec| matches!(spec.model, ModelSpec::Pretrained(_)),
         field: "model.family",
         what: "pretrained language models",
         lacks: "the one there cannot tune pretrained language models",
     },
-    News {
+    Feature {
         is_in: |spec| spec.model.family().own_network().is_some_and(|own| own.base.is_some()),
         field: "model.base",
         what: "networks that begin with trained weights",
         lacks: "the one there cannot train on from pretrained weights",
     },
-    News {
+    Feature {
         is_in: |spec| spec.model.family().own_network().is_some_and(Graph::resizes_by_cubes),
         field: "model.steps",
         what: "resizing by cubes",
         lacks: "the one there cannot resize by cubes; take `linear` to go on without an update",
     },
-    News {
+    Feature {
         is_in: |spec| spec.data.input_width() > INPUTS,
         field: "data.features",
         what: "as many inputs",
         lacks: "the one there reads 100,000 numbers of a record at most",
     },
-    News {
+    Feature {
         is_in: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if !model.kind.is_bert()),
         field: "model.kind",
         what: "encoders of this kind",
         lacks: "the one there knows encoders of BERT's kind alone",
     },
-    News {
+    Feature {
         is_in: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.trains_head_alone()),
         field: "model.lora.layers",
         what: "heads without adapters",
         lacks: "the one there trains adapters on one block or more",
     },
-    News {
+    Feature {
         is_in: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.origin.is_some()),
         field: "model.origin",
         what: "names of bases",
         lacks: "the one there knows bases by their hash alone; leave out model.origin to go on without an update",
     },
-    News {
+    Feature {
         is_in: |spec| spec.data.text.as_ref().is_some_and(|text| text.pair.is_some()),
         field: "data.text.pair",
         what: "pairs of texts",
         lacks: "the one there cannot compare texts",
     },
-    News {
+    Feature {
         is_in: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_answers),
         field: "data.text.prompt",
         what: "prompts",
         lacks: "the one there cannot learn answers to prompts",
     },
 ];
-
-/// The first of these things that a job has.
-pub(crate) fn news(spec: &JobSpec) -> Option<&'static News> {
-    ALL.iter().find(|news| (news.is_in)(spec))
-}
 
 /// Whether a job's noise is over some units that are held out, and others that are not: it costs less by version 12, and
 /// runs without it where an agency has older software. An agency that is one unit is in every sum.

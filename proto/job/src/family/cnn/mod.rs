@@ -7,14 +7,15 @@ mod shape;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Export, Family, Memory, TrainedBy};
+use super::{Family, Memory, TrainedBy};
 use crate::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, FeatureSpec, SpecError};
+use crate::serde_defaults::{is_number, number};
+use crate::spec::{DataSpec, FeatureSpec, SpecError, require};
 
 pub use shape::{CnnBlock, CnnShape, ImageShape};
 
 /// Images computed at a time, if the job does not say.
-const DEFAULT_MICROBATCH: u32 = 64;
+const MICROBATCH: u32 = 64;
 
 /// A convolutional network over images whose pixels are the features, row by row, the channels
 /// of a pixel together. Blocks of a convolution (stride 1, no padding), ReLU and max-pooling, then
@@ -30,27 +31,11 @@ pub struct Cnn {
     /// Side of the filters, the same in every block.
     pub kernel: u32,
     /// Side of the squares of which pooling keeps the largest value.
-    #[serde(default = "default_pool", skip_serializing_if = "is_default_pool")]
+    #[serde(default = "number::<2>", skip_serializing_if = "is_number::<2>")]
     pub pool: u32,
     /// Images that a node with a CUDA device computes at a time: bounds its memory, whatever the batch.
-    #[serde(default = "default_microbatch", skip_serializing_if = "is_default_microbatch")]
+    #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
-}
-
-fn default_pool() -> u32 {
-    2
-}
-
-fn is_default_pool(side: &u32) -> bool {
-    *side == default_pool()
-}
-
-fn default_microbatch() -> u32 {
-    DEFAULT_MICROBATCH
-}
-
-fn is_default_microbatch(rows: &u32) -> bool {
-    *rows == DEFAULT_MICROBATCH
 }
 
 impl Cnn {
@@ -74,11 +59,7 @@ impl Family for Cnn {
 
     /// Whether the features are an image's values.
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
-        if data.text.is_some() {
-            let problem =
-                "\"cnn\" reads the pixels of images; text needs \"decoder\" or \"encoder\"";
-            return Err(SpecError::new("model.family", problem));
-        }
+        super::check_no_text(data, self.name(), "the pixels of images")?;
         for feature in &data.features {
             if let FeatureSpec::Category { column, .. } = feature {
                 let problem = format!("{column} is a category; an image's pixels are numbers");
@@ -86,15 +67,12 @@ impl Family for Cnn {
             }
         }
         let (wanted, found) = (self.image.values(), data.input_width() as u64);
-        if wanted != found {
-            let problem = format!(
-                "{} are {wanted} values, the features are {found}: list every pixel, row by row, the \
+        let problem = format!(
+            "{} are {wanted} values, the features are {found}: list every pixel, row by row, the \
                  channels of a pixel together",
-                self.image.words()
-            );
-            return Err(SpecError::new("model.image", problem));
-        }
-        Ok(())
+            self.image.words()
+        );
+        require(wanted == found, "model.image", problem)
     }
 
     fn parameters(&self, _: u64, outputs: u64) -> Option<u64> {
@@ -117,9 +95,7 @@ impl Family for Cnn {
             layout.push(format!("conv{number}.weight"), weight, fan_in, Initial::Uniform);
             layout.push(format!("conv{number}.bias"), vec![filters], fan_in, Initial::Uniform);
         }
-        let inputs = shape.head_inputs as usize;
-        layout.push("fc.weight".into(), vec![outputs, inputs], inputs, Initial::Uniform);
-        layout.push("fc.bias".into(), vec![outputs], inputs, Initial::Uniform);
+        layout.push_linear("fc", shape.head_inputs as usize, outputs, Initial::Uniform);
         layout
     }
 
@@ -139,10 +115,6 @@ impl Family for Cnn {
              outputs",
             self.channels.len()
         )
-    }
-
-    fn export(&self, _: &DataSpec) -> Export<'_> {
-        Export::Tensors
     }
 }
 

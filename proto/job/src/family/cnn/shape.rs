@@ -6,7 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::family::bounded;
-use crate::spec::{MAX_INPUTS, SpecError};
+use crate::serde_defaults::{is_number, number};
+use crate::spec::{MAX_INPUTS, SpecError, require};
 
 /// Most blocks of a network.
 const MAX_BLOCKS: usize = 6;
@@ -23,7 +24,7 @@ pub struct ImageShape {
     /// Pixels in a row.
     pub width: u32,
     /// Values of a pixel: 1 for shades of grey, 3 for red, green and blue.
-    #[serde(default = "one", skip_serializing_if = "is_one")]
+    #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub channels: u32,
 }
 
@@ -61,13 +62,8 @@ impl ImageShape {
         bounded("model.image.height", self.height, 1024)?;
         bounded("model.image.width", self.width, 1024)?;
         bounded("model.image.channels", self.channels, 64)?;
-        match self.values() {
-            0..=MAX_VALUES => Ok(()),
-            n => {
-                let problem = format!("{n} values per image; at most {MAX_INPUTS}");
-                Err(SpecError::new("model.image", problem))
-            }
-        }
+        let problem = format!("{} values per image; at most {MAX_INPUTS}", self.values());
+        require(self.values() <= MAX_INPUTS as u64, "model.image", problem)
     }
 
     /// How messages call it.
@@ -75,8 +71,6 @@ impl ImageShape {
         format!("{} x {} pixels of {} channel(s)", self.height, self.width, self.channels)
     }
 }
-
-const MAX_VALUES: u64 = MAX_INPUTS as u64;
 
 impl CnnShape {
     /// The shape of a network over such images with these filters a block, a square kernel and
@@ -93,10 +87,8 @@ impl CnnShape {
         image.validate()?;
         bounded("model.kernel", kernel, 31)?;
         bounded("model.pool", pool, 16)?;
-        if channels.is_empty() || channels.len() > MAX_BLOCKS {
-            let problem = format!("{} blocks: between 1 and {MAX_BLOCKS}", channels.len());
-            return Err(SpecError::new("model.channels", problem));
-        }
+        let problem = format!("{} blocks: between 1 and {MAX_BLOCKS}", channels.len());
+        require((1..=MAX_BLOCKS).contains(&channels.len()), "model.channels", problem)?;
         let (kernel, pool) = (u64::from(kernel), u64::from(pool));
         let (mut inputs, mut seen) =
             (u64::from(image.channels), [u64::from(image.height), u64::from(image.width)]);
@@ -179,14 +171,6 @@ impl CnnBlock {
     pub fn patch(&self, kernel: u32) -> u64 {
         self.inputs * u64::from(kernel) * u64::from(kernel)
     }
-}
-
-fn one() -> u32 {
-    1
-}
-
-fn is_one(channels: &u32) -> bool {
-    *channels == 1
 }
 
 #[cfg(test)]

@@ -7,12 +7,11 @@ mod config;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::transformer::{
-    check_memory, default_microbatch, is_default_microbatch, microbatch_bytes,
-};
+use super::transformer::{MICROBATCH, check_memory, microbatch_bytes};
 use super::{Export, Family, Memory, TrainedBy, all_bounded};
 use crate::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, LabelValues, SpecError};
+use crate::serde_defaults::{is_default, is_number, number};
+use crate::spec::{DataSpec, SpecError, require};
 
 /// A causal language model: pre-norm transformer blocks with rotary positions (Su et al. 2021),
 /// a gated feed-forward part (SwiGLU, Shazeer 2020) and embeddings that are also the output map.
@@ -30,13 +29,13 @@ pub struct Decoder {
     /// Inner width of the feed-forward part.
     pub hidden: u32,
     /// Normalisation.
-    #[serde(default, skip_serializing_if = "NormKind::is_rms")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub norm: NormKind,
     /// Base of the rotary positions.
     #[serde(default = "default_rotary_base", skip_serializing_if = "is_default_rotary_base")]
     pub rotary_base: f64,
     /// Windows that a node computes at a time: bounds its memory, whatever the batch.
-    #[serde(default = "default_microbatch", skip_serializing_if = "is_default_microbatch")]
+    #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
 }
 
@@ -54,10 +53,6 @@ pub enum NormKind {
 impl NormKind {
     /// Added under the root, for either kind.
     pub const EPSILON: f64 = 1e-5;
-
-    fn is_rms(&self) -> bool {
-        *self == Self::Rms
-    }
 
     /// Tensors of `[width]` that one normalisation has.
     fn tensors(self) -> u64 {
@@ -108,10 +103,8 @@ impl Family for Decoder {
             let problem = "a language model reads text: say which column";
             return Err(SpecError::new("data.text", problem));
         };
-        if data.label.values != LabelValues::NextToken {
-            let problem = "a decoder is trained to say the next token; leave the label out";
-            return Err(SpecError::new("data.label", problem));
-        }
+        let problem = "a decoder is trained to say the next token; leave the label out";
+        require(!data.has_label(), "data.label", problem)?;
         check_memory(self.microbatch, text.context, text.tokenizer.vocabulary())
     }
 
@@ -181,9 +174,9 @@ impl Family for Decoder {
 }
 
 fn normalisation(layout: &mut ParameterLayout, name: String, width: usize, norm: NormKind) {
-    layout.push(format!("{name}.weight"), vec![width], width, Initial::Ones);
+    layout.push(format!("{name}.weight"), vec![width], width, Initial::All(1.0));
     if norm == NormKind::Layer {
-        layout.push(format!("{name}.bias"), vec![width], width, Initial::Zeros);
+        layout.push(format!("{name}.bias"), vec![width], width, Initial::All(0.0));
     }
 }
 

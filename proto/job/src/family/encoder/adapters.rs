@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::Encoder;
 use crate::family::{Memory, bounded};
 use crate::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, SpecError};
+use crate::spec::{DataSpec, SpecError, require};
 
 /// What stands before the base's own names.
 const PREFIX: &str = "base_model.model";
@@ -83,9 +83,11 @@ impl LoraSpec {
         if let Some(last) = self.layers.filter(|last| *last > 0) {
             bounded("model.lora.layers", last, layers)?;
         }
-        if !(self.alpha > 0.0 && self.alpha <= 1e4) {
-            return Err(SpecError::new("model.lora.alpha", "must be positive and at most 10,000"));
-        }
+        require(
+            self.alpha > 0.0 && self.alpha <= 1e4,
+            "model.lora.alpha",
+            "must be positive and at most 10,000",
+        )?;
         let distinct: std::collections::BTreeSet<_> = self.targets.iter().collect();
         if distinct.is_empty() || distinct.len() != self.targets.len() {
             return Err(SpecError::new("model.lora.targets", "at least one, each once"));
@@ -116,16 +118,14 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
         for target in &lora.targets {
             let (map, inputs, out) = target.map(width, base.hidden as usize);
             let name = format!("{PREFIX}.{}", base.kind.name(&format!("encoder.layer.{i}.{map}")));
-            let a = vec![rank, inputs];
-            layout.push(format!("{name}.lora_A.weight"), a, inputs, Initial::Uniform);
-            layout.push(format!("{name}.lora_B.weight"), vec![out, rank], rank, Initial::Zeros);
+            layout.push_adapter(&name, inputs, out, rank);
         }
     }
     let head = format!("{PREFIX}.classifier");
     let (read, [weight, bias]) = match base.pairs {
         // Texts are alike from a cosine of 0.4 on, about.
         true => (1, [Initial::All(10.0), Initial::All(-4.0)]),
-        false => (width, [Initial::Zeros; 2]),
+        false => (width, [Initial::All(0.0); 2]),
     };
     layout.push(format!("{head}.weight"), vec![logits, read], read, weight);
     layout.push(format!("{head}.bias"), vec![logits], read, bias);

@@ -3,7 +3,7 @@
 //! Must not know tensors.
 
 use super::Encoder;
-use crate::spec::{DataSpec, SpecError, TextSpec, TokenizerSpec, check_sha256};
+use crate::spec::{DataSpec, SpecError, TextSpec, TokenizerSpec, check_sha256, require};
 
 /// Bounds of the share of tokens that are hidden.
 const MASKING: std::ops::RangeInclusive<f64> = 0.01..=0.5;
@@ -34,10 +34,8 @@ impl Encoder {
         if let Some(origin) = &self.origin {
             origin.check()?;
         }
-        if self.pairs && !self.trains_adapters() {
-            let problem = "texts are compared by adapters on a base: one block at least";
-            return Err(SpecError::new("model.lora.layers", problem));
-        }
+        let problem = "texts are compared by adapters on a base: one block at least";
+        require(!self.pairs || self.trains_adapters(), "model.lora.layers", problem)?;
         match self.masking {
             Some(share) if !MASKING.contains(&share) => {
                 let problem = format!("{share}: between {} and {}", MASKING.start(), MASKING.end());

@@ -13,12 +13,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::pretrained::shown;
-use super::transformer::{
-    check_memory, default_microbatch, is_default_microbatch, microbatch_bytes,
-};
+use super::transformer::{MICROBATCH, check_memory, microbatch_bytes};
 use super::{AdapterExport, Export, Family, Memory, TrainedBy, all_bounded};
 use crate::layout::ParameterLayout;
-use crate::spec::{DataSpec, MAX_CONTEXT, MAX_VOCABULARY, SpecError};
+use crate::serde_defaults::{is_number, number};
+use crate::spec::{DataSpec, MAX_CONTEXT, MAX_VOCABULARY, SpecError, require};
 
 pub use adapters::{LoraSpec, LoraTarget};
 pub use kind::EncoderKind;
@@ -70,7 +69,7 @@ pub struct Encoder {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pairs: bool,
     /// Texts that a node computes at a time: bounds its memory, whatever the batch.
-    #[serde(default = "default_microbatch", skip_serializing_if = "is_default_microbatch")]
+    #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
 }
 
@@ -133,10 +132,8 @@ impl Family for Encoder {
         };
         self.check_task(text, data)?;
         self.check_vocabulary(text)?;
-        if text.context > self.positions {
-            let problem = format!("{}: the model has {} positions", text.context, self.positions);
-            return Err(SpecError::new("data.text.context", problem));
-        }
+        let problem = format!("{}: the model has {} positions", text.context, self.positions);
+        require(text.context <= self.positions, "data.text.context", problem)?;
         check_memory(self.microbatch, text.context, 1)?;
         let told = self.masking.map_or(1, |share| hidden_tokens(share, text.context as usize));
         check_memory(self.microbatch, told as u32, self.masking.map_or(1, |_| self.vocabulary))

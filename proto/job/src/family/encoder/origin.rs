@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::family::pretrained::{MAX_BYTES, check_about};
-use crate::spec::SpecError;
+use crate::spec::{SpecError, require};
 
 /// A public model on the model hub.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -33,9 +33,6 @@ impl Origin {
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let (name, revision) = self.named();
         check_about("model.origin", name, revision, self.licence.as_deref())?;
-        match self.bytes {
-            0..=MAX_BYTES => Ok(()),
-            _ => Err(SpecError::new("model.origin.bytes", "no file is as long")),
-        }
+        require(self.bytes <= MAX_BYTES, "model.origin.bytes", "no file is as long")
     }
 }

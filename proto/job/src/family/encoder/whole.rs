@@ -54,7 +54,7 @@ pub(super) fn layout(encoder: &Encoder, logits: Option<usize>) -> ParameterLayou
         Some(logits) => map(&mut layout, "classifier", width, logits),
         None => {
             let tokens = vec![encoder.vocabulary as usize];
-            layout.push("cls.predictions.bias".into(), tokens, width, Initial::Zeros);
+            layout.push("cls.predictions.bias".into(), tokens, width, Initial::All(0.0));
             map(&mut layout, "cls.predictions.transform.dense", width, width);
             normalisation(&mut layout, "cls.predictions.transform", width);
         }
@@ -63,13 +63,12 @@ pub(super) fn layout(encoder: &Encoder, logits: Option<usize>) -> ParameterLayou
 }
 
 fn map(layout: &mut ParameterLayout, name: &str, inputs: usize, outputs: usize) {
-    layout.push(format!("{name}.weight"), vec![outputs, inputs], inputs, Initial::Uniform);
-    layout.push(format!("{name}.bias"), vec![outputs], inputs, Initial::Zeros);
+    layout.push_linear(name, inputs, outputs, Initial::All(0.0));
 }
 
 fn normalisation(layout: &mut ParameterLayout, name: &str, width: usize) {
-    layout.push(format!("{name}.LayerNorm.weight"), vec![width], width, Initial::Ones);
-    layout.push(format!("{name}.LayerNorm.bias"), vec![width], width, Initial::Zeros);
+    layout.push(format!("{name}.LayerNorm.weight"), vec![width], width, Initial::All(1.0));
+    layout.push(format!("{name}.LayerNorm.bias"), vec![width], width, Initial::All(0.0));
 }
 
 /// With which `config.json` Hugging Face's transformers load it. One with a head for labels is a `BertModel`: that

@@ -12,7 +12,7 @@ use super::shapes::numbers;
 use super::step::Step;
 use super::{Graph, size};
 use crate::family::pretrained::{PublicFile, check_about};
-use crate::spec::SpecError;
+use crate::spec::{SpecError, require};
 
 /// A pretrained model that a network is part of.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -57,10 +57,8 @@ impl GraphBase {
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let (revision, licence) = (self.revision.as_deref(), self.licence.as_deref());
         check_about("model.base", &self.name, revision, licence)?;
-        if !self.file.name.ends_with(".safetensors") {
-            let problem = format!("{:?} is no file of safetensors", self.file.name);
-            return Err(SpecError::new("model.base.file", problem));
-        }
+        let problem = format!("{:?} is no file of safetensors", self.file.name);
+        require(self.file.name.ends_with(".safetensors"), "model.base.file", problem)?;
         self.file.check("model.base.file")
     }
 }

@@ -28,8 +28,8 @@ impl Graph {
         let tensors = tensors.map(|tensor| {
             let mut known =
                 json!({ "name": tensor.name, "shape": tensor.shape, "initial": tensor.initial });
-            if let (Some(from), Some(fields)) = (&tensor.base, known.as_object_mut()) {
-                fields.insert("base".to_owned(), json!(from));
+            if let Some(from) = &tensor.base {
+                known["base"] = json!(from);
             }
             known
         });
@@ -38,12 +38,11 @@ impl Graph {
             "steps": self.steps,
             "tensors": tensors.collect::<Vec<_>>(),
         });
-        if let (Some(target), Some(fields)) = (self.target, network.as_object_mut()) {
-            fields.insert("target".to_owned(), json!(target));
+        if let Some(target) = self.target {
+            network["target"] = json!(target);
         }
-        if let (Some(base), Some(fields)) = (&self.base, network.as_object_mut()) {
-            let known = json!({ "sha256": base.file.sha256, "frozen": base.frozen });
-            fields.insert("base".to_owned(), known);
+        if let Some(base) = &self.base {
+            network["base"] = json!({ "sha256": base.file.sha256, "frozen": base.frozen });
         }
         // What is JSON already has a canonical form.
         let text = canonical_json(&network).unwrap_or_else(|error| error.to_string());

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::Graph;
 use super::shapes::numbers;
 use super::step::{Attention, Conv, Linear, Matmul, Pool, Recurrent, Step, Value};
-use crate::spec::{Mistakes, SpecError};
+use crate::spec::{Mistakes, SpecError, require};
 use tributary_ledger::canonical_json;
 
 /// Most bytes as canonical JSON. ResNet-18 has 8 KiB.
@@ -59,19 +59,10 @@ impl Graph {
         }
         found.end()?;
         let bytes = canonical_json(self).map_or(usize::MAX, |text| text.len());
-        if bytes > MAX_BYTES {
-            let problem = format!(
-                "{bytes} bytes as JSON, at most {MAX_BYTES}: long names and constants take most of them"
-            );
-            return Err(SpecError::new("model", problem));
-        }
-        Ok(())
-    }
-
-    /// What one record takes in every round; the most that there is where shapes do not fit.
-    pub fn effort(&self) -> Effort {
-        let [trained, _] = self.efforts();
-        trained
+        let problem = format!(
+            "{bytes} bytes as JSON, at most {MAX_BYTES}: long names and constants take most of them"
+        );
+        require(bytes <= MAX_BYTES, "model", problem)
     }
 
     /// What one record takes in every round, and what it takes once: that part of the network is frozen.

@@ -16,9 +16,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cox::check_intervals;
-use super::{Export, Family, Memory, TrainedBy, bounded};
+use super::{Family, Memory, TrainedBy, bounded};
 use crate::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, SpecError};
+use crate::serde_defaults::{is_default, is_number, number};
+use crate::spec::{DataSpec, SpecError, require};
 
 pub use base::{FrozenTensor, GraphBase};
 pub use limits::Effort;
@@ -26,7 +27,7 @@ pub use step::*;
 pub use target::Target;
 
 /// Records computed at a time, if the job does not say.
-const DEFAULT_MICROBATCH: u32 = 32;
+const MICROBATCH: u32 = 32;
 
 /// Bytes that a microbatch takes for each number of its records' values until its gradients are made. Six networks took 1.3 to
 /// 3.3 times the 4 of the number itself.
@@ -55,7 +56,7 @@ pub struct Graph {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
     /// Records that a node computes at a time: bounds its memory, whatever the batch.
-    #[serde(default = "default_microbatch", skip_serializing_if = "is_default_microbatch")]
+    #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
 }
 
@@ -66,7 +67,7 @@ pub struct GraphInput {
     /// Its shape for one record, the leading 1 included.
     pub shape: Vec<u32>,
     /// What its numbers are; `number` if left out.
-    #[serde(default, skip_serializing_if = "InputKind::is_number")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub kind: InputKind,
     /// Of `index`: how many rows the table has. The features go from 0 to 1, and 1 is the last row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -127,28 +128,19 @@ impl Family for Graph {
         self.check_size()?;
         if let Some(base) = &self.base {
             base.check()?;
-            if !self.uses_base() {
-                let problem = "no tensor comes from it: leave it out";
-                return Err(SpecError::new("model.base", problem));
-            }
+            require(self.uses_base(), "model.base", "no tensor comes from it: leave it out")?;
         }
         self.check_parts()?;
         if !self.intervals.is_empty() {
             check_intervals(&self.intervals)?;
-            if self.target.is_some() {
-                let problem = "goes without `intervals`, which are for times to an event";
-                return Err(SpecError::new("model.target", problem));
-            }
+            let problem = "goes without `intervals`, which are for times to an event";
+            require(self.target.is_none(), "model.target", problem)?;
         }
         self.shapes().map(drop)
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         self.check_data(data)
-    }
-
-    fn learns_times(&self) -> bool {
-        !self.intervals.is_empty()
     }
 
     fn intervals(&self) -> &[f64] {
@@ -210,11 +202,6 @@ impl Family for Graph {
     fn in_words(&self, _: usize) -> String {
         self.words()
     }
-
-    /// The very module loads it, by the names of its tensors.
-    fn export(&self, _: &DataSpec) -> Export<'_> {
-        Export::Tensors
-    }
 }
 
 impl GraphTensor {
@@ -224,23 +211,9 @@ impl GraphTensor {
     }
 }
 
-impl InputKind {
-    fn is_number(&self) -> bool {
-        *self == Self::Number
-    }
-}
-
 /// How many numbers a shape has; `None` beyond u64.
 fn size(shape: &[u32]) -> Option<u64> {
     shape.iter().try_fold(1u64, |all, size| all.checked_mul(u64::from(*size)))
-}
-
-fn default_microbatch() -> u32 {
-    DEFAULT_MICROBATCH
-}
-
-fn is_default_microbatch(rows: &u32) -> bool {
-    *rows == DEFAULT_MICROBATCH
 }
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ proptest! {
             *numbers[at] = json!(to);
         }
         let network: Graph = serde_json::from_value(json).unwrap();
-        let (valid, effort) = (network.validate().is_ok(), network.effort());
+        let (valid, effort) = (network.validate().is_ok(), network.efforts()[0]);
         let Ok(shapes) = network.shapes() else {
             prop_assert!(!valid && effort.numbers == u64::MAX);
             return Ok(());

@@ -49,19 +49,3 @@ pub enum Step {
     Resize(Resize),
     Pad(Pad),
 }
-
-fn one() -> u32 {
-    1
-}
-
-fn is_one(value: &u32) -> bool {
-    *value == 1
-}
-
-fn is_false(value: &bool) -> bool {
-    !*value
-}
-
-fn is_zero(value: &f64) -> bool {
-    *value == 0.0
-}

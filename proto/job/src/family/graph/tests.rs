@@ -297,7 +297,7 @@ fn memory_and_time_follow_from_the_steps() {
     let numbers = 784 + 3 * wide + 32 * 14 * 14 + 3 * narrow + 64 + 2 * 64 + 10 + windows;
     let pools = 32 * 14 * 14 * 4 + 64 * 16 * 16;
     let multiply_adds = wide * 9 + narrow * 32 * 9 + 640 + pools;
-    assert_eq!(digits.effort(), Effort { numbers, multiply_adds, operations: 11 });
+    assert_eq!(digits.efforts()[0], Effort { numbers, multiply_adds, operations: 11 });
     let memory = job.model.family().memory(&job.data).microbatch;
     assert_eq!(memory, Some(4 * 4 * 32 * numbers));
 
@@ -305,7 +305,7 @@ fn memory_and_time_follow_from_the_steps() {
     // Four gates beside each state.
     let numbers = 20 + 20 * 8 + 5 * 20 * 16 + 16 + 16 + 1;
     let multiply_adds = 20 * 64 * (8 + 16) + 16;
-    assert_eq!(text.effort(), Effort { numbers, multiply_adds, operations: 20 * 16 + 4 });
+    assert_eq!(text.efforts()[0], Effort { numbers, multiply_adds, operations: 20 * 16 + 4 });
 
     let inputs = json!([{ "shape": [1, 2, 7, 4] }, { "shape": [1, 2, 9, 4] }]);
     let steps = json!([
@@ -316,9 +316,9 @@ fn memory_and_time_follow_from_the_steps() {
     let scores = 2 * 7 * 9;
     let numbers = 2 * 7 * 4 + 2 * 9 * 4 + scores + 2 * 7 * 4 + 3 * 8 * 5 + 7 * 4 * 12 / 2;
     let multiply_adds = scores * 8 + 2 * 7 * 4 * 12;
-    assert_eq!(network.effort(), Effort { numbers, multiply_adds, operations: 2 });
+    assert_eq!(network.efforts()[0], Effort { numbers, multiply_adds, operations: 2 });
     let broken = Graph { steps: Vec::new(), ..network };
-    assert_eq!(broken.effort().multiply_adds, u64::MAX);
+    assert_eq!(broken.efforts()[0].multiply_adds, u64::MAX);
 }
 
 /// A steward reads what a job takes: no step may hide it.
@@ -327,7 +327,7 @@ fn steps_without_tensors_take_time_too() {
     let pool = |how: Json| {
         let mut pool = json!({ "op": "pool", "x": 0, "f": "mean" });
         pool.as_object_mut().unwrap().extend(how.as_object().unwrap().clone());
-        network(json!([{ "shape": [1, 3, 900, 900] }]), &[], json!([pool])).effort()
+        network(json!([{ "shape": [1, 3, 900, 900] }]), &[], json!([pool])).efforts()[0]
     };
     let moving = pool(json!({ "size": [401, 401], "stride": [1, 1] }));
     assert_eq!(moving.multiply_adds, 3 * 500 * 500 * 401 * 401);

@@ -5,7 +5,7 @@
 
 use super::network::{DecoderKind, DecoderNetwork};
 use crate::family::{LoraSpec, LoraTarget};
-use crate::layout::{Initial, ParameterLayout};
+use crate::layout::ParameterLayout;
 
 /// What stands before the base's own names.
 pub const PREFIX: &str = "base_model.model";
@@ -91,14 +91,7 @@ pub(super) fn layout(network: &DecoderNetwork, lora: &LoraSpec) -> ParameterLayo
     let (mut layout, rank) = (ParameterLayout::empty(), lora.rank as usize);
     for block in lora.blocks(network.layers) {
         for AdaptedMap { name, inputs, outputs } in network.adapted(block, &lora.targets) {
-            let name = format!("{PREFIX}.{name}");
-            layout.push(
-                format!("{name}.lora_A.weight"),
-                vec![rank, inputs],
-                inputs,
-                Initial::Uniform,
-            );
-            layout.push(format!("{name}.lora_B.weight"), vec![outputs, rank], rank, Initial::Zeros);
+            layout.push_adapter(&format!("{PREFIX}.{name}"), inputs, outputs, rank);
         }
     }
     layout

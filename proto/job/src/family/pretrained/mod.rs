@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::transformer::{check_memory, microbatch_bytes};
 use super::{AdapterExport, Export, Family, LoraSpec, Memory, TrainedBy};
 use crate::layout::ParameterLayout;
-use crate::spec::{DataSpec, Mistakes, SpecError, check_line, check_sha256};
+use crate::spec::{DataSpec, Mistakes, SpecError, check_line, check_sha256, require};
 
 pub use adapters::{AdaptedMap, PREFIX};
 pub use network::{DecoderKind, DecoderNetwork, RotaryScaling};
@@ -75,9 +75,7 @@ impl PublicFile {
         if !(is_plain && (1..=200).contains(&self.name.len())) {
             return Err(SpecError::new(field, format!("{:?} is no name of a file", self.name)));
         }
-        if self.bytes > MAX_BYTES {
-            return Err(SpecError::new(field, format!("{:?}: no file is as long", self.name)));
-        }
+        require(self.bytes <= MAX_BYTES, field, format!("{:?}: no file is as long", self.name))?;
         check_sha256(field, &self.sha256)
     }
 }
@@ -93,13 +91,8 @@ pub(super) fn check_about(
     check_line(&format!("{section}.licence"), licence.unwrap_or_default(), 256)?;
     let is_commit =
         |text: &str| text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    match revision.is_none_or(is_commit) {
-        true => Ok(()),
-        false => {
-            let problem = "a commit has 40 hexadecimal digits";
-            Err(SpecError::new(format!("{section}.revision"), problem))
-        }
-    }
+    let problem = "a commit has 40 hexadecimal digits";
+    require(revision.is_none_or(is_commit), &format!("{section}.revision"), problem)
 }
 
 /// A public model for somebody who has to approve it: its name is anybody's text, and what counts is the file's hash.
@@ -177,23 +170,16 @@ impl Family for Pretrained {
                 "a language model reads text: say which column",
             ));
         };
-        if !data.is_language_model() {
-            let problem = "this base learns to write; a text's label is learned on an encoder, such as \
+        let problem = "this base learns to write; a text's label is learned on an encoder, such as \
                            \"sentence-transformers/all-MiniLM-L6-v2\". Leave the label out, or take such a base";
-            return Err(SpecError::new("data.label", problem));
-        }
+        require(data.is_language_model(), "data.label", problem)?;
         let network = &self.resolved.network;
-        if text.context > network.positions {
-            let problem =
-                format!("{}: the base reads {} tokens at most", text.context, network.positions);
-            return Err(SpecError::new("data.text.context", problem));
-        }
+        let problem =
+            format!("{}: the base reads {} tokens at most", text.context, network.positions);
+        require(text.context <= network.positions, "data.text.context", problem)?;
         let tokens = text.tokenizer.vocabulary();
-        if tokens > network.vocabulary {
-            let problem =
-                format!("{tokens} tokens, the base has vectors for {}", network.vocabulary);
-            return Err(SpecError::new("data.text.tokenizer.vocabulary", problem));
-        }
+        let problem = format!("{tokens} tokens, the base has vectors for {}", network.vocabulary);
+        require(tokens <= network.vocabulary, "data.text.tokenizer.vocabulary", problem)?;
         check_memory(self.rows_at_once(), text.context, network.vocabulary)
     }
 

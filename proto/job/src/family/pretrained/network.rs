@@ -7,6 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::serde_defaults::is_default;
+
 /// How blocks are built, and how their tensors are called.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -66,19 +68,19 @@ pub struct DecoderNetwork {
     /// Added under the root of normalisations.
     pub epsilon: f64,
     /// Whether the output map is the embedding.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub tied: bool,
     /// Whether query, key and value have a bias.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub query_bias: bool,
     /// Whether attention's output has a bias.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub output_bias: bool,
     /// Whether the feed-forward part has biases.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub hidden_bias: bool,
     /// Whether queries and keys are normalised head by head.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub head_norm: bool,
     /// Base of the rotary positions; none where positions are learned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,10 +88,6 @@ pub struct DecoderNetwork {
     /// How these are stretched.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotary_scaling: Option<RotaryScaling>,
-}
-
-fn is_false(value: &bool) -> bool {
-    !*value
 }
 
 impl DecoderNetwork {

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::cox::check_intervals;
 use super::{Export, Family, LastLayer, Memory, TrainedBy};
 use crate::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, FeatureSpec, SpecError};
+use crate::spec::{DataSpec, FeatureSpec, SpecError, require};
 
 pub use bins::{bin, bins, edges};
 pub(crate) use check::check;
@@ -159,14 +159,9 @@ impl Family for Trees {
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
-        if data.text.is_some() {
-            let problem = "\"trees\" reads columns; text needs \"decoder\" or \"encoder\"";
-            return Err(SpecError::new("model.family", problem));
-        }
-        if self.columns != Self::columns_of(data) {
-            let problem = "is not what data.features says; leave it out";
-            return Err(SpecError::new("model.columns", problem));
-        }
+        super::check_no_text(data, self.name(), "columns")?;
+        let problem = "is not what data.features says; leave it out";
+        require(self.columns == Self::columns_of(data), "model.columns", problem)?;
         match (&data.label.duration, self.intervals.is_empty()) {
             (Some(_), true) => {
                 let problem = "is missing: the ends of the intervals in which times are told apart, in the unit of the durations, \
@@ -206,7 +201,7 @@ impl Family for Trees {
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         for (name, shape) in Shape::of(self, outputs).tensors() {
-            layout.push(name.to_owned(), shape, 1, Initial::Zeros);
+            layout.push(name.to_owned(), shape, 1, Initial::All(0.0));
         }
         layout
     }

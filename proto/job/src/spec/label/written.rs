@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{LabelSpec, LabelValues};
+use crate::serde_defaults::is_default;
 
 /// A label as it is written: `positive`, with or without `negative`; or `classes`; or, of a number, `min` and `max`; or, of a
 /// count, `counts = true` and `max`.
@@ -30,7 +31,7 @@ pub(super) struct LabelFields {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max: Option<f64>,
     /// Whether the column says how often something happened: whole numbers from 0 to `max` (Poisson regression).
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     counts: bool,
     /// Of a count, the column that says how long, or how much, was counted: a number above 0. Its logarithm is an offset, so
     /// that the model learns a rate.
@@ -45,10 +46,6 @@ pub(super) struct LabelFields {
     /// not come by then. Learned by the model families `trees`, `cox` and `graph`, refused by others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     duration: Option<String>,
-}
-
-fn is_false(value: &bool) -> bool {
-    !value
 }
 
 impl LabelFields {

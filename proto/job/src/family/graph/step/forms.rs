@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Value, is_false, is_one, one};
+use super::Value;
+use crate::serde_defaults::{is_default, is_number, number};
 
 /// The same numbers in another shape.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -48,7 +49,7 @@ pub struct Slice {
     /// The first after the last.
     pub to: u32,
     /// Every so many.
-    #[serde(default = "one", skip_serializing_if = "is_one")]
+    #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub step: u32,
 }
 
@@ -86,7 +87,7 @@ pub struct Softmax {
     /// The dimension.
     pub dim: u32,
     /// Whether its logarithm is taken.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub log: bool,
 }
 

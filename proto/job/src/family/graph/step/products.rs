@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Value, is_false, is_one, one};
+use super::Value;
+use crate::serde_defaults::{is_default, is_number, number};
 
 /// `x W^T + b` over the last dimension.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -30,7 +31,7 @@ pub struct Norm {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub groups: Option<u32>,
     /// How many of the last dimensions, of `layer` and `rms`; 1 if left out.
-    #[serde(default = "one", skip_serializing_if = "is_one")]
+    #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub dims: u32,
     /// Added to the variance.
     pub eps: f64,
@@ -78,10 +79,10 @@ pub struct Attention {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mask: Option<Value>,
     /// Whether the mask is added to the scores instead.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub adds_mask: bool,
     /// Whether a query sees no later key.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub causal: bool,
     /// Of the scores; one over the root of the width if left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,7 +108,7 @@ pub struct Recurrent {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_bias: Option<String>,
     /// Whether it begins at the last time.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub backwards: bool,
 }
 

@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Value, is_false, is_one, is_zero, one};
+use super::Value;
+use crate::serde_defaults::{is_default, is_number, number};
 
 /// A convolution over one, two or three dimensions, as many as the weight has beyond two.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -26,10 +27,10 @@ pub struct Conv {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dilation: Vec<u32>,
     /// Groups of channels that do not see each other.
-    #[serde(default = "one", skip_serializing_if = "is_one")]
+    #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub groups: u32,
     /// Whether it is the transposed one, which makes images larger.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub transposed: bool,
     /// What a transposed one adds to the size at one side; none if left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -54,10 +55,10 @@ pub struct Pool {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub padding: Vec<u32>,
     /// Whether windows may begin inside and end outside.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub ceil: bool,
     /// Whether a mean leaves padding out.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub without_padding: bool,
     /// The size of the result, in place of all others: PyTorch's adaptive pooling.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -84,7 +85,7 @@ pub struct Resize {
     /// `nearest`, `linear`, or `cubic` over two dimensions.
     pub f: Interpolation,
     /// Whether corners stay where they are, but for `nearest`.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub align_corners: bool,
 }
 
@@ -107,6 +108,6 @@ pub struct Pad {
     /// Before and after each of the last dimensions, the last one first, as PyTorch has it.
     pub by: Vec<u32>,
     /// The number; 0 if left out.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub number: f64,
 }
