@@ -8,6 +8,7 @@ use crate::assets::Assets;
 use crate::error::DataError;
 use crate::prompts::Answers;
 use crate::source::Row;
+use crate::source::names::want_once;
 use crate::token_file::Form;
 use crate::tokens::Tokenizer;
 
@@ -27,11 +28,7 @@ impl Asking {
     pub fn open(text: &TextSpec, assets: &Assets) -> Result<Self, DataError> {
         let tokenizer = Tokenizer::new(text, Form::Windows, assets)?;
         let mut columns: Vec<String> = Vec::new();
-        for column in text.prompt_columns() {
-            if !columns.iter().any(|known| known == column) {
-                columns.push(column.to_owned());
-            }
-        }
+        text.prompt_columns().for_each(|column| _ = want_once(&mut columns, column));
         let answers = Answers::new(text, &tokenizer, &columns);
         Ok(Self { tokenizer, answers, columns })
     }

@@ -2,7 +2,7 @@
 //!
 //! Knows cells and the specification, no format; what a bad row means is the caller's business.
 
-use tributary_job::spec::{DataSpec, FeatureSpec, Scale, Scaling, Transform};
+use tributary_job::spec::{DataSpec, FeatureSpec, Scale};
 
 use crate::amount::{Amount, Scaled};
 use crate::bad_rows::RowProblem;
@@ -10,6 +10,7 @@ use crate::cells::{BadNumbers, Cells};
 use crate::classes::Classes;
 use crate::error::DataError;
 use crate::groups::GroupColumns;
+use crate::source::names::want;
 use crate::source::{Number, Row, Table};
 use tributary_value::matching::{ValueIndex, is_missing};
 
@@ -23,12 +24,10 @@ pub(crate) struct Columns<'a> {
     amount: Option<Amount>,
     person: Option<usize>,
     duration: Option<usize>,
-    numerics: Vec<(usize, Numbers)>,
-    plain: Vec<(usize, Numbers)>,
+    numerics: Vec<Numbers>,
+    plain: Vec<Numbers>,
     categories: Vec<(usize, ValueIndex)>,
     groups: GroupColumns<'a>,
-    /// Names of `numerics` and `plain`, for errors.
-    names: (Vec<String>, Vec<String>),
 }
 
 /// Longest duration that is one, as long as an interval may end.
@@ -36,16 +35,12 @@ const LONGEST: f64 = 1e30;
 
 /// A column of numbers.
 struct Numbers {
+    name: String,
+    /// Its place in a row.
+    at: usize,
     /// Number of its feature.
     feature: u32,
     scale: Scale,
-}
-
-impl Numbers {
-    fn new(feature: u32, column: &str, scale: Option<Scale>) -> Result<Self, DataError> {
-        let scale = scale.ok_or_else(|| DataError::Bounds { column: column.to_owned() })?;
-        Ok(Self { feature, scale })
-    }
 }
 
 impl<'a> Columns<'a> {
@@ -54,72 +49,42 @@ impl<'a> Columns<'a> {
     /// # Errors
     /// [`DataError::Bounds`], or as [`Table::select`].
     pub(crate) fn resolve(table: &mut dyn Table, spec: &'a DataSpec) -> Result<Self, DataError> {
-        let label = spec.has_label().then(|| spec.label.column.clone());
-        let mut wanted: Vec<String> = label.into_iter().collect();
-        let person = spec.person_column.as_ref().map(|_| wanted.len());
-        wanted.extend(spec.person_column.clone());
-        let mut columns = Self {
-            spec,
-            label: spec.has_label().then_some(0),
-            classes: Classes::of(&spec.label),
-            amount: None,
-            person,
-            duration: None,
-            numerics: Vec::new(),
-            plain: Vec::new(),
-            categories: Vec::new(),
-            groups: GroupColumns::default(),
-            names: (Vec::new(), Vec::new()),
-        };
+        let mut wanted = Vec::new();
+        let label = spec.has_label().then(|| want(&mut wanted, &spec.label.column));
+        let person = spec.person_column.as_ref().map(|column| want(&mut wanted, column));
+        let (mut numerics, mut plain, mut categories) = (Vec::new(), Vec::new(), Vec::new());
         for (number, feature) in (0..).zip(&spec.features) {
-            columns.add(number, feature, &mut wanted)?;
-        }
-        columns.duration = spec.label.duration.as_ref().map(|column| {
-            wanted.push(column.clone());
-            wanted.len() - 1
-        });
-        let exposure = spec.label.exposure.as_ref().map(|column| {
-            wanted.push(column.clone());
-            wanted.len() - 1
-        });
-        columns.amount = Amount::of(&spec.label, exposure);
-        columns.groups = GroupColumns::of(&spec.groups, &mut wanted);
-        table.select(&wanted)?;
-        Ok(columns)
-    }
-
-    fn add(
-        &mut self,
-        number: u32,
-        feature: &'a FeatureSpec,
-        wanted: &mut Vec<String>,
-    ) -> Result<(), DataError> {
-        for column in feature.columns() {
-            let at = wanted.len();
-            wanted.push(column.clone().into_owned());
-            match feature {
-                FeatureSpec::Numeric { min, max, transform, scaling, .. } => {
-                    let scale = Scale::new((*min, *max), *transform, true);
-                    let numbers = Numbers::new(number, &column, scale)?;
-                    let (cells, names) = match scaling {
-                        Scaling::Standard => (&mut self.numerics, &mut self.names.0),
-                        Scaling::Unit => (&mut self.plain, &mut self.names.1),
-                    };
-                    cells.push((at, numbers));
-                    names.push(column.into_owned());
-                }
-                FeatureSpec::Block { min, max, .. } => {
-                    let scale = Scale::new((*min, *max), Transform::Identity, false);
-                    self.plain.push((at, Numbers::new(number, &column, scale)?));
-                    self.names.1.push(column.into_owned());
-                }
-                FeatureSpec::Category { values, .. } => {
+            for column in feature.columns() {
+                let (at, name) = (want(&mut wanted, &column), column.into_owned());
+                if let FeatureSpec::Category { values, .. } = feature {
                     let values = (0..).zip(values.iter().map(String::as_str));
-                    self.categories.push((at, ValueIndex::new(values)));
+                    categories.push((at, ValueIndex::new(values)));
+                    continue;
                 }
+                let Some(scale) = Scale::of(feature) else {
+                    return Err(DataError::Bounds { column: name });
+                };
+                let cells = if feature.is_standardised() { &mut numerics } else { &mut plain };
+                cells.push(Numbers { name, at, feature: number, scale });
             }
         }
-        Ok(())
+        let duration = spec.label.duration.as_ref().map(|column| want(&mut wanted, column));
+        let exposure = spec.label.exposure.as_ref().map(|column| want(&mut wanted, column));
+        let (classes, amount) = (Classes::of(&spec.label), Amount::of(&spec.label, exposure));
+        let groups = GroupColumns::of(&spec.groups, &mut wanted);
+        table.select(&wanted)?;
+        Ok(Self {
+            spec,
+            label,
+            classes,
+            amount,
+            person,
+            duration,
+            numerics,
+            plain,
+            categories,
+            groups,
+        })
     }
 
     /// Reads a row. A numeric cell that is not a finite number is missing.
@@ -160,7 +125,7 @@ impl<'a> Columns<'a> {
         }
         let (clamped, mut bad) = (&mut out.clamped, BadNumbers::default());
         clamped.clear();
-        let mut number = |at: usize, numbers: &Numbers, column| match row.number(at) {
+        let mut number = |numbers: &Numbers, column| match row.number(numbers.at) {
             Number::Missing => None,
             Number::Finite(value) => {
                 if !numbers.scale.holds(value) {
@@ -170,21 +135,17 @@ impl<'a> Columns<'a> {
             }
             Number::Bad => {
                 bad.count += 1;
-                bad.first = bad.first.or_else(|| Some((column, row.is_no_date(at))));
+                bad.first = bad.first.or_else(|| Some((column, row.is_no_date(numbers.at))));
                 None
             }
         };
         out.numerics.clear();
-        for ((at, numbers), name) in self.numerics.iter().zip(&self.names.0) {
-            out.numerics.push(number(*at, numbers, name.as_str()));
-        }
+        out.numerics.extend(self.numerics.iter().map(|of| number(of, of.name.as_str())));
         if let Some(Scaled { own, exposure, .. }) = amount {
             out.numerics.extend([Some(own), exposure].into_iter().filter(Option::is_some));
         }
         out.plain.clear();
-        for ((at, numbers), name) in self.plain.iter().zip(&self.names.1) {
-            out.plain.push(number(*at, numbers, name.as_str()).unwrap_or(0.0));
-        }
+        out.plain.extend(self.plain.iter().map(|of| number(of, of.name.as_str()).unwrap_or(0.0)));
         out.categories.clear();
         out.unlisted.clear();
         for (number, (at, listed)) in (0..).zip(&self.categories) {

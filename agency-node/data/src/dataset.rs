@@ -5,6 +5,7 @@
 //! trainers, noise or peers; nothing in it may be sent anywhere.
 
 mod building;
+mod codes;
 mod columns;
 mod features;
 mod inputs;
@@ -22,8 +23,9 @@ use tributary_job::{LabelRange, LabelScale, Normalisation};
 
 pub use crate::error::DataError;
 use crate::persons::Persons;
+use codes::Codes;
 use inputs::Inputs;
-use pieces::{CodePieces, Pieces};
+use pieces::Pieces;
 
 pub use columns::{Columns, TableId};
 pub use features::STANDARDISED_LIMIT;
@@ -36,13 +38,13 @@ pub struct Dataset {
     numeric_count: usize,
     category_count: usize,
     /// Class per record.
-    labels: CodePieces,
+    labels: Codes,
     /// How long each record was followed; empty where the job asks for no times to an event.
     durations: Pieces<f32>,
     /// `numeric_count` scaled cells per record, not a number where missing.
     numerics: Pieces<f32>,
     /// `category_count` indices per record.
-    categories: CodePieces,
+    categories: Codes,
     /// The inputs that are ready as they are.
     plain: Inputs,
     /// A byte per record and column that tells groups apart.
@@ -97,7 +99,7 @@ impl Dataset {
 
     /// Whether there are no records.
     pub fn is_empty(&self) -> bool {
-        self.labels.is_empty()
+        self.len() == 0
     }
 
     /// Number of model inputs.

@@ -5,11 +5,11 @@
 
 use tributary_job::spec::GroupSpec;
 
+use crate::source::names::want_once;
 use crate::source::{Number, Row};
 use tributary_value::matching::ValueIndex;
 
 /// The columns of groups in one table.
-#[derive(Default)]
 pub(crate) struct GroupColumns<'a>(Vec<GroupColumn<'a>>);
 
 /// One of them.
@@ -25,11 +25,7 @@ impl<'a> GroupColumns<'a> {
     pub(crate) fn of(groups: &'a [GroupSpec], wanted: &mut Vec<String>) -> Self {
         let column = |spec: &'a GroupSpec| {
             // One that is a feature, too, is read once.
-            let at = wanted.iter().position(|column| *column == spec.column);
-            let at = at.unwrap_or_else(|| {
-                wanted.push(spec.column.clone());
-                wanted.len() - 1
-            });
+            let at = want_once(wanted, &spec.column);
             let values = (0..).zip(spec.values.iter().map(String::as_str));
             GroupColumn { spec, at, listed: ValueIndex::new(values) }
         };

@@ -23,7 +23,7 @@ mod asking;
 mod bad_rows;
 mod cells;
 mod classes;
-mod codes;
+
 mod columns;
 mod detokenizer;
 mod error;

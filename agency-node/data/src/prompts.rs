@@ -136,6 +136,19 @@ impl Answers {
     }
 }
 
+/// All of a cell's text, or its number as one.
+pub(crate) fn whole_cell<'a>(
+    row: &'a Row,
+    at: usize,
+    scratch: &'a mut Vec<u8>,
+) -> Result<&'a str, RowProblem> {
+    let bytes = match row.cell(at) {
+        Cell::Text(_) => row.whole_text(at),
+        cell => cell.text(scratch),
+    };
+    std::str::from_utf8(bytes).map_err(|_| RowProblem::NotUtf8)
+}
+
 /// Appends the tokens of some pieces. What stands between two special tokens is read as one text.
 fn encode(
     pieces: &[Piece],
@@ -149,11 +162,7 @@ fn encode(
             Piece::Text(part) => text += part,
             Piece::Cell(at) => {
                 let Some((row, longest)) = row else { continue };
-                let cell = match row.cell(*at) {
-                    Cell::Text(_) => row.whole_text(*at),
-                    cell => cell.text(&mut scratch),
-                };
-                let cell = std::str::from_utf8(cell).map_err(|_| RowProblem::NotUtf8)?;
+                let cell = whole_cell(row, *at, &mut scratch)?;
                 text += &cell[cell.ceil_char_boundary(cell.len().saturating_sub(longest))..];
             }
             Piece::Token(token) => {

@@ -15,8 +15,9 @@ use crate::cells::Cells;
 use crate::classes::Classes;
 use crate::error::DataError;
 use crate::groups::GroupColumns;
-use crate::prompts::{Answers, Fit};
-use crate::source::{Cell, Row, Table};
+use crate::prompts::{Answers, Fit, whole_cell};
+use crate::source::names::{want, want_once};
+use crate::source::{Row, Table};
 use crate::token_file::Form;
 use crate::tokens::{MaskedWindows, PADDING, Tokenizer, only_read, windows};
 
@@ -31,248 +32,186 @@ pub(crate) fn read_table(
     assets: &Assets,
     mut window: impl FnMut(&Cells) -> bool,
 ) -> Result<Skipped, DataError> {
-    // The text, then whose it is, then its label, then its groups.
-    let mut columns = vec![text.column.clone()];
-    columns.extend(spec.person_column.clone());
-    let label = match spec.is_language_model() {
-        true => None,
-        false => Some((columns.len(), Classes::of(&spec.label))),
-    };
-    columns.extend(label.as_ref().map(|_| spec.label.column.clone()));
-    let groups = GroupColumns::of(&spec.groups, &mut columns);
-    let pair = text.pair.as_ref().map(|pair| {
-        columns.push(pair.clone());
-        columns.len() - 1
-    });
-    for column in text.prompt_columns() {
-        if !columns.iter().any(|known| known == column) {
-            columns.push(column.to_owned());
-        }
-    }
-    table.select(&columns)?;
-    let mut skipped = Skipped::default();
-    let form = if label.is_some() { Form::Whole } else { Form::Windows };
-    let tokenizer = Tokenizer::new(text, form, assets)?;
-    let answers = text.has_answers().then(|| Answers::new(text, &tokenizer, &columns));
-    let masked = text.masked.then(|| MaskedWindows::new(text, &tokenizer)).transpose()?;
-    let context = text.context as usize;
-    let mut out = Windows { context, masked, limit, kept: 0, cells: Cells::default() };
-    let mut persons = Joined::default();
-    let (mut row, mut tokens, mut second) = (Row::default(), Vec::new(), Vec::new());
-    let (mut of_text, mut of_pair) = (Vec::new(), Vec::new());
-    let (mut of_person, mut of_label) = (Vec::new(), Vec::new());
+    let reader = Reader::resolve(table, spec, text, assets)?;
+    let (cells, skipped) = Default::default();
+    let mut out = Windows { window: &mut window, limit, kept: 0, cells, skipped };
+    let (mut row, mut persons) = (Row::default(), Joined::default());
     while table.next(&mut row)? {
-        let mut leave_out = |problem: RowProblem| match reading {
-            Reading::Strict => Err(problem.error(row.line(), spec)),
-            Reading::Tolerant => {
-                skipped.count(problem);
-                Ok(())
+        match reader.read(&row, &mut persons, &mut out) {
+            Ok(has_text) => out.skipped.empty_texts += u64::from(!has_text),
+            Err(problem) if reading == Reading::Strict => {
+                return Err(problem.error(row.line(), spec));
             }
-        };
-        if let Some(defect) = row.defect() {
-            leave_out(RowProblem::Defect(defect))?;
-            continue;
-        }
-        let Ok(cell) = std::str::from_utf8(whole_cell(&row, 0, &mut of_text)) else {
-            leave_out(RowProblem::NotUtf8)?;
-            continue;
-        };
-        if spec.person_column.is_some() && !row.identifies(1) {
-            leave_out(RowProblem::MissingPersonId)?;
-            continue;
-        }
-        let own = spec.person_column.as_ref().map(|_| row.cell(1).text(&mut of_person));
-        if cell.trim().is_empty() {
-            skipped.empty_texts += 1;
-            continue;
-        }
-        if let Some((at, classes)) = &label {
-            let Some(class) = classes.find(row.cell(*at).text(&mut of_label)) else {
-                leave_out(RowProblem::UnknownLabel)?;
-                continue;
-            };
-            tokens.clear();
-            second.clear();
-            if !tokenizer.encode(cell, &mut tokens) || tokens.is_empty() {
-                skipped.empty_texts += 1;
-                continue;
-            }
-            if let Some(pair) = pair {
-                tokens.truncate(text.longest() as usize);
-                let Ok(cell) = std::str::from_utf8(whole_cell(&row, pair, &mut of_pair)) else {
-                    leave_out(RowProblem::NotUtf8)?;
-                    continue;
-                };
-                if cell.trim().is_empty()
-                    || !tokenizer.encode(cell, &mut second)
-                    || second.is_empty()
-                {
-                    skipped.empty_texts += 1;
-                    continue;
-                }
-                second.truncate(text.longest() as usize);
-            }
-            out.cells.label = class;
-            groups.fill(&row, &mut out.cells.groups);
-            let own = own.unwrap_or_default();
-            skipped.beyond_cap |= !out.whole([&tokens, &second], own, &mut skipped, &mut window);
-            continue;
-        }
-        if let Some(answers) = &answers {
-            match answers.encode(&row, cell, &tokenizer, &mut out.cells.plain) {
-                Err(problem) => {
-                    leave_out(problem)?;
-                    continue;
-                }
-                Ok(Fit::Empty) => {
-                    skipped.empty_texts += 1;
-                    continue;
-                }
-                Ok(Fit::WithoutBeginning) => skipped.cut_prompts += 1,
-                Ok(Fit::WithoutEnd) => skipped.cut_answers += 1,
-                Ok(Fit::Whole) => {}
-            }
-            let own = own.unwrap_or_default();
-            skipped.beyond_cap |= !out.record(own, &mut skipped, &mut window);
-            continue;
-        }
-        match own {
-            Some(own) => persons.push(own, cell, &tokenizer),
-            None => {
-                tokens.clear();
-                tokens.push(tokenizer.separator());
-                if !tokenizer.encode(cell, &mut tokens) {
-                    skipped.empty_texts += 1;
-                    continue;
-                }
-                tokens.push(tokenizer.separator());
-                skipped.beyond_cap |= !out.cut(&tokens, &[], &mut skipped, &mut window);
-            }
+            Err(problem) => out.skipped.count(problem),
         }
     }
-    for (name, mut tokens) in persons.into_parts() {
-        tokens.push(tokenizer.separator());
-        skipped.beyond_cap |= !out.cut(&tokens, &name, &mut skipped, &mut window);
+    for (name, tokens) in persons.parts {
+        out.cells.person = name;
+        reader.cut(tokens, &mut out);
     }
-    reading.end(out.kept, limit, skipped)
+    reading.end(out.kept, limit, out.skipped)
 }
 
-/// All of a cell's text, or its number as one.
-fn whole_cell<'a>(row: &'a Row, at: usize, scratch: &'a mut Vec<u8>) -> &'a [u8] {
-    match row.cell(at) {
-        Cell::Text(_) => row.whole_text(at),
-        cell => cell.text(scratch),
-    }
-}
-
-/// Cuts texts and hands the windows on.
-struct Windows {
-    context: usize,
+/// A specification's columns in one table, and how its texts become tokens.
+struct Reader<'a> {
+    text: &'a TextSpec,
+    person: Option<usize>,
+    label: Option<(usize, Classes)>,
+    groups: GroupColumns<'a>,
+    pair: Option<usize>,
+    tokenizer: Tokenizer,
+    answers: Option<Answers>,
     /// How windows are cut of which tokens will be hidden.
     masked: Option<MaskedWindows>,
-    limit: usize,
-    kept: usize,
-    cells: Cells,
 }
 
-impl Windows {
+impl<'a> Reader<'a> {
+    fn resolve(
+        table: &mut dyn Table,
+        spec: &'a DataSpec,
+        text: &'a TextSpec,
+        assets: &Assets,
+    ) -> Result<Self, DataError> {
+        // The text, then whose it is, then its label, then its groups.
+        let mut columns = vec![text.column.clone()];
+        let person = spec.person_column.as_ref().map(|column| want(&mut columns, column));
+        let label = (!spec.is_language_model()).then(|| want(&mut columns, &spec.label.column));
+        let label = label.map(|at| (at, Classes::of(&spec.label)));
+        let groups = GroupColumns::of(&spec.groups, &mut columns);
+        let pair = text.pair.as_ref().map(|pair| want(&mut columns, pair));
+        text.prompt_columns().for_each(|column| _ = want_once(&mut columns, column));
+        table.select(&columns)?;
+        let form = if label.is_some() { Form::Whole } else { Form::Windows };
+        let tokenizer = Tokenizer::new(text, form, assets)?;
+        let answers = text.has_answers().then(|| Answers::new(text, &tokenizer, &columns));
+        let masked = text.masked.then(|| MaskedWindows::new(text, &tokenizer)).transpose()?;
+        Ok(Self { text, person, label, groups, pair, tokenizer, answers, masked })
+    }
+
+    /// Hands a row's windows on, or joins its text to those of its person; whether it has a text.
+    fn read(
+        &self,
+        row: &Row,
+        persons: &mut Joined,
+        out: &mut Windows<'_>,
+    ) -> Result<bool, RowProblem> {
+        if let Some(defect) = row.defect() {
+            return Err(RowProblem::Defect(defect));
+        }
+        let (mut of_text, mut scratch) = (Vec::new(), Vec::new());
+        let cell = whole_cell(row, 0, &mut of_text)?;
+        if let Some(at) = self.person {
+            if !row.identifies(at) {
+                return Err(RowProblem::MissingPersonId);
+            }
+            out.cells.person = row.cell(at).text(&mut scratch).to_vec();
+        }
+        if cell.trim().is_empty() {
+            return Ok(false);
+        }
+        if let Some((at, classes)) = &self.label {
+            let class = classes.find(row.cell(*at).text(&mut scratch));
+            out.cells.label = class.ok_or(RowProblem::UnknownLabel)?;
+            return self.whole(row, cell, out);
+        }
+        if let Some(answers) = &self.answers {
+            match answers.encode(row, cell, &self.tokenizer, &mut out.cells.plain)? {
+                Fit::Empty => return Ok(false),
+                Fit::WithoutBeginning => out.skipped.cut_prompts += 1,
+                Fit::WithoutEnd => out.skipped.cut_answers += 1,
+                Fit::Whole => {}
+            }
+            out.push();
+        } else if self.person.is_some() {
+            persons.push(&out.cells.person, cell, &self.tokenizer);
+        } else {
+            let mut tokens = vec![self.tokenizer.separator()];
+            if !self.tokenizer.encode(cell, &mut tokens) {
+                return Ok(false);
+            }
+            self.cut(tokens, out);
+        }
+        Ok(true)
+    }
+
     /// A text that is one window, or two that are compared, of which the second has the numbers of tokens that are only read;
-    /// whether it fitted under the limit.
-    fn whole(
-        &mut self,
-        [tokens, second]: [&[u32]; 2],
-        person: &[u8],
-        skipped: &mut Skipped,
-        window: &mut impl FnMut(&Cells) -> bool,
-    ) -> bool {
-        let Self { context, cells, .. } = self;
-        cells.plain.clear();
-        cells.plain.extend(tokens.iter().take(*context).map(|token| *token as f32));
-        cells.plain.extend(second.iter().map(|token| only_read(*token)));
-        cells.plain.resize(*context, PADDING);
-        self.record(person, skipped, window)
-    }
-
-    /// The row at hand, which is one record; whether it fitted under the limit.
-    fn record(
-        &mut self,
-        person: &[u8],
-        skipped: &mut Skipped,
-        window: &mut impl FnMut(&Cells) -> bool,
-    ) -> bool {
-        if self.kept >= self.limit {
-            return false;
-        }
-        let Self { kept, cells, .. } = self;
-        cells.person.clear();
-        cells.person.extend_from_slice(person);
-        match window(cells) {
-            true => *kept += 1,
-            false => skipped.beyond_person += 1,
-        }
-        true
-    }
-
-    /// Whether all windows fitted under the limit.
-    fn cut(
-        &mut self,
-        tokens: &[u32],
-        person: &[u8],
-        skipped: &mut Skipped,
-        window: &mut impl FnMut(&Cells) -> bool,
-    ) -> bool {
-        let Self { context, masked, limit, kept, cells } = self;
-        cells.person.clear();
-        cells.person.extend_from_slice(person);
-        cells.continues = false;
-        let mut all = true;
-        let each = |row: &[f32]| {
-            if *kept >= *limit {
-                all = false;
-                return;
-            }
-            cells.plain.clear();
-            cells.plain.extend_from_slice(row);
-            match window(cells) {
-                true => *kept += 1,
-                false => skipped.beyond_person += 1,
-            }
-            cells.continues = true;
+    /// whether they have tokens.
+    fn whole(&self, row: &Row, cell: &str, out: &mut Windows<'_>) -> Result<bool, RowProblem> {
+        let tokens = |cell: &str| {
+            let mut tokens = Vec::new();
+            let is_text = !cell.trim().is_empty() && self.tokenizer.encode(cell, &mut tokens);
+            tokens.truncate(self.text.longest() as usize);
+            (is_text && !tokens.is_empty()).then_some(tokens)
         };
-        match masked {
-            Some(masked) => masked.cut(tokens, each),
-            None => windows(tokens, *context, each),
+        let Some(first) = tokens(cell) else { return Ok(false) };
+        out.cells.plain = first.into_iter().map(|token| token as f32).collect();
+        if let Some(at) = self.pair {
+            let Some(second) = tokens(whole_cell(row, at, &mut Vec::new())?) else {
+                return Ok(false);
+            };
+            out.cells.plain.extend(second.into_iter().map(only_read));
         }
-        all
+        out.cells.plain.resize(self.text.context as usize, PADDING);
+        self.groups.fill(row, &mut out.cells.groups);
+        out.push();
+        Ok(true)
+    }
+
+    /// Ends the tokens of a text, or of all texts of a person, and cuts them into windows.
+    fn cut(&self, mut tokens: Vec<u32>, out: &mut Windows<'_>) {
+        tokens.push(self.tokenizer.separator());
+        out.cells.continues = false;
+        let each = |row: &[f32]| {
+            row.clone_into(&mut out.cells.plain);
+            out.push();
+            out.cells.continues = true;
+        };
+        match &self.masked {
+            Some(masked) => masked.cut(&tokens, each),
+            None => windows(&tokens, self.text.context as usize, each),
+        }
+    }
+}
+
+/// Hands windows on, up to a limit.
+struct Windows<'a> {
+    window: &'a mut dyn FnMut(&Cells) -> bool,
+    limit: usize,
+    kept: usize,
+    /// The window at hand.
+    cells: Cells,
+    skipped: Skipped,
+}
+
+impl Windows<'_> {
+    fn push(&mut self) {
+        if self.kept >= self.limit {
+            self.skipped.beyond_cap = true;
+        } else if (self.window)(&self.cells) {
+            self.kept += 1;
+        } else {
+            self.skipped.beyond_person += 1;
+        }
     }
 }
 
 /// The texts of each person, joined in file order with a separator before each.
 #[derive(Default)]
 struct Joined {
-    numbers: HashMap<Box<[u8]>, usize>,
-    parts: Vec<(Box<[u8]>, Vec<u32>)>,
+    numbers: HashMap<Vec<u8>, usize>,
+    parts: Vec<(Vec<u8>, Vec<u32>)>,
 }
 
 impl Joined {
     fn push(&mut self, person: &[u8], text: &str, tokenizer: &Tokenizer) {
-        let at = match self.numbers.get(person) {
-            Some(at) => *at,
-            None => {
-                let at = self.parts.len();
-                self.numbers.insert(person.into(), at);
-                self.parts.push((person.into(), Vec::new()));
-                at
-            }
-        };
+        let at = *self.numbers.entry(person.to_vec()).or_insert_with(|| {
+            self.parts.push((person.to_vec(), Vec::new()));
+            self.parts.len() - 1
+        });
         if let Some((_, tokens)) = self.parts.get_mut(at) {
             tokens.push(tokenizer.separator());
             tokenizer.encode(text, tokens);
         }
-    }
-
-    fn into_parts(self) -> Vec<(Box<[u8]>, Vec<u32>)> {
-        self.parts
     }
 }
 

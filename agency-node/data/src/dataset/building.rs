@@ -6,8 +6,9 @@ use tributary_job::LabelRange;
 use tributary_job::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
 use tributary_job::spec::{DataSpec, FeatureSpec, Scaling};
 
+use super::codes::Codes;
 use super::inputs::Inputs;
-use super::pieces::{CodePieces, Pieces};
+use super::pieces::Pieces;
 use super::{Dataset, Feature, ListUse, TableId};
 use crate::cells::Cells;
 use crate::holdout::ContentHash;
@@ -54,10 +55,10 @@ impl Builder {
             numeric_count: spec.numeric_count(),
             category_count,
             features,
-            labels: CodePieces::new(spec.output_width().max(2)),
+            labels: Codes::new(spec.output_width().max(2)),
             durations: Pieces::new(usize::from(times_to_event)),
             numerics: Pieces::new(spec.numeric_count()),
-            categories: CodePieces::new(codes),
+            categories: Codes::new(codes),
             plain: Inputs::new(plain),
             // A window of a language model is in no group.
             groups: Pieces::new(if spec.is_language_model() { 0 } else { spec.groups.len() }),

@@ -3,13 +3,8 @@
 //!
 //! Knows numbers and no features.
 
-use crate::codes::Codes;
-
 /// Values of a piece: a megabyte of f32.
 const VALUES: usize = 1 << 18;
-
-/// Codes of a piece.
-const CODES: usize = 1 << 20;
 
 /// Rows of so many values each, all of a row beside each other.
 #[derive(Debug, Clone, PartialEq)]
@@ -91,51 +86,6 @@ impl<T: Copy> Pieces<T> {
     }
 }
 
-/// Small whole numbers, in pieces of [`Codes`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CodePieces {
-    limit: usize,
-    pieces: Vec<Codes>,
-}
-
-impl CodePieces {
-    /// No codes yet; all will be below `limit`.
-    pub(crate) fn new(limit: usize) -> Self {
-        Self { limit, pieces: Vec::new() }
-    }
-
-    /// Appends a code, or none.
-    pub(crate) fn push(&mut self, code: Option<u32>) {
-        if self.pieces.last().is_none_or(|piece| piece.len() >= CODES) {
-            self.pieces.push(Codes::new(self.limit));
-        }
-        if let Some(piece) = self.pieces.last_mut() {
-            piece.push(code);
-        }
-    }
-
-    /// A code; `None` where there is none.
-    pub(crate) fn get(&self, at: usize) -> Option<u32> {
-        self.pieces.get(at / CODES)?.get(at % CODES)
-    }
-
-    /// Number of codes, those that are none included.
-    pub(crate) fn len(&self) -> usize {
-        let full = self.pieces.len().saturating_sub(1) * CODES;
-        full + self.pieces.last().map_or(0, Codes::len)
-    }
-
-    /// Whether nothing has been appended.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.pieces.first().is_none_or(Codes::is_empty)
-    }
-
-    /// Gives back memory that growing took in advance.
-    pub(crate) fn shrink(&mut self) {
-        self.pieces.iter_mut().for_each(Codes::shrink);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -165,19 +115,5 @@ mod tests {
         assert!(none.row(5).is_empty() && none.count() == 0);
         let there = Pieces::of(vec![4, 5, 6]);
         assert_eq!((there.row(2), there.values().sum::<i32>()), (&[6][..], 15));
-    }
-
-    #[test]
-    fn codes_come_back_over_the_borders_of_pieces() {
-        let mut codes = CodePieces::new(200);
-        assert!(codes.is_empty());
-        let code = |at: usize| (!at.is_multiple_of(3)).then_some((at % 199) as u32);
-        (0..2 * CODES + 5).for_each(|at| codes.push(code(at)));
-        codes.shrink();
-        assert_eq!((codes.len(), codes.is_empty()), (2 * CODES + 5, false));
-        for at in [0, 1, CODES - 1, CODES, CODES + 1, 2 * CODES + 4] {
-            assert_eq!(codes.get(at), code(at), "{at}");
-        }
-        assert_eq!(codes.get(2 * CODES + 5), None);
     }
 }

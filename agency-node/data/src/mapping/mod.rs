@@ -39,7 +39,7 @@ use tributary_value::matching::fold;
 const MAX_LENGTH: usize = 4 << 20;
 
 /// A checked mapping.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Mapping {
     format: Option<Format>,
     delimiter: Option<u8>,
@@ -54,26 +54,6 @@ pub struct Mapping {
     missing: MissingCodes,
     rows: Option<Expression>,
     columns: BTreeMap<String, Rule>,
-}
-
-impl Default for Mapping {
-    /// Every column as it is.
-    fn default() -> Self {
-        Self {
-            format: None,
-            delimiter: None,
-            found: DetectedFormat::default(),
-            types: ColumnTypes::default(),
-            encoding: None,
-            zone: None,
-            picture: None,
-            written: BTreeMap::new(),
-            others: Others::Keep,
-            missing: MissingCodes::default(),
-            rows: None,
-            columns: BTreeMap::new(),
-        }
-    }
 }
 
 impl Mapping {

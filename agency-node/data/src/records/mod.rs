@@ -106,7 +106,6 @@ impl Records {
     /// # Errors
     /// [`DataError`], for local eyes only; none depends on a cell.
     pub fn load(&self, spec: &DataSpec, assets: &Assets) -> Result<(Dataset, Skipped), DataError> {
-        self.mapping.check(spec)?;
         let mut table = self.mapped(spec)?;
         Dataset::read_table_tolerant(&mut table, spec, assets).map_err(|e| e.of_file(&self.path))
     }
@@ -116,7 +115,6 @@ impl Records {
     /// # Errors
     /// [`DataError`] with the line of the first thing that is.
     pub fn load_strict(&self, spec: &DataSpec, assets: &Assets) -> Result<Dataset, DataError> {
-        self.mapping.check(spec)?;
         let mut table = self.mapped(spec)?;
         Dataset::read_table(&mut table, spec, assets).map_err(|e| e.of_file(&self.path))
     }
@@ -132,7 +130,6 @@ impl Records {
         columns: &[String],
         seen: impl FnMut(&Row),
     ) -> Result<(Dataset, Skipped), DataError> {
-        self.mapping.check(spec)?;
         let mut table = self.mapped(spec)?;
         Dataset::read_table_beside(&mut table, spec, columns, seen)
             .map_err(|e| e.of_file(&self.path))
@@ -174,7 +171,6 @@ impl Records {
     /// # Errors
     /// If it cannot be read, lacks a column, or the mapping cannot serve the job.
     pub fn report(&self, spec: &DataSpec) -> Result<Report, DataError> {
-        self.mapping.check(spec)?;
         let mut table = self.mapped(spec)?.observed();
         let report = Report::of(&mut table, spec).map_err(|e| e.of_file(&self.path))?;
         let first_problem = report.first_problem.map(|e| e.of_file(&self.path));
@@ -224,6 +220,7 @@ impl Records {
     }
 
     fn mapped(&self, spec: &DataSpec) -> Result<Mapped<'_>, DataError> {
+        self.mapping.check(spec)?;
         let table = Mapped::new(self.open()?, &self.mapping);
         Ok(table.of_persons(spec.person_column.as_deref()))
     }

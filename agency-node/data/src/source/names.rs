@@ -15,6 +15,17 @@ pub fn column_key(name: &str) -> String {
     fold(name)
 }
 
+/// Adds a column to those that will be chosen from a table; its place in the rows.
+pub(crate) fn want(wanted: &mut Vec<String>, column: &str) -> usize {
+    wanted.push(column.to_owned());
+    wanted.len() - 1
+}
+
+/// The same, unless it is among them already.
+pub(crate) fn want_once(wanted: &mut Vec<String>, column: &str) -> usize {
+    wanted.iter().position(|known| known == column).unwrap_or_else(|| want(wanted, column))
+}
+
 /// Names of columns and where they stand.
 pub struct Names<'a> {
     names: Vec<&'a [u8]>,

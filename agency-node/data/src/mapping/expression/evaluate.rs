@@ -37,10 +37,12 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
         }
         Node::Negative(inner) => number(&value_of(inner)).map_or_else(|v| v, |n| Value::Number(-n)),
         Node::Not(inner) => truth(&value_of(inner)).map_or_else(|v| v, |t| Value::Truth(!t)),
-        Node::Binary(Operator::And, left, right) => both(value_of(left), || value_of(right), false),
-        Node::Binary(Operator::Or, left, right) => both(value_of(left), || value_of(right), true),
-        Node::Binary(operator, left, right) => binary(*operator, &value_of(left), &value_of(right)),
-        Node::Call(function, arguments) => call(*function, arguments, value_of, inputs),
+        Node::Binary(operator, left, right) => {
+            binary(*operator, value_of(left), || value_of(right)).unwrap_or_else(|none| none)
+        }
+        Node::Call(function, arguments) => {
+            call(*function, arguments, value_of, inputs).unwrap_or_else(|none| none)
+        }
     }
 }
 
@@ -56,7 +58,7 @@ pub(super) fn lacks_date(node: &Node, row: &Row, inputs: Inputs<'_>) -> bool {
         Node::Call(function, arguments) => {
             let here = match function {
                 Function::Date => value(node, row, inputs) == Value::Bad,
-                function if function.is_of_dates() => arguments.iter().any(is_none),
+                Function::OfDate(_) | Function::OfDates(_) => arguments.iter().any(is_none),
                 _ => false,
             };
             here || arguments.iter().any(lacks)
@@ -136,46 +138,30 @@ fn moment<'a>(value: &Value<'_>, zone: &Zone) -> Result<Moment, Value<'a>> {
     }
 }
 
-/// `and` and `or`: one side alone may decide, even if the other is missing.
-fn both<'a>(left: Value<'a>, right: impl FnOnce() -> Value<'a>, decisive: bool) -> Value<'a> {
-    let left = truth(&left);
-    if left == Ok(decisive) {
-        return Value::Truth(decisive);
+/// What an operator gives, or the value that stands for there being nothing.
+fn binary<'a>(
+    operator: Operator,
+    left: Value<'a>,
+    right: impl FnOnce() -> Value<'a>,
+) -> Result<Value<'a>, Value<'a>> {
+    // Of `and` and `or` one side alone may decide, even if the other is missing.
+    let decides = |side: &Value<'_>| matches!((operator, side), (Operator::Logic { decisive }, Value::Truth(side)) if decisive == *side);
+    if decides(&left) {
+        return Ok(left);
     }
-    match (left, truth(&right())) {
-        (_, Ok(right)) if right == decisive => Value::Truth(decisive),
-        (Err(Value::Bad), _) | (_, Err(Value::Bad)) => Value::Bad,
-        (Err(other), _) | (_, Err(other)) => other,
-        _ => Value::Truth(!decisive),
-    }
-}
-
-fn binary<'a>(operator: Operator, left: &Value<'a>, right: &Value<'a>) -> Value<'a> {
-    if matches!(left, Value::Bad) || matches!(right, Value::Bad) {
-        return Value::Bad;
-    }
-    let arithmetic = |of: fn(f64, f64) -> f64| match (number(left), number(right)) {
-        (Ok(left), Ok(right)) => finite(of(left, right)),
-        (Err(Value::Bad), _) | (_, Err(Value::Bad)) => Value::Bad,
-        _ => Value::Missing,
-    };
-    let comparison = |of: fn(Ordering) -> bool| match compare(left, right) {
-        Ok(order) => Value::Truth(of(order)),
-        Err(value) => value,
-    };
-    match operator {
-        Operator::Plus => arithmetic(|a, b| a + b),
-        Operator::Minus => arithmetic(|a, b| a - b),
-        Operator::Times => arithmetic(|a, b| a * b),
-        Operator::Over => arithmetic(|a, b| a / b),
-        Operator::Less => comparison(Ordering::is_lt),
-        Operator::LessOrEqual => comparison(Ordering::is_le),
-        Operator::Greater => comparison(Ordering::is_gt),
-        Operator::GreaterOrEqual => comparison(Ordering::is_ge),
-        Operator::Equal => equal(left, right).map_or(Value::Missing, Value::Truth),
-        Operator::Unequal => equal(left, right).map_or(Value::Missing, |same| Value::Truth(!same)),
-        Operator::And | Operator::Or => Value::Bad,
-    }
+    let right = right();
+    Ok(match operator {
+        _ if decides(&right) => right,
+        _ if left == Value::Bad || right == Value::Bad => Value::Bad,
+        Operator::Logic { .. } => Value::Truth(two(truth(&left), truth(&right))?.0),
+        Operator::Equal { same } => {
+            Value::Truth(equal(&left, &right).ok_or(Value::Missing)? == same)
+        }
+        Operator::Order(holds) => Value::Truth(holds(compare(&left, &right)?)),
+        Operator::Arithmetic(of) => {
+            two(number(&left), number(&right)).map(|(a, b)| finite(of(a, b)))?
+        }
+    })
 }
 
 /// Day and second of a text that is a date; of a day alone its beginning.
@@ -188,138 +174,95 @@ fn date(text: &str) -> Option<(i64, u32)> {
 /// Two numbers by size, two dates by time, two texts letter by letter; a text is neither more nor
 /// less than a number.
 fn compare<'a>(left: &Value<'a>, right: &Value<'a>) -> Result<Ordering, Value<'a>> {
-    if matches!(left, Value::Missing) || matches!(right, Value::Missing) {
-        return Err(Value::Missing);
-    }
-    match (number(left), number(right)) {
-        (Ok(left), Ok(right)) => left.partial_cmp(&right).ok_or(Value::Bad),
-        (Err(_), Err(_)) => match (left, right) {
-            (Value::Text(left), Value::Text(right)) => match (date(left), date(right)) {
+    match (left, right, number(left), number(right)) {
+        (Value::Missing, ..) | (_, Value::Missing, ..) => Err(Value::Missing),
+        (.., Ok(left), Ok(right)) => left.partial_cmp(&right).ok_or(Value::Bad),
+        (Value::Text(left), Value::Text(right), Err(_), Err(_)) => {
+            match (date(left), date(right)) {
                 (Some(left), Some(right)) => Ok(left.cmp(&right)),
                 (None, None) => Ok(composed(left.trim()).cmp(&composed(right.trim()))),
                 // Something that is not a date is neither before nor after one.
                 _ => Err(Value::Bad),
-            },
-            _ => Err(Value::Bad),
-        },
+            }
+        }
         _ => Err(Value::Bad),
     }
 }
 
 /// Whether two values are the same; `None` if one is missing.
 fn equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
-    match (left, right) {
-        (Value::Missing, _) | (_, Value::Missing) => None,
-        (Value::Truth(left), Value::Truth(right)) => Some(left == right),
-        _ => match (number(left), number(right)) {
-            (Ok(left), Ok(right)) => Some(left == right),
-            (Err(_), Err(_)) => match (left, right) {
-                (Value::Text(left), Value::Text(right)) => match (date(left), date(right)) {
-                    (Some(left), Some(right)) => Some(left == right),
-                    _ => Some(composed(left.trim()) == composed(right.trim())),
-                },
-                _ => Some(false),
-            },
-            _ => Some(false),
-        },
-    }
+    Some(match (left, right, number(left), number(right)) {
+        (Value::Missing, ..) | (_, Value::Missing, ..) => return None,
+        (Value::Truth(left), Value::Truth(right), ..) => left == right,
+        (.., Ok(left), Ok(right)) => left == right,
+        (Value::Text(left), Value::Text(right), Err(_), Err(_)) => {
+            match (date(left), date(right)) {
+                (Some(left), Some(right)) => left == right,
+                _ => composed(left.trim()) == composed(right.trim()),
+            }
+        }
+        _ => false,
+    })
 }
 
+/// What a function gives, or the value that stands for there being nothing.
 fn call<'a>(
     function: Function,
     arguments: &'a [Node],
     of: impl Fn(&'a Node) -> Value<'a>,
     Inputs { zone, spells_days, .. }: Inputs<'_>,
-) -> Value<'a> {
-    let moment = |value: &Value<'a>| moment(value, zone);
+) -> Result<Value<'a>, Value<'a>> {
     let letters = |value: Value<'a>| match spells_days {
         true => text(value).map(spelled),
         false => text(value),
     };
     let at = |i: usize| arguments.get(i).map_or(Value::Missing, &of);
-    let result = match function {
-        Function::If => {
-            return match truth(&at(0)) {
-                Ok(true) => at(1),
-                Ok(false) => at(2),
-                Err(value) => value,
-            };
+    let (mut all, count) = (arguments.iter().map(&of), count(arguments.get(1)));
+    let owned = |text: String| Value::Text(Cow::Owned(text));
+    Ok(match function {
+        Function::If => at(if truth(&at(0))? { 1 } else { 2 }),
+        Function::Coalesce => all.find(|value| *value != Value::Missing).ok_or(Value::Missing)?,
+        Function::Missing => Value::Truth(at(0) == Value::Missing),
+        Function::In => match all.next().unwrap_or(Value::Missing) {
+            none @ (Value::Missing | Value::Bad) => none,
+            wanted => Value::Truth(all.any(|other| equal(&wanted, &other) == Some(true))),
+        },
+        Function::OfNumber(of) => finite(of(number(&at(0))?)),
+        Function::Round => {
+            let power = 10f64.powi(count as i32);
+            finite((number(&at(0))? * power).round() / power)
         }
-        Function::Coalesce => {
-            let mut values = arguments.iter().map(&of);
-            return values.find(|value| *value != Value::Missing).unwrap_or(Value::Missing);
+        Function::OfNumbers(of) => {
+            let numbers = all.map(|value| number(&value)).collect::<Result<Vec<f64>, _>>()?;
+            numbers.into_iter().reduce(of).map_or(Value::Missing, Value::Number)
         }
-        Function::Missing => return Value::Truth(at(0) == Value::Missing),
-        Function::In => {
-            let wanted = at(0);
-            if matches!(wanted, Value::Missing | Value::Bad) {
-                return wanted;
-            }
-            let mut others = arguments.iter().skip(1).map(&of);
-            return Value::Truth(others.any(|other| equal(&wanted, &other) == Some(true)));
+        Function::OfDate(of) => of(moment(&at(0), zone)?).map_or(Value::Missing, Value::Number),
+        Function::OfDates(of) => {
+            let (from, to) = two(moment(&at(0), zone), moment(&at(1), zone))?;
+            Value::Number(of(from, to))
         }
-        Function::Abs => number(&at(0)).map(|n| finite(n.abs())),
-        Function::Floor => number(&at(0)).map(|n| finite(n.floor())),
-        Function::Round => number(&at(0)).map(|n| match arguments.get(1) {
-            Some(Node::Number(digits)) => {
-                let power = 10f64.powi(*digits as i32);
-                finite((n * power).round() / power)
-            }
-            _ => finite(n.round()),
-        }),
-        Function::Sqrt => number(&at(0)).map(|n| finite(n.sqrt())),
-        Function::Ln => number(&at(0)).map(|n| finite(n.ln())),
-        Function::Min => fold(arguments, of, f64::min),
-        Function::Max => fold(arguments, of, f64::max),
-        Function::Year => moment(&at(0)).map(|m| Value::Number(m.civil().year as f64)),
-        Function::Month => moment(&at(0)).map(|m| Value::Number(f64::from(m.civil().month))),
-        Function::Day => moment(&at(0)).map(|m| Value::Number(f64::from(m.civil().day))),
-        Function::Weekday => moment(&at(0)).map(|m| Value::Number(m.weekday() as f64)),
-        Function::Hour => moment(&at(0))
-            .map(|m| m.hour().map_or(Value::Missing, |hour| Value::Number(f64::from(hour)))),
-        Function::Days => {
-            two(moment(&at(0)), moment(&at(1))).map(|(from, to)| Value::Number(from.days_to(to)))
-        }
-        Function::Years => two(moment(&at(0)), moment(&at(1)))
-            .map(|(from, to)| Value::Number(from.years_to(to) as f64)),
-        Function::Date => text(at(0)).map(|date| match arguments.get(1) {
+        Function::Date => {
+            let date = text(at(0))?;
+            let Some(Node::Text(pattern)) = arguments.get(1) else { return Err(Value::Bad) };
+            let pattern = Pattern::new(pattern, first_year(arguments.get(2))).ok();
+            let read = pattern.and_then(|pattern| pattern.read(&date));
             // A column under `[written]` is a date already.
-            Some(Node::Text(pattern)) => Pattern::new(pattern, first_year(arguments.get(2)))
-                .ok()
-                .and_then(|pattern| pattern.read(&date))
-                .or_else(|| Moment::parse_instant(&date))
-                .map(|(moment, offset)| zone.told(moment, offset))
-                .map_or(Value::Bad, |moment| Value::Text(Cow::Owned(moment.to_string()))),
-            _ => Value::Bad,
-        }),
-        Function::Concat => arguments
-            .iter()
-            .map(|argument| letters(of(argument)))
-            .collect::<Result<String, _>>()
-            .map(|joined| Value::Text(Cow::Owned(joined))),
-        Function::Lower => text(at(0)).map(|t| Value::Text(Cow::Owned(t.to_lowercase()))),
-        Function::Upper => text(at(0)).map(|t| Value::Text(Cow::Owned(t.to_uppercase()))),
-        Function::First | Function::Last => letters(at(0)).map(|whole| {
-            let count = count(arguments.get(1));
-            let length = whole.chars().count();
-            let from = if function == Function::Last { length.saturating_sub(count) } else { 0 };
-            Value::Text(Cow::Owned(whole.chars().skip(from).take(count).collect()))
-        }),
-        Function::Part => letters(at(0)).map(|key| {
-            let parts = count(arguments.get(1)) as u64;
-            Value::Number((hash(key.trim().as_bytes()) % parts.max(1) + 1) as f64)
-        }),
-    };
-    result.unwrap_or_else(|value| value)
-}
-
-fn fold<'a>(
-    arguments: &'a [Node],
-    of: impl Fn(&'a Node) -> Value<'a>,
-    with: fn(f64, f64) -> f64,
-) -> Result<Value<'a>, Value<'a>> {
-    let numbers: Result<Vec<f64>, _> = arguments.iter().map(|node| number(&of(node))).collect();
-    Ok(numbers?.into_iter().reduce(with).map_or(Value::Missing, Value::Number))
+            let (moment, offset) =
+                read.or_else(|| Moment::parse_instant(&date)).ok_or(Value::Bad)?;
+            owned(zone.told(moment, offset).to_string())
+        }
+        Function::Concat => owned(all.map(letters).collect::<Result<String, _>>()?),
+        Function::OfText(of) => owned(of(&text(at(0))?)),
+        Function::First => owned(letters(at(0))?.chars().take(count).collect()),
+        Function::Last => {
+            let whole = letters(at(0))?;
+            owned(whole.chars().skip(whole.chars().count().saturating_sub(count)).collect())
+        }
+        Function::Part => {
+            let hash = hash(letters(at(0))?.trim().as_bytes());
+            Value::Number((hash % count.max(1) as u64 + 1) as f64)
+        }
+    })
 }
 
 fn two<'a, T>(

@@ -2,10 +2,10 @@
 
 use super::Node;
 use super::evaluate::first_year;
-use tributary_value::calendar::Pattern;
+use tributary_value::calendar::{Moment, Pattern};
 
-/// A function.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What a function computes.
+#[derive(Debug, Clone, Copy)]
 pub(crate) enum Function {
     /// `if(condition, then, otherwise)`.
     If,
@@ -15,43 +15,23 @@ pub(crate) enum Function {
     Missing,
     /// `in(a, b, c, ...)`: whether a is one of the others.
     In,
-    /// Absolute value.
-    Abs,
-    /// Next smaller whole number.
-    Floor,
+    /// A number of a number.
+    OfNumber(fn(f64) -> f64),
     /// Nearest whole number, or to so many digits after the point.
     Round,
-    /// Square root.
-    Sqrt,
-    /// Natural logarithm.
-    Ln,
-    /// Smallest.
-    Min,
-    /// Largest.
-    Max,
-    /// Year of a date.
-    Year,
-    /// Month of a date, 1 to 12.
-    Month,
-    /// Day of the month.
-    Day,
-    /// Day of the week, 1 for Monday.
-    Weekday,
-    /// Hour of the day, missing if only the day is known.
-    Hour,
-    /// `days(a, b)`: days from a to b.
-    Days,
-    /// `years(a, b)`: whole years from a to b, as ages are counted.
-    Years,
+    /// One of several numbers.
+    OfNumbers(fn(f64, f64) -> f64),
+    /// A part of a date, if it has that.
+    OfDate(fn(Moment) -> Option<f64>),
+    /// The time from one date to another.
+    OfDates(fn(Moment, Moment) -> f64),
     /// `date(a, 'DD.MM.YYYY')`: a date that is written otherwise than YYYY-MM-DD; `date(a, 'D-MON-YY', 1930)` says which
     /// hundred years two digits mean.
     Date,
     /// Texts joined.
     Concat,
-    /// In lower case.
-    Lower,
-    /// In upper case.
-    Upper,
+    /// A text of a text.
+    OfText(fn(&str) -> String),
     /// `first(a, n)`: the first n characters.
     First,
     /// `last(a, n)`: the last n characters.
@@ -61,95 +41,86 @@ pub(crate) enum Function {
 }
 
 /// Name, function, fewest and most arguments.
-const FUNCTIONS: &[(&str, Function, usize, usize)] = &[
-    ("if", Function::If, 3, 3),
-    ("coalesce", Function::Coalesce, 1, 64),
-    ("missing", Function::Missing, 1, 1),
-    ("in", Function::In, 2, 1000),
-    ("abs", Function::Abs, 1, 1),
-    ("floor", Function::Floor, 1, 1),
-    ("round", Function::Round, 1, 2),
-    ("sqrt", Function::Sqrt, 1, 1),
-    ("ln", Function::Ln, 1, 1),
-    ("min", Function::Min, 2, 64),
-    ("max", Function::Max, 2, 64),
-    ("year", Function::Year, 1, 1),
-    ("month", Function::Month, 1, 1),
-    ("day", Function::Day, 1, 1),
-    ("weekday", Function::Weekday, 1, 1),
-    ("hour", Function::Hour, 1, 1),
-    ("days", Function::Days, 2, 2),
-    ("years", Function::Years, 2, 2),
-    ("date", Function::Date, 2, 3),
-    ("concat", Function::Concat, 1, 64),
-    ("lower", Function::Lower, 1, 1),
-    ("upper", Function::Upper, 1, 1),
-    ("first", Function::First, 2, 2),
-    ("last", Function::Last, 2, 2),
-    ("part", Function::Part, 2, 2),
+#[derive(Clone, Copy)]
+pub(super) struct Signature(&'static str, Function, usize, usize);
+
+const FUNCTIONS: &[Signature] = &[
+    Signature("if", Function::If, 3, 3),
+    Signature("coalesce", Function::Coalesce, 1, 64),
+    Signature("missing", Function::Missing, 1, 1),
+    Signature("in", Function::In, 2, 1000),
+    Signature("abs", Function::OfNumber(f64::abs), 1, 1),
+    Signature("floor", Function::OfNumber(f64::floor), 1, 1),
+    Signature("round", Function::Round, 1, 2),
+    Signature("sqrt", Function::OfNumber(f64::sqrt), 1, 1),
+    Signature("ln", Function::OfNumber(f64::ln), 1, 1),
+    Signature("min", Function::OfNumbers(f64::min), 2, 64),
+    Signature("max", Function::OfNumbers(f64::max), 2, 64),
+    Signature("year", Function::OfDate(|date| Some(date.civil().year as f64)), 1, 1),
+    Signature("month", Function::OfDate(|date| Some(date.civil().month.into())), 1, 1),
+    Signature("day", Function::OfDate(|date| Some(date.civil().day.into())), 1, 1),
+    // 1 for Monday.
+    Signature("weekday", Function::OfDate(|date| Some(date.weekday() as f64)), 1, 1),
+    Signature("hour", Function::OfDate(|date| date.hour().map(f64::from)), 1, 1),
+    Signature("days", Function::OfDates(Moment::days_to), 2, 2),
+    // Whole years, as ages are counted.
+    Signature("years", Function::OfDates(|from, to| from.years_to(to) as f64), 2, 2),
+    Signature("date", Function::Date, 2, 3),
+    Signature("concat", Function::Concat, 1, 64),
+    Signature("lower", Function::OfText(str::to_lowercase), 1, 1),
+    Signature("upper", Function::OfText(str::to_uppercase), 1, 1),
+    Signature("first", Function::First, 2, 2),
+    Signature("last", Function::Last, 2, 2),
+    Signature("part", Function::Part, 2, 2),
 ];
 
-impl Function {
-    /// The function of a name.
+impl Signature {
+    /// That of a name.
     pub(super) fn of(name: &str) -> Result<Self, String> {
-        let found = FUNCTIONS.iter().find(|(known, ..)| *known == name);
-        found.map(|(_, function, ..)| *function).ok_or_else(|| {
-            let known: Vec<&str> = FUNCTIONS.iter().map(|(known, ..)| *known).collect();
+        FUNCTIONS.iter().copied().find(|known| known.0 == name).ok_or_else(|| {
+            let known: Vec<&str> = FUNCTIONS.iter().map(|known| known.0).collect();
             format!("unknown function {name}; known are {}", known.join(", "))
         })
     }
 
-    /// Whether its arguments are dates.
-    pub(super) fn is_of_dates(self) -> bool {
-        use Function::{Day, Days, Hour, Month, Weekday, Year, Years};
-        matches!(self, Year | Month | Day | Weekday | Hour | Days | Years)
-    }
-
-    /// Whether it can take these arguments.
-    pub(super) fn check(self, arguments: &[Node]) -> Result<(), String> {
-        let Some((name, _, fewest, most)) = FUNCTIONS.iter().find(|(_, f, ..)| *f == self) else {
-            return Ok(());
-        };
-        if !(fewest..=most).contains(&&arguments.len()) {
-            let wanted = match fewest == most {
-                true => fewest.to_string(),
-                false => format!("{fewest} to {most}"),
-            };
+    /// Its function, if that can take these arguments.
+    pub(super) fn check(self, arguments: &[Node]) -> Result<Function, String> {
+        let Self(name, function, fewest, most) = self;
+        if !(fewest..=most).contains(&arguments.len()) {
+            let wanted =
+                if fewest == most { fewest.to_string() } else { format!("{fewest} to {most}") };
             return Err(format!("{name} takes {wanted} arguments, not {}", arguments.len()));
         }
-        let last = arguments.last();
-        match self {
-            Self::Date => match (arguments.get(1), arguments.get(2)) {
-                (Some(Node::Text(pattern)), year) if year.is_none() || first_year(year).is_some() => {
-                    let pattern = Pattern::new(pattern, first_year(year)).map(drop);
-                    pattern.map_err(|problem| {
-                        format!(
-                            "date: {problem}. The pattern is its second argument, and first_year its third: date(a, \
-                             'D-MON-YY', 1930)"
-                        )
-                    })
-                }
-                _ => Err("the second argument of date is a pattern like 'DD.MM.YYYY', and the third a year like 1930"
-                    .into()),
-            },
-            Self::First | Self::Last | Self::Part if !matches!(last, Some(Node::Number(n)) if is_count(*n)) => {
-                Err(format!("the second argument of {name} is a whole number from 1 to 1000"))
+        let (least, largest) = match (function, arguments.get(1)) {
+            (Function::Date, pattern) => {
+                return check_date(pattern, arguments.get(2)).map(|()| function);
             }
-            Self::Round
-                if arguments.len() == 2
-                    && !matches!(last, Some(Node::Number(n)) if is_digits(*n)) =>
-            {
-                Err("the second argument of round is a whole number from 0 to 9".into())
+            (Function::First | Function::Last | Function::Part, _) => (1.0, 1000.0),
+            (Function::Round, Some(_)) => (0.0, 9.0),
+            _ => return Ok(function),
+        };
+        match arguments.get(1) {
+            Some(Node::Number(n)) if n.fract() == 0.0 && (least..=largest).contains(n) => {
+                Ok(function)
             }
-            _ => Ok(()),
+            _ => Err(format!(
+                "the second argument of {name} is a whole number from {least} to {largest}"
+            )),
         }
     }
 }
 
-fn is_count(n: f64) -> bool {
-    n.fract() == 0.0 && (1.0..=1000.0).contains(&n)
-}
-
-fn is_digits(n: f64) -> bool {
-    n.fract() == 0.0 && (0.0..=9.0).contains(&n)
+/// Whether these are the further arguments of `date`.
+fn check_date(pattern: Option<&Node>, year: Option<&Node>) -> Result<(), String> {
+    let has_year = year.is_none() || first_year(year).is_some();
+    let (Some(Node::Text(pattern)), true) = (pattern, has_year) else {
+        let problem = "the second argument of date is a pattern like 'DD.MM.YYYY', and the third a year like 1930";
+        return Err(problem.into());
+    };
+    Pattern::new(pattern, first_year(year)).map(drop).map_err(|problem| {
+        format!(
+            "date: {problem}. The pattern is its second argument, and first_year its third: date(a, \
+             'D-MON-YY', 1930)"
+        )
+    })
 }

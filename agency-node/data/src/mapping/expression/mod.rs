@@ -2,7 +2,7 @@
 //! `weight / (height * height)`, `if(delay > 15, '1', '0')`.
 //!
 //! Numbers, 'texts', names of columns (in `backquotes` where they are not plain words), `+ - * /`,
-//! `== != < <= > >=`, `and or not`, and the functions of [`Function`]. There are no loops, no
+//! `== != < <= > >=`, `and or not`, and the functions of `functions.rs`. There are no loops, no
 //! variables and no way to another row. A missing cell makes a result missing; what cannot be
 //! computed (a text times two, a division by zero) is bad and counts like NaN.
 
@@ -14,6 +14,7 @@ mod parse;
 mod tests;
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 
 use self::evaluate::Inputs;
 pub(super) use self::functions::Function;
@@ -23,7 +24,7 @@ use crate::source::{Row, Zone};
 const MAX_LENGTH: usize = 4000;
 
 /// A parsed expression.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub(crate) struct Expression {
     root: Node,
     columns: Vec<String>,
@@ -31,7 +32,7 @@ pub(crate) struct Expression {
 }
 
 /// A part of it.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 enum Node {
     Number(f64),
     Text(String),
@@ -43,20 +44,18 @@ enum Node {
     Call(Function, Vec<Node>),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 enum Operator {
-    Or,
-    And,
-    Equal,
-    Unequal,
-    Less,
-    LessOrEqual,
-    Greater,
-    GreaterOrEqual,
-    Plus,
-    Minus,
-    Times,
-    Over,
+    /// `or`, which a side that is true decides, or `and`.
+    Logic {
+        decisive: bool,
+    },
+    /// `==`, or `!=`.
+    Equal {
+        same: bool,
+    },
+    Order(fn(Ordering) -> bool),
+    Arithmetic(fn(f64, f64) -> f64),
 }
 
 /// What it says about a row.
@@ -100,7 +99,7 @@ impl Expression {
     /// One that reads the same columns and always holds.
     pub(crate) fn always(&self) -> Self {
         let one = || Box::new(Node::Number(1.0));
-        Self { root: Node::Binary(Operator::Equal, one(), one()), ..self.clone() }
+        Self { root: Node::Binary(Operator::Equal { same: true }, one(), one()), ..self.clone() }
     }
 
     /// Whether it is nothing but a column's name.

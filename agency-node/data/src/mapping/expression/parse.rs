@@ -1,7 +1,10 @@
 //! From text to a tree, by precedence climbing.
 
-use super::functions::Function;
+use std::cmp::Ordering;
+
+use super::functions::Signature;
 use super::{Node, Operator};
+use crate::source::names::want_once;
 
 /// Deepest nesting.
 const MAX_DEPTH: usize = 64;
@@ -127,7 +130,7 @@ impl Parser {
         match token {
             Token::Number(number) => Ok(Node::Number(number)),
             Token::Text(text) => Ok(Node::Text(text)),
-            Token::Quoted(name) => Ok(self.column(name)),
+            Token::Quoted(name) => Ok(self.column(&name)),
             Token::Word(word) if word == "not" => {
                 Ok(Node::Not(Box::new(self.expression(COMPARISON, depth + 1)?)))
             }
@@ -135,7 +138,7 @@ impl Parser {
             Token::Word(word) if word == "and" || word == "or" => {
                 Err(format!("{word:?} needs something on its left"))
             }
-            Token::Word(word) => Ok(self.column(word)),
+            Token::Word(word) => Ok(self.column(&word)),
             Token::Symbol("-") => {
                 Ok(Node::Negative(Box::new(self.expression(TIGHTEST, depth + 1)?)))
             }
@@ -148,17 +151,12 @@ impl Parser {
         }
     }
 
-    fn column(&mut self, name: String) -> Node {
-        let name = name.trim().to_owned();
-        let known = self.columns.iter().position(|column| *column == name);
-        Node::Column(known.unwrap_or_else(|| {
-            self.columns.push(name);
-            self.columns.len() - 1
-        }))
+    fn column(&mut self, name: &str) -> Node {
+        Node::Column(want_once(&mut self.columns, name.trim()))
     }
 
     fn call(&mut self, name: &str, depth: usize) -> Result<Node, String> {
-        let function = Function::of(name)?;
+        let signature = Signature::of(name)?;
         let mut arguments = Vec::new();
         if !self.accept(")") {
             loop {
@@ -169,8 +167,7 @@ impl Parser {
             }
             self.expect(")")?;
         }
-        function.check(&arguments)?;
-        Ok(Node::Call(function, arguments))
+        Ok(Node::Call(signature.check(&arguments)?, arguments))
     }
 }
 
@@ -180,18 +177,18 @@ const TIGHTEST: u8 = 6;
 /// The operator of a token and how tightly it binds.
 fn operator(token: &Token) -> Option<(Operator, u8)> {
     Some(match token {
-        Token::Word(word) if word == "or" => (Operator::Or, 1),
-        Token::Word(word) if word == "and" => (Operator::And, 2),
-        Token::Symbol("==") => (Operator::Equal, COMPARISON),
-        Token::Symbol("!=") => (Operator::Unequal, COMPARISON),
-        Token::Symbol("<") => (Operator::Less, COMPARISON),
-        Token::Symbol("<=") => (Operator::LessOrEqual, COMPARISON),
-        Token::Symbol(">") => (Operator::Greater, COMPARISON),
-        Token::Symbol(">=") => (Operator::GreaterOrEqual, COMPARISON),
-        Token::Symbol("+") => (Operator::Plus, 4),
-        Token::Symbol("-") => (Operator::Minus, 4),
-        Token::Symbol("*") => (Operator::Times, 5),
-        Token::Symbol("/") => (Operator::Over, 5),
+        Token::Word(word) if word == "or" => (Operator::Logic { decisive: true }, 1),
+        Token::Word(word) if word == "and" => (Operator::Logic { decisive: false }, 2),
+        Token::Symbol("==") => (Operator::Equal { same: true }, COMPARISON),
+        Token::Symbol("!=") => (Operator::Equal { same: false }, COMPARISON),
+        Token::Symbol("<") => (Operator::Order(Ordering::is_lt), COMPARISON),
+        Token::Symbol("<=") => (Operator::Order(Ordering::is_le), COMPARISON),
+        Token::Symbol(">") => (Operator::Order(Ordering::is_gt), COMPARISON),
+        Token::Symbol(">=") => (Operator::Order(Ordering::is_ge), COMPARISON),
+        Token::Symbol("+") => (Operator::Arithmetic(|a, b| a + b), 4),
+        Token::Symbol("-") => (Operator::Arithmetic(|a, b| a - b), 4),
+        Token::Symbol("*") => (Operator::Arithmetic(|a, b| a * b), 5),
+        Token::Symbol("/") => (Operator::Arithmetic(|a, b| a / b), 5),
         _ => return None,
     })
 }

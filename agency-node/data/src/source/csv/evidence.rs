@@ -33,13 +33,13 @@ impl Evidence {
         let [first, others @ ..] = row else { return };
         let [within @ .., _] = others else {
             // What is no row is an error elsewhere.
-            if first.is_row() {
+            if first.is_row {
                 self.add_line(first, number);
             }
             return;
         };
         self.lines = self.lines.max(row.len() as u64);
-        self.held = self.held.max(within.iter().filter(|line| line.is_row()).count() as u64);
+        self.held = self.held.max(within.iter().filter(|line| line.is_row).count() as u64);
         for (rule, lost) in TextRule::all().zip(&mut self.lost) {
             if !rule.may_begin(first) || others.iter().any(|line| rule.begins_row(line)) {
                 lose(lost, number);
@@ -49,8 +49,8 @@ impl Evidence {
 
     /// Adds a row of one line with quotation marks.
     fn add_line(&mut self, row: &Look, number: u64) {
-        self.quotes_all |= row.quotes_needlessly();
-        if !row.has_text() {
+        self.quotes_all |= row.line.quotes_needlessly;
+        if !row.line.has_text {
             return self.add_unquoted(number);
         }
         // One that is written properly is a row by every rule.

@@ -31,7 +31,7 @@ pub(super) enum Behind {
 }
 
 /// What a line is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Line {
     /// The text that the line leaves open, by what stands behind its mark.
     pub(super) open: Option<Behind>,
@@ -78,13 +78,7 @@ pub(super) fn go_on(
     record: &mut Record,
 ) -> Line {
     let (mut at, mut open) = (0, within);
-    let mut found = Line {
-        open: None,
-        is_proper: true,
-        has_rest: false,
-        has_text: false,
-        quotes_needlessly: false,
-    };
+    let mut found = Line { is_proper: true, ..Line::default() };
     let rest = |at: usize| line.get(at..).unwrap_or_default();
     loop {
         if open.is_none() {

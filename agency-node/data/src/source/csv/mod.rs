@@ -194,8 +194,7 @@ impl<R: Read> Table for CsvTable<R> {
             return Ok(true);
         }
         // An empty cell more than the header has is a separator at the end of the line.
-        let extra = (width..record.len()).any(|at| !record.get(at).trim_ascii().is_empty());
-        if record.len() < width || extra {
+        if !record.fits(width) {
             let (expected, found) = (width as u64, record.len() as u64);
             row.set_defect(Defect::Ragged { expected, found });
             return Ok(true);
@@ -263,11 +262,7 @@ impl<R: Read> Table for CsvTable<R> {
     }
 
     fn names(&self) -> Option<Vec<String>> {
-        Some(
-            self.header
-                .iter()
-                .map(|n| String::from_utf8_lossy(n.trim_ascii()).into_owned())
-                .collect(),
-        )
+        let name = |name: &[u8]| String::from_utf8_lossy(name.trim_ascii()).into_owned();
+        Some(self.header.iter().map(name).collect())
     }
 }

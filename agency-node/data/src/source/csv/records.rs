@@ -235,7 +235,7 @@ impl<R: Read> Records<R> {
             let is_over = match texts {
                 Texts::By(rule) => rule.ends_text(&look, lines),
                 Texts::Any(most) => {
-                    let is_row = look.is_proper_row() && (look.has_text() || !quotes_all);
+                    let is_row = look.is_proper_row() && (look.line.has_text || !quotes_all);
                     rows += u64::from(is_row);
                     looks.push(look);
                     lines > most || (rows + 1 == lines && is_table(rows, width))
@@ -249,7 +249,7 @@ impl<R: Read> Records<R> {
             let behind = self.lines.from(0, Some(last)).len();
             record.add(self.ahead().get(behind..=last).unwrap_or_default());
             let found = go_on(line, delimiter, escape, open, record);
-            held += u64::from(found.open.is_some() && look.is_row());
+            held += u64::from(found.open.is_some() && look.is_row);
             let holds_too_many = matches!(texts, Texts::By(rule) if !rule.may_hold(held));
             if found.has_rest || holds_too_many {
                 return Ok(None);

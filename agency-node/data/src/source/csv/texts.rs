@@ -80,21 +80,17 @@ impl TextRule {
         let ends = [OpenEnds::Later, OpenEnds::None, OpenEnds::All];
         let kinds = [(true, false), (true, true), (false, false), (false, true)];
         let kinds = kinds.map(|(whole_rows, loose_marks)| (whole_rows, loose_marks, false));
-        let (lines, rows, backslashes) = (MOST_LINES, None, false);
+        let rules = move |(whole_rows, loose_marks, quoted)| {
+            ends.map(|open_ends| Self {
+                whole_rows,
+                quoted,
+                loose_marks,
+                open_ends,
+                ..Self::unknown(0)
+            })
+        };
         // With loose marks the line of a text could have one, too.
-        kinds.into_iter().chain([(true, false, true)]).flat_map(
-            move |(whole_rows, loose_marks, quoted)| {
-                ends.map(|open_ends| Self {
-                    whole_rows,
-                    quoted,
-                    lines,
-                    rows,
-                    loose_marks,
-                    open_ends,
-                    backslashes,
-                })
-            },
-        )
+        kinds.into_iter().chain([(true, false, true)]).flat_map(rules)
     }
 
     /// For a file of which nobody has said more than that texts go over several lines.
@@ -132,9 +128,7 @@ impl TextRule {
                 },
             }
     }
-}
 
-impl TextRule {
     /// Whether a line with quotation marks may be a row's first, where one has to begin. One that is a row and could be
     /// taken for a text's line is none: what stands above it would decide.
     pub(super) fn may_begin(&self, look: &Look) -> bool {
@@ -150,11 +144,11 @@ impl TextRule {
 /// A line of a file by itself.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Look {
-    line: Line,
+    pub(super) line: Line,
     /// Cells that end on it.
     cells: usize,
     /// Whether it has all cells of a row, and not only empty ones.
-    is_row: bool,
+    pub(super) is_row: bool,
     /// Whether a text that it leaves open may be a cell of a row.
     is_narrower: bool,
 }
@@ -166,23 +160,8 @@ impl Look {
         Self { line, cells: record.len(), is_row, is_narrower: record.len() < width }
     }
 
-    /// Whether it has all cells of a row.
-    pub(super) fn is_row(&self) -> bool {
-        self.is_row
-    }
-
     /// Whether it is a row that is written properly.
     pub(super) fn is_proper_row(&self) -> bool {
         self.is_row && self.line.is_proper
-    }
-
-    /// As [`Line::has_text`].
-    pub(super) fn has_text(&self) -> bool {
-        self.line.has_text
-    }
-
-    /// As [`Line::quotes_needlessly`].
-    pub(super) fn quotes_needlessly(&self) -> bool {
-        self.line.quotes_needlessly
     }
 }

@@ -166,9 +166,7 @@ impl Table for Folder {
 
 /// The name of a folder's record by its number, from 1; `None` if there is no such folder or record.
 pub(crate) fn name_of(root: &Path, number: u64) -> Option<String> {
-    let mut files = Vec::new();
-    list(root, Path::new(""), 0, &mut files).ok()?;
-    files.sort();
+    let files = Folder::new(root, Content::Texts).ok()?.files;
     let file = files.get(usize::try_from(number).ok()?.checked_sub(1)?)?;
     Some(file.to_string_lossy().into_owned())
 }

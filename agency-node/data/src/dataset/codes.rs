@@ -1,0 +1,86 @@
+//! Small whole numbers in as few bytes each as the largest one needs.
+//!
+//! A category of a dozen values takes one byte per record and not four: of three million records and
+//! ten categories that is 30 MB instead of 120. Knows no feature.
+
+use super::pieces::Pieces;
+
+/// A growing list of codes, each below a limit that is known beforehand, or none.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Codes {
+    /// A row for each code: one more than the code in little-endian bytes, or 0 for none.
+    bytes: Pieces<u8>,
+    /// Bytes of a code: 1, 2 or 4.
+    width: usize,
+    len: usize,
+}
+
+impl Codes {
+    /// No codes yet; all will be below `limit`.
+    pub(super) fn new(limit: usize) -> Self {
+        let width = match limit {
+            0..=0xff => 1,
+            0x100..=0xffff => 2,
+            _ => 4,
+        };
+        Self { bytes: Pieces::new(width), width, len: 0 }
+    }
+
+    /// Appends a code, or none.
+    pub(super) fn push(&mut self, code: Option<u32>) {
+        let stored = code.map_or(0, |code| code.wrapping_add(1));
+        self.bytes.push(stored.to_le_bytes().into_iter().take(self.width));
+        self.len += 1;
+    }
+
+    /// A code; `None` where there is none.
+    pub(super) fn get(&self, at: usize) -> Option<u32> {
+        let bytes = if at < self.len { self.bytes.row(at) } else { &[] };
+        bytes
+            .iter()
+            .rev()
+            .fold(0u32, |stored, byte| (stored << 8) | u32::from(*byte))
+            .checked_sub(1)
+    }
+
+    /// Number of codes, those that are none included.
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Gives back memory that growing took in advance.
+    pub(super) fn shrink(&mut self) {
+        self.bytes.shrink();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn codes_come_back_whatever_the_width() {
+        for (limit, bytes) in [(2, 1), (255, 1), (256, 2), (65_535, 2), (65_536, 4)] {
+            let mut codes = Codes::new(limit);
+            let last = limit as u32 - 1;
+            [Some(0), None, Some(last)].into_iter().for_each(|code| codes.push(code));
+            codes.shrink();
+            assert_eq!([0, 1, 2, 3].map(|i| codes.get(i)), [Some(0), None, Some(last), None]);
+            assert_eq!(codes.bytes.count(), 3 * bytes, "{limit}");
+        }
+    }
+
+    #[test]
+    fn codes_come_back_over_the_borders_of_pieces() {
+        const CODES: usize = 1 << 18;
+        let mut codes = Codes::new(200);
+        let code = |at: usize| (!at.is_multiple_of(3)).then_some((at % 199) as u32);
+        (0..2 * CODES + 5).for_each(|at| codes.push(code(at)));
+        codes.shrink();
+        assert_eq!((codes.len(), codes.bytes.number()), (2 * CODES + 5, 3));
+        for at in [0, 1, CODES - 1, CODES, CODES + 1, 2 * CODES + 4] {
+            assert_eq!(codes.get(at), code(at), "{at}");
+        }
+        assert_eq!(codes.get(2 * CODES + 5), None);
+    }
+}
