@@ -14,7 +14,7 @@ use tributary_files::PartialFile;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::{
-    ASKING, CONFIG, HubError, INDEX, MAX_SETTINGS, Model, TOKENIZER, WEIGHTS, parts, read_json,
+    ASKING, CONFIG, HubError, INDEX, MAX_SETTINGS, Model, TOKENIZER, WEIGHTS, read_json, weights,
 };
 
 /// Where models are, unless a variable says otherwise.
@@ -129,11 +129,7 @@ impl Client {
                 return Err(error);
             }
             fetch(INDEX)?;
-            let index = folder.join(INDEX);
-            let parts = parts(&read_json(&index)?);
-            let parts =
-                parts.ok_or_else(|| HubError::file(&index, "names no files with weights"))?;
-            parts.iter().try_for_each(|part| fetch(part))?;
+            weights(&folder)?.iter().try_for_each(|part| fetch(part))?;
         }
         let said = json!({ "revision": revision, "licence": licence }).to_string();
         let path = kept.join(LAST);

@@ -36,7 +36,7 @@ pub struct Head {
 }
 
 /// The writing side: knows only the head.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Chain {
     head: Head,
 }
@@ -121,12 +121,6 @@ impl Chain {
         };
         self.head.length += 1;
         Ok(entry)
-    }
-}
-
-impl Default for Chain {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

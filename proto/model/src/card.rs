@@ -274,7 +274,7 @@ impl ModelCard {
         for (name, text) in self.files()? {
             let path = beside.with_file_name(name);
             tributary_files::replace(&path, text.as_bytes(), None)
-                .map_err(|source| ExportError::Io { path: path.clone(), source })?;
+                .map_err(ExportError::io(&path))?;
         }
         Ok(beside.with_file_name(MARKDOWN))
     }

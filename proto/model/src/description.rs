@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tributary_job::json;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::{Normalisation, ParameterLayout, Personal, canonical_json};
 
@@ -83,7 +84,7 @@ impl ModelDescription {
         }
         for (key, text) in [
             (KEY_DATA, canonical_json(&self.data)),
-            (KEY_MODEL, canonical_json(&self.model)),
+            (KEY_MODEL, json::of_model(&self.model).and_then(|model| canonical_json(&model))),
             (KEY_NORMALISATION, canonical_json(&normalisation)),
         ] {
             out.insert(key.to_owned(), text.map_err(|e| DescriptionError::new(key, e))?);
@@ -100,9 +101,10 @@ impl ModelDescription {
         if text(KEY_FORMAT)? != FORMAT {
             return Err(DescriptionError::new(KEY_FORMAT, format!("this software reads {FORMAT}")));
         }
-        let data: DataSpec = parse(KEY_DATA, text(KEY_DATA)?)?;
+        let data = json::data(text(KEY_DATA)?).map_err(|e| DescriptionError::new(KEY_DATA, e))?;
         data.validate().map_err(|e| DescriptionError::new(KEY_DATA, e))?;
-        let model: ModelSpec = parse(KEY_MODEL, text(KEY_MODEL)?)?;
+        let model =
+            json::model(text(KEY_MODEL)?).map_err(|e| DescriptionError::new(KEY_MODEL, e))?;
         let value: Value = parse(KEY_NORMALISATION, text(KEY_NORMALISATION)?)?;
         let (mean, inverse_sd) = (floats(&value, "mean")?, floats(&value, "inverse_sd")?);
         let expected = model.standardised(&data);

@@ -55,6 +55,16 @@ pub enum ExportError {
     Header(String),
 }
 
+impl ExportError {
+    /// Makes the error of a file out of the system's.
+    pub(crate) fn io(path: &Path) -> impl Fn(std::io::Error) -> Self + Copy {
+        move |source| Self::Io { path: path.to_owned(), source }
+    }
+}
+
+/// Names and contents of files.
+pub type Files = Vec<(&'static str, Vec<u8>)>;
+
 /// Parameters with the metadata of their file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ModelFile {
@@ -117,7 +127,7 @@ pub fn encode_model(
 /// # Errors
 /// [`ExportError::Format`] or [`ExportError::Tensor`].
 pub fn decode_model(bytes: &[u8], layout: &ParameterLayout) -> Result<ModelFile, ExportError> {
-    let (_, header) = SafeTensors::read_metadata(bytes)?;
+    let metadata = metadata(bytes)?;
     let file = SafeTensors::deserialize(bytes)?;
     let refuse =
         |name: &str, problem: String| Err(ExportError::Tensor { name: name.to_owned(), problem });
@@ -139,7 +149,6 @@ pub fn decode_model(bytes: &[u8], layout: &ParameterLayout) -> Result<ModelFile,
         let floats = view.data().chunks_exact(4);
         parameters.extend(floats.map(|c| f32::from_le_bytes([c[0], c[1], c[2], c[3]])));
     }
-    let metadata = header.metadata().clone().unwrap_or_default().into_iter().collect();
     Ok(ModelFile { parameters, metadata })
 }
 
@@ -154,8 +163,7 @@ pub fn write_model(
     metadata: &BTreeMap<String, String>,
 ) -> Result<(), ExportError> {
     let bytes = encode_model(layout, parameters, metadata)?;
-    tributary_files::replace(path, &bytes, None)
-        .map_err(|source| ExportError::Io { path: path.to_owned(), source })
+    tributary_files::replace(path, &bytes, None).map_err(ExportError::io(path))
 }
 
 /// Reads a model file of a known layout.
@@ -181,9 +189,7 @@ pub fn read_described(path: &Path) -> Result<(ModelDescription, Vec<f32>), Expor
 /// As [`read_described`].
 pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), ExportError> {
     let bytes = read_file(path)?;
-    let (_, header) = SafeTensors::read_metadata(&bytes)?;
-    let metadata = header.metadata().clone().unwrap_or_default().into_iter().collect();
-    let description = ModelDescription::from_metadata(&metadata)?;
+    let description = ModelDescription::from_metadata(&metadata(&bytes)?)?;
     let (inputs, outputs) = (description.data.input_width(), description.data.output_width());
     let room = bytes.len() / 4;
     let refuse = |expected| Err(ExportError::Length { expected, found: room });
@@ -213,7 +219,7 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
 /// # Errors
 /// [`ExportError::Io`], [`ExportError::Format`], [`ExportError::Header`], or [`ExportError::Description`].
 pub fn read_description(path: &Path) -> Result<ModelDescription, ExportError> {
-    let io = |source| ExportError::Io { path: path.to_owned(), source };
+    let io = ExportError::io(path);
     let mut file = File::open(path).map_err(io)?;
     let mut length = [0; 8];
     file.read_exact(&mut length).map_err(io)?;
@@ -245,7 +251,13 @@ pub(crate) fn write_for_readers_of(
 }
 
 pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, ExportError> {
-    fs::read(path).map_err(|source| ExportError::Io { path: path.to_owned(), source })
+    fs::read(path).map_err(ExportError::io(path))
+}
+
+/// All metadata of a file with these bytes.
+pub(crate) fn metadata(bytes: &[u8]) -> Result<BTreeMap<String, String>, SafeTensorError> {
+    let (_, header) = SafeTensors::read_metadata(bytes)?;
+    Ok(header.metadata().clone().unwrap_or_default().into_iter().collect())
 }
 
 /// The library writes metadata in hash order: put the header's keys into canonical order.

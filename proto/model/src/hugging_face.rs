@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tributary_job::family::Export;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
-use crate::export::{ExportError, read_description, read_file, write_for_readers_of};
+use crate::export::{ExportError, Files, read_description, read_file, write_for_readers_of};
 use crate::{peft, xgboost};
 
 /// Name of the file, in the same folder as `model.safetensors`.
@@ -22,37 +22,32 @@ pub fn write_config(
     model: &ModelSpec,
     data: &DataSpec,
 ) -> Result<Option<PathBuf>, ExportError> {
-    let config = match model.family().export(data) {
-        Export::Tensors => return Ok(None),
-        Export::Trees(trees) => {
-            let path = beside.with_file_name(xgboost::FILE);
-            let file = xgboost::file(&read_file(beside)?, trees, data)?;
-            write_for_readers_of(beside, &path, &file)
-                .map_err(|source| ExportError::Io { path: path.clone(), source })?;
-            return Ok(Some(path));
-        }
-        Export::Adapters(export) => return peft::write(beside, &export),
-        Export::Transformers(config) => format!("{config:#}\n"),
-    };
-    let path = beside.with_file_name(FILE);
-    tributary_files::replace(&path, config.as_bytes(), None)
-        .map_err(|source| ExportError::Io { path: path.clone(), source })?;
-    Ok(Some(path))
+    let is_read = matches!(model.family().export(data), Export::Trees(_) | Export::Adapters(_));
+    let file = if is_read { read_file(beside)? } else { Vec::new() };
+    let mut last = None;
+    for (name, content) in files(&file, model, data)? {
+        let path = beside.with_file_name(name);
+        let written = match name {
+            // Who calls the model file itself so keeps it, head and all.
+            peft::TENSORS if path == beside => continue,
+            peft::TENSORS | xgboost::FILE => write_for_readers_of(beside, &path, &content),
+            _ => tributary_files::replace(&path, &content, None),
+        };
+        written.map_err(ExportError::io(&path))?;
+        last = Some(path);
+    }
+    Ok(last)
 }
 
-/// What [`write_config`] writes beside a model file with these bytes: names and contents.
+/// What [`write_config`] writes beside a model file with these bytes: names and contents, the configuration last.
 ///
 /// # Errors
 /// Of adapters whatever is wrong with the model file.
-pub fn files(
-    file: &[u8],
-    model: &ModelSpec,
-    data: &DataSpec,
-) -> Result<Vec<(&'static str, Vec<u8>)>, ExportError> {
+pub fn files(file: &[u8], model: &ModelSpec, data: &DataSpec) -> Result<Files, ExportError> {
     Ok(match model.family().export(data) {
         Export::Tensors => Vec::new(),
         Export::Trees(trees) => vec![(xgboost::FILE, xgboost::file(file, trees, data)?)],
-        Export::Adapters(export) => peft::files(file, &export)?.into_iter().flatten().collect(),
+        Export::Adapters(export) => peft::files(file, &export)?,
         Export::Transformers(config) => vec![(FILE, format!("{config:#}\n").into_bytes())],
     })
 }

@@ -5,14 +5,13 @@
 //! does. Knows a released file; no layout, no base.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 
 use safetensors::{SafeTensors, serialize};
 use serde_json::{Value, json};
 use tributary_job::family::AdapterExport;
 
 use crate::description::KEY_JOB;
-use crate::export::{ExportError, read_file, sorted_header, write_for_readers_of};
+use crate::export::{ExportError, Files, sorted_header};
 
 /// Name of the file that says what the adapters are.
 pub const CONFIG: &str = "adapter_config.json";
@@ -26,47 +25,18 @@ const PREFIX: &str = "base_model.model.";
 /// What stands behind them, for the two parts of an adapter.
 const PARTS: [&str; 2] = [".lora_A.weight", ".lora_B.weight"];
 
-/// Writes both files beside a model file, [`TENSORS`] for those who may read that one; returns the path of
-/// [`CONFIG`]. `None` if no adapter is whole, since agencies keep a part of each.
+/// Both files of a released model, whose file has these bytes. None if no adapter is whole, since agencies
+/// keep a part of each.
 ///
 /// # Errors
 /// [`ExportError`].
-pub(crate) fn write(
-    beside: &Path,
-    export: &AdapterExport<'_>,
-) -> Result<Option<PathBuf>, ExportError> {
-    let Some([(_, tensors), (_, config)]) = files(&read_file(beside)?, export)? else {
-        return Ok(None);
-    };
-    let path = beside.with_file_name(TENSORS);
-    // Who calls the model file itself so keeps it, head and all.
-    if path != beside {
-        write_for_readers_of(beside, &path, &tensors)
-            .map_err(|source| ExportError::Io { path, source })?;
-    }
-    let path = beside.with_file_name(CONFIG);
-    tributary_files::replace(&path, &config, None)
-        .map_err(|source| ExportError::Io { path: path.clone(), source })?;
-    Ok(Some(path))
-}
-
-/// Names and contents of an adapter's two files.
-type Files = [(&'static str, Vec<u8>); 2];
-
-/// Both files of a released model, whose file has these bytes. `None` if no adapter is whole.
-///
-/// # Errors
-/// [`ExportError`].
-pub(crate) fn files(
-    model: &[u8],
-    export: &AdapterExport<'_>,
-) -> Result<Option<Files>, ExportError> {
+pub(crate) fn files(model: &[u8], export: &AdapterExport<'_>) -> Result<Files, ExportError> {
     let (_, header) = SafeTensors::read_metadata(model)?;
     let file = SafeTensors::deserialize(model)?;
     let names = file.names();
     let maps = adapted(&names);
     if maps.is_empty() {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     let names = maps.iter().flat_map(|map| PARTS.map(|part| format!("{PREFIX}{map}{part}")));
     let tensors: Vec<_> = names
@@ -76,7 +46,7 @@ pub(crate) fn files(
     metadata.retain(|key, _| ["format", KEY_JOB].contains(&key.as_str()));
     let tensors = sorted_header(&serialize(tensors, Some(metadata))?)?;
     let config = format!("{:#}\n", config(export, &maps)).into_bytes();
-    Ok(Some([(TENSORS, tensors), (CONFIG, config)]))
+    Ok(vec![(TENSORS, tensors), (CONFIG, config)])
 }
 
 /// The maps of the base of which both parts of an adapter are there, by their names in a `BertModel`.
@@ -110,6 +80,7 @@ fn config(export: &AdapterExport<'_>, maps: &BTreeSet<&str>) -> Value {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::path::{Path, PathBuf};
 
     use tributary_job::family::{Encoder, EncoderKind, LoraSpec, LoraTarget, ModelSpec};
     use tributary_job::spec::{DataSpec, LabelSpec, TextSpec, TokenizerSpec};

@@ -10,7 +10,7 @@ use tributary_job::ParameterLayout;
 use tributary_job::family::Trees;
 use tributary_job::family::trees::{Forest, Split, bin, edges};
 use tributary_job::spec::ModelSpec;
-use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues, Scale, Transform};
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues, Scale};
 
 use crate::description::ModelDescription;
 use crate::export::{ExportError, ModelFile, decode_model};
@@ -147,21 +147,16 @@ struct Column {
 fn columns(data: &DataSpec) -> Vec<Column> {
     let mut all = Vec::new();
     for feature in &data.features {
-        let (scale, values) = match feature {
-            FeatureSpec::Numeric { min, max, transform, .. } => {
-                (Scale::new((*min, *max), *transform, true), Vec::new())
-            }
-            FeatureSpec::Block { min, max, .. } => {
-                (Scale::new((*min, *max), Transform::Identity, false), Vec::new())
-            }
-            FeatureSpec::Category { values, .. } => (None, values.clone()),
+        let scale = Scale::of(feature);
+        let values = match feature {
+            FeatureSpec::Category { values, .. } => values.as_slice(),
+            _ => &[],
         };
-        let name = |name: std::borrow::Cow<'_, str>| name.into_owned();
         all.extend(feature.columns().map(|column| Column {
-            name: name(column),
+            name: column.into_owned(),
             scale,
             is_plain: scale.is_some() && !feature.is_standardised(),
-            values: values.clone(),
+            values: values.to_vec(),
         }));
     }
     all

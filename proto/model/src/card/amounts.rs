@@ -1,7 +1,7 @@
 //! The figures of a model whose label is a number or a count, in the unit of its column.
 
 use tributary_job::evaluation::{Interval, Measured, Misses};
-use tributary_job::{JobSpec, LabelRange, LabelScale, ModelState};
+use tributary_job::{JobSpec, LabelRange, ModelState};
 
 use super::figures::{Figure, figure};
 
@@ -36,7 +36,8 @@ pub(super) fn figures(
             (absolute(alone), absolute(among)),
         )
     });
-    let losses = (in_unit(alone, &scale), in_unit(among, &scale));
+    let in_unit = |measured: &Measured| times(&measured.log_loss, scale.ordinary_loss());
+    let losses = (in_unit(alone), in_unit(among));
     let loss = figure(
         loss,
         &format!("{unit}, each counted up to 16 times what is usual"),
@@ -46,20 +47,7 @@ pub(super) fn figures(
     [share, Some(loss), absolute].into_iter().flatten().collect()
 }
 
-const MEAN_DEVIANCE: &str = "mean_poisson_deviance";
-
-/// What the metric `log_loss` is called of such a label.
-pub(super) fn name_of_loss(spec: &JobSpec) -> Option<&'static str> {
-    LabelRange::of(&spec.data.label).map(|range| match range {
-        LabelRange::Count { .. } => MEAN_DEVIANCE,
-        LabelRange::Number { .. } => "mean_squared_error",
-    })
-}
-
-/// The loss in the label's unit.
-pub(super) fn in_unit(measured: &Measured, scale: &LabelScale) -> Interval {
-    times(&measured.log_loss, scale.ordinary_loss())
-}
+pub(super) const MEAN_DEVIANCE: &str = "mean_poisson_deviance";
 
 fn times(interval: &Interval, by: f64) -> Interval {
     let Interval { value, low, high } = *interval;

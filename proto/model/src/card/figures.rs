@@ -11,6 +11,9 @@ use tributary_job::{Job, LabelScale, ModelState};
 /// [`SQUARED_ERROR`](tributary_job::evaluation::SQUARED_ERROR) as the name of a figure.
 const NUMBERS: &str = "mean_squared_error";
 
+/// All names that a model's loss has as a figure.
+const LOSSES: [&str; 4] = ["log_loss", "bits_per_token", NUMBERS, amounts::MEAN_DEVIANCE];
+
 /// How good a model is on the agencies' held-out records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -107,12 +110,22 @@ pub(super) fn quality(
                       end of 0 means that nothing but noise may be seen";
         figure("calibration_error", "probability", method, both)
     });
-    let figures = match &scale {
+    let figures: Vec<Figure> = match &scale {
         Some(_) => of_amounts,
         None => {
             [accuracy, Some(loss), perplexity, auc, calibration].into_iter().flatten().collect()
         }
     };
+    let optimism = job.plan().rules.filter(|rules| decides(rules, choice)).and_then(|rules| {
+        let measured = match rules.metric {
+            Metric::LogLoss => figures.iter().find(|figure| LOSSES.contains(&figure.name.as_str())),
+            metric => figures.iter().find(|figure| figure.name == metric.name()),
+        };
+        let Figure { name, interval, .. } = measured?;
+        // Half the interval is 1.96 deviations, unless it was cut at an end.
+        let half = (interval.high - interval.value).max(interval.value - interval.low);
+        Some((name.clone(), optimism(half / 1.96, choice.readings)))
+    });
     let source = job.evaluation_source()?;
     Some(Quality {
         measured_after: point.trained,
@@ -121,26 +134,7 @@ pub(super) fn quality(
         noise: source.sigma,
         readings: choice.readings,
         figures,
-        optimism: job.plan().rules.filter(|rules| decides(rules, choice)).and_then(|rules| {
-            let name = match rules.metric {
-                Metric::LogLoss if language_model => "bits_per_token",
-                Metric::LogLoss if numbers => NUMBERS,
-                Metric::LogLoss => amounts::name_of_loss(job.spec()).unwrap_or(rules.metric.name()),
-                metric => metric.name(),
-            };
-            let interval = match rules.metric {
-                Metric::LogLoss if language_model => bits(&alone.log_loss),
-                Metric::LogLoss => match &scale {
-                    Some(scale) => amounts::in_unit(&alone, scale),
-                    None => alone.log_loss,
-                },
-                Metric::Accuracy => alone.accuracy?,
-                Metric::Auc => alone.auc?,
-            };
-            // Half the interval is 1.96 deviations, unless it was cut at an end.
-            let half = (interval.high - interval.value).max(interval.value - interval.low);
-            Some((name.to_owned(), optimism(half / 1.96, choice.readings)))
-        }),
+        optimism,
     })
 }
 

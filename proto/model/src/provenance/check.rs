@@ -3,9 +3,7 @@
 //! Believes [`KEY`] and no more: whose key that is, and whether the lineage is true, shows elsewhere.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use safetensors::SafeTensors;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tributary_job::catalogue::card_digest;
@@ -16,7 +14,7 @@ use super::{BOM, FILES, FORMAT, FORMS, IN_TOTO, KEY, LINEAGE, MODEL, PROV, SIGNA
 use super::{Lineage, Verify, bom, prov, sha256};
 use crate::card::{self, Fairness, ModelCard, first_difference};
 use crate::description::{KEY_FROM_JOB, KEY_JOB, ModelDescription};
-use crate::export::ExportError;
+use crate::export::{ExportError, Files, metadata};
 use crate::hugging_face;
 
 /// What was found in a release.
@@ -33,18 +31,13 @@ pub struct Checked {
 }
 
 /// Something wrong with a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{file}: {problem}")]
 pub struct Finding {
     /// Its name.
     pub file: String,
     /// What is wrong. May repeat what the file holds.
     pub problem: String,
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.file, self.problem)
-    }
 }
 
 /// Checks all files of a release, by name.
@@ -88,10 +81,8 @@ pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> Checked {
 }
 
 /// What lies beside the model with these bytes, so that other software loads it.
-fn loaders(model: &[u8]) -> Result<Vec<(&'static str, Vec<u8>)>, ExportError> {
-    let (_, header) = SafeTensors::read_metadata(model)?;
-    let metadata = header.metadata().clone().unwrap_or_default().into_iter().collect();
-    let description = ModelDescription::from_metadata(&metadata)?;
+fn loaders(model: &[u8]) -> Result<Files, ExportError> {
+    let description = ModelDescription::from_metadata(&metadata(model)?)?;
     description.check_model()?;
     hugging_face::files(model, &description.model, &description.data)
 }
@@ -121,28 +112,17 @@ impl Release<'_> {
             self.say(file, "missing");
             return None;
         };
-        match serde_json::from_slice(content) {
-            Ok(value) => Some(value),
-            Err(error) => {
-                self.say(file, format!("cannot be read: {error}"));
-                None
-            }
-        }
+        let read = serde_json::from_slice(content);
+        read.map_err(|error| self.say(file, format!("cannot be read: {error}"))).ok()
     }
 
     /// The statement in an envelope.
     fn open(&mut self, file: &str, envelope: &Envelope) -> Option<Value> {
         let key = self.files.get(KEY).map(|pem| String::from_utf8_lossy(pem));
-        match envelope.open(&key.unwrap_or_default(), self.verify) {
-            Ok((statement, is_signed)) => {
-                self.unless(is_signed, file, format!("not signed with {KEY}"));
-                Some(statement)
-            }
-            Err(problem) => {
-                self.say(file, problem);
-                None
-            }
-        }
+        let opened = envelope.open(&key.unwrap_or_default(), self.verify);
+        let (statement, is_signed) = opened.map_err(|problem| self.say(file, problem)).ok()?;
+        self.unless(is_signed, file, format!("not signed with {KEY}"));
+        Some(statement)
     }
 
     /// Every file against the signature over all of them.
@@ -193,8 +173,8 @@ impl Release<'_> {
 
     fn model(&mut self, lineage: &Lineage) {
         let Some(content) = self.files.get(MODEL) else { return self.say(MODEL, "missing") };
-        let metadata = match SafeTensors::read_metadata(content) {
-            Ok((_, header)) => header.metadata().clone().unwrap_or_default(),
+        let metadata = match metadata(content) {
+            Ok(metadata) => metadata,
             Err(error) => return self.say(MODEL, format!("not safetensors: {error}")),
         };
         let from = lineage.earlier.first().map(|from| &from.job_hash);
