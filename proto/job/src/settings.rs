@@ -230,7 +230,7 @@ mod tests {
         #[derive(Debug, Deserialize)]
         #[allow(dead_code)]
         struct Several {
-            faults: Vec<toml::Table>,
+            faults: Vec<Table>,
         }
         let error = read::<Several>("[faults]\nagency = \"north\"").unwrap_err().to_string();
         assert!(error.starts_with("line 1: ") && error.contains("like [[this]]"), "{error}");
