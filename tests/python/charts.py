@@ -69,7 +69,8 @@ def spec(objects: list[Object], kind: str) -> Object:
 
 
 def check_manifests(side: str) -> None:
-    guide = (DEPLOY / "docs" / ("central" if side == CENTRE else "agency") / "kubernetes.md").read_text()
+    page = (DEPLOY / "docs" / "kubernetes.md").read_text()
+    guide = page.split("## The aggregator\n" if side == CENTRE else "## A node\n")[1]
     shown = yaml.safe_load(guide.split("```yaml\n")[1].split("```")[0])
     for values in [{}, shown, PLACED | MOST[side] | {"maintenance": ["check-config"]}]:
         linted = helm(["lint", "--strict"], side, LEAST[side] | values)

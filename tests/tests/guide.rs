@@ -1,6 +1,6 @@
 //! The tutorial, by its own commands: a federation of five agencies, from nothing to a withdrawn dataset.
 //!
-//! Every `sh` fence of the page in one script, but for those with a further word, which build or open a browser: the
+//! Every `sh` fence of the page in one script, but for those with a further word, which build: the
 //! programs are those of this test run.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]

@@ -87,7 +87,8 @@ pub struct Config {
     /// a mail or open a ticket. No shell reads them. `TRIBUTARY_JOB` (the hash), `TRIBUTARY_JOB_NAME`,
     /// `TRIBUTARY_DATASET`, `TRIBUTARY_KIND` (`job`, `study` or `project`) and `TRIBUTARY_TITLE` are in its environment. Once for
     /// each job and study, again when an approval has ended, and again if it failed (up to five times, with growing
-    /// pauses) or the node stopped meanwhile.
+    /// pauses) or the node stopped meanwhile, and when a second steward is needed. It runs as the node's user, within the
+    /// limits of the service unit, for a minute at most. The title is free text: quote it in shell scripts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub on_request: Vec<String>,
     /// Who is told what happens here, or gets a copy of the audit record.

@@ -49,7 +49,8 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
     /// How long a certificate is valid: of members, who renew theirs after two thirds of it, and of
-    /// this service.
+    /// this service. From `"10s"` to `"825d"`, for certificates that are issued after the restart. A node may be off for a
+    /// third of it.
     #[serde(default = "default_lifetime")]
     pub certificate_lifetime: Lifetime,
     /// Where the state is kept; in `aggregator.db` if it is left out.
@@ -112,7 +113,8 @@ pub struct CapacityConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
     /// Nodes that upload at a time; 4 if it is left out. Each unfinished upload is kept in a scratch file;
-    /// where uploads stall, up to three times as many. Short vectors go at once, up to 4 MiB in all.
+    /// one that stalls for a quarter of `step_seconds` lets another begin, so on bad links plan disk for three times as many.
+    /// Short vectors go at once, up to 4 MiB in all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads: Option<NonZeroUsize>,
 }
@@ -137,12 +139,14 @@ pub struct TimeoutConfig {
     pub gather_seconds: u32,
     /// For one step of the protocol without training.
     pub step_seconds: u32,
-    /// For training and upload; each chunk that takes an upload on renews it.
+    /// For a step in which nodes train, upload or fetch the sum. Each further chunk of an upload renews it, up to twenty times
+    /// for every `uploads` agencies. Once a quorum has confirmed the new state, the others get as long again, at least
+    /// `step_seconds`.
     pub train_seconds: u32,
     /// For enough agencies to come back.
     pub rejoin_seconds: u32,
     /// For the running attempt to come to its end when the service is asked to stop; 0 to stop at
-    /// once.
+    /// once. Keep it below `TimeoutStopSec` of the service unit.
     pub drain_seconds: u32,
 }
 

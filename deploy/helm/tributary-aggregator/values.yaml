@@ -1,4 +1,4 @@
-# The guide is deploy/docs/central/kubernetes.md.
+# The guide is deploy/docs/kubernetes.md.
 
 # Required: the names or addresses under which agencies reach the service. They are in its certificate.
 hosts: []

@@ -109,8 +109,9 @@ impl Tree<'_> {
         self.install(&repo.root().join("LICENSE"), &format!("{folder}/copyright"), 0o644)?;
         let changes = self.folder(&folder)?.join("changelog.gz");
         compress(&repo.root().join("CHANGELOG.md"), &changes)?;
-        let guide = self.deploy.join("docs").join(package.guide);
-        self.install(&guide, &format!("{folder}/{}", package.guide), 0o644)?;
+        for page in [package.guide, "operations.md", "notices.md"] {
+            self.install(&self.deploy.join("docs").join(page), &format!("{folder}/{page}"), 0o644)?;
+        }
         for page in files(&self.deploy.join("docs").join(package.pages))? {
             let name = page.file_name().unwrap_or_default().to_string_lossy();
             self.install(&page, &format!("{folder}/{}/{name}", package.pages), 0o644)?;
