@@ -196,7 +196,8 @@ fn the_compact_encoding_passes_at_every_resolution() {
 
 #[test]
 fn the_real_pipeline_passes_whatever_the_seed() {
-    for seed in 1..=6 {
+    let seeds = if std::env::var_os("TRIBUTARY_ALL").is_some() { 6 } else { 2 };
+    for seed in 1..=seeds {
         let report = run_releases(&subject(), &mut NodePipeline, SMALL, seed).unwrap();
         assert!(report.passed, "seed {seed}:\n{report}");
     }

@@ -78,7 +78,7 @@ fn images(first: usize, count: usize) -> String {
 fn run(
     out: &Path,
     job: &JobSpec,
-    trainer: TrainerKind,
+    (trainer, compares): (TrainerKind, bool),
     table: impl Fn(usize, usize) -> String,
 ) -> Result<Summary, SimulationError> {
     job.validate().unwrap();
@@ -101,7 +101,7 @@ fn run(
         trainer,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        compares: true,
+        compares,
         with_trees: false,
         scenario: None,
     };
@@ -151,7 +151,7 @@ fn times_to_an_event_are_learned_in_every_mode() {
     ];
     for (job, least) in jobs {
         let dir = tempfile::tempdir().unwrap();
-        let summary = run(dir.path(), &job, TrainerKind::Reference, claims).unwrap();
+        let summary = run(dir.path(), &job, (TrainerKind::Reference, true), claims).unwrap();
         let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
         let concordance = summary.test_auc.unwrap();
         assert!(concordance > least, "{what}: {concordance}");
@@ -171,10 +171,14 @@ fn times_to_an_event_are_learned_in_every_mode() {
     }
 }
 
-/// The first and the last of them; all with `cargo xtask test --all`.
+/// Whether this is `cargo xtask test --all`.
+fn is_long() -> bool {
+    std::env::var_os("TRIBUTARY_ALL").is_some()
+}
+
+/// The first and the last of them; all in the long run.
 fn tried<T>(jobs: [T; 5]) -> Vec<T> {
-    let all = std::env::var_os("TRIBUTARY_ALL").is_some();
-    let kept = jobs.into_iter().enumerate().filter(|(i, _)| all || [0, 4].contains(i));
+    let kept = jobs.into_iter().enumerate().filter(|(i, _)| is_long() || [0, 4].contains(i));
     kept.map(|(_, job)| job).collect()
 }
 
@@ -203,7 +207,8 @@ fn images_are_learned_in_every_mode() {
     ];
     for (job, least) in tried(jobs) {
         let dir = tempfile::tempdir().unwrap();
-        let summary = run(dir.path(), &job, TrainerKind::Auto, images).unwrap();
+        // The two tests below compare with what libtorch trains without a federation.
+        let summary = run(dir.path(), &job, (TrainerKind::Auto, is_long()), images).unwrap();
         let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
         println!("{what}: {:.3}", summary.quality());
         assert!(summary.test_accuracy > Some(least), "{what}: {}", summary.quality());
@@ -268,7 +273,7 @@ fn gaps_are_filled_in_every_mode() {
     ];
     for job in tried(jobs) {
         let dir = tempfile::tempdir().unwrap();
-        let summary = run(dir.path(), &job, TrainerKind::Auto, |i, _| letters(i)).unwrap();
+        let summary = run(dir.path(), &job, (TrainerKind::Auto, true), |i, _| letters(i)).unwrap();
         let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
         let bits = summary.bits_per_token.unwrap();
         println!("{what}: {:.3} {:.3}", bits.federated, bits.pooled.unwrap());
@@ -346,12 +351,16 @@ fn numbers_are_learned_in_every_mode() {
     ];
     for job in tried(jobs) {
         let dir = tempfile::tempdir().unwrap();
-        let summary = run(dir.path(), &job, TrainerKind::Auto, stays).unwrap();
+        // Comparisons know nothing of modes and local steps: once is enough.
+        let compares = job.privacy.mode == PrivacyMode::Record;
+        let summary = run(dir.path(), &job, (TrainerKind::Auto, compares), stays).unwrap();
         let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
         let error = summary.squared_error.as_ref().unwrap();
-        println!("{what}: {:.3} {:.3}", error.federated, error.pooled.unwrap());
-        assert!(error.federated < 0.2 && error.pooled.unwrap() < 0.05, "{what}: {error:?}");
-        assert_eq!((summary.measure(), error.silos.len()), ("mean squared error", 5));
+        assert!(error.federated < 0.2, "{what}: {error:?}");
+        if compares {
+            assert!(error.pooled.unwrap() < 0.05 && error.silos.len() == 5, "{what}: {error:?}");
+        }
+        assert_eq!(summary.measure(), "mean squared error");
         assert_eq!((summary.test_auc, summary.test_accuracy), (None, None));
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
         if !job.privacy.mode.is_private() {

@@ -48,7 +48,7 @@ fn run(out: &Path, line: &str) -> Summary {
         trainer: TrainerKind::Reference,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        compares: true,
+        compares: false,
         with_trees: false,
         scenario: None,
     };

@@ -58,7 +58,7 @@ fn run(out: &Path, stopping: Option<StoppingSpec>, keep: Keep) -> Summary {
         trainer: TrainerKind::Reference,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        compares: true,
+        compares: false,
         with_trees: false,
         scenario: None,
     };

@@ -25,15 +25,20 @@ use tributary_training::export::{ModelFile, read_described, read_model, write_mo
 /// Results of one run, shared by the tests that only read.
 static RESULTS: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
-    run(dir.path(), |_| ());
+    compared(dir.path(), |_| ());
     dir
 });
 
 fn run(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
-    try_run(out, change).unwrap()
+    try_run(out, false, change).unwrap()
 }
 
-fn try_run(out: &Path, change: impl FnOnce(&mut Scenario)) -> Result<Summary, SimulationError> {
+/// With the comparisons without a federation, which take longer than it does.
+fn compared(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
+    try_run(out, true, change).unwrap()
+}
+
+fn try_run(out: &Path, compares: bool, change: impl FnOnce(&mut Scenario)) -> Result<Summary, SimulationError> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/toy.toml");
     let mut scenario = Scenario::load(&file).unwrap();
     // With certificates, which most of these tests are about.
@@ -59,7 +64,7 @@ fn try_run(out: &Path, change: impl FnOnce(&mut Scenario)) -> Result<Summary, Si
         trainer: TrainerKind::Reference,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        compares: true,
+        compares,
         with_trees: false,
         scenario: None,
     };
@@ -306,7 +311,7 @@ fn without_noise_and_with_a_loss_in_the_first_round_the_run_still_verifies() {
 #[test]
 fn scaffold_goes_on_through_losses_and_verifies() {
     let dir = tempfile::tempdir().unwrap();
-    let summary = run(dir.path(), |scenario| {
+    let summary = compared(dir.path(), |scenario| {
         let job = &mut scenario.job;
         job.training.rounds = 10;
         (job.training.learning_rate, job.training.final_learning_rate) = (1.0, None);
@@ -347,7 +352,7 @@ fn scaffold_goes_on_through_losses_and_verifies() {
 #[test]
 fn agencies_keep_a_layer_for_themselves() {
     let dir = tempfile::tempdir().unwrap();
-    let summary = run(dir.path(), |scenario| {
+    let summary = compared(dir.path(), |scenario| {
         let job = &mut scenario.job;
         job.training.rounds = 8;
         (job.training.learning_rate, job.training.final_learning_rate) = (1.0, None);
@@ -553,7 +558,7 @@ fn compact_encoding_trains_as_well_on_fewer_bytes() {
 #[test]
 fn too_few_agencies_stop_the_job_with_a_reason() {
     let dir = tempfile::tempdir().unwrap();
-    let error = try_run(dir.path(), |scenario| {
+    let error = try_run(dir.path(), false, |scenario| {
         let fault = |agency: &str| Fault { agency: agency.into(), from_round: 3, to_round: None };
         scenario.conditions.faults = vec![fault("west"), fault("isle")];
     });

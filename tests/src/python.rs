@@ -29,6 +29,36 @@ pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("python")
 }
 
+/// Makes a virtual environment; returns `pip install` for it, which lacks what to install.
+///
+/// # Errors
+/// What `python3` says.
+pub fn environment(home: &Path) -> Result<Command, String> {
+    let pip = |python: &Path| {
+        let mut pip = Command::new(python);
+        pip.args(["-m", "pip", "--disable-pip-version-check"]);
+        pip
+    };
+    // A pip of its own takes seconds to unpack. From 22.3 on that of the system installs elsewhere.
+    let (system, own) = (Path::new("python3"), interpreter(home));
+    let help = pip(system).arg("--help").output().map_err(|error| format!("python3: {error}"))?;
+    let is_lent = String::from_utf8_lossy(&help.stdout).contains("--python ");
+    let mut venv = Command::new(system);
+    venv.args(["-m", "venv"]).args(is_lent.then_some("--without-pip")).arg(home);
+    succeeds(&mut venv, "python3 makes no virtual environment")?;
+    let mut install = pip(if is_lent { system } else { &own });
+    if is_lent {
+        install.arg("--python").arg(&own);
+    }
+    // Compiling all modules takes longer than most tests, which import few of them.
+    install.args(["install", "--quiet", "--no-compile"]);
+    Ok(install)
+}
+
+fn interpreter(home: &Path) -> PathBuf {
+    home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" })
+}
+
 fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, String> {
     let system = PathBuf::from("python3");
     if has(&system, module) {
@@ -40,15 +70,11 @@ fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, S
     let lock = lock.map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
     let home = temporary.join(format!("{requirements}.venv"));
-    let own = home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
+    let own = interpreter(&home);
     if !has(&own, module) {
-        let mut venv = Command::new(&system);
-        succeeds(venv.args(["-m", "venv"]).arg(&home), "python3 makes no virtual environment")?;
-        let mut pip = Command::new(&own);
-        // Compiling all modules takes longer than most tests, which import few of them.
-        pip.args(["-m", "pip", "install", "--quiet", "--no-compile"]);
-        pip.args(["--disable-pip-version-check", "-r"]);
-        succeeds(pip.arg(folder().join(requirements)), "pip does not install the library")?;
+        let mut install = environment(&home)?;
+        install.arg("-r").arg(folder().join(requirements));
+        succeeds(&mut install, "pip does not install the library")?;
         if !has(&own, module) {
             return Err(format!("{requirements} is installed, and {module} cannot be imported"));
         }

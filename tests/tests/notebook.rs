@@ -57,6 +57,6 @@ fn check(scripts: &[&str], (modules, requirements): (&str, &str)) {
         let mut command = Command::new(&python);
         command.arg(package.join("tests").join(script)).env("PYTHONPATH", package.join("src"));
         command.env("TRIBUTARY_SIMULATE", binaries::path(Program::Simulate));
-        call_within(command.env("PYTHONDONTWRITEBYTECODE", "1"), LIMIT).ok();
+        call_within(&mut command, LIMIT).ok();
     }
 }

@@ -75,10 +75,9 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
     assert!(name.starts_with("tributary_federated-") && name.contains("-py3-none-"), "{name}");
 
     let home = folder.path().join("venv");
-    run("python3", &["-m".as_ref(), "venv".as_ref(), home.as_ref()]).ok();
+    let mut install = python::environment(&home).unwrap();
+    call_within(install.args(["--no-index", "--no-deps"]).arg(wheel), LIMIT).ok();
     let bin = home.join("bin");
-    let install = ["-m", "pip", "install", "--quiet", "--no-index", "--no-deps"].map(OsStr::new);
-    run(bin.join("python3"), &[&install[..], &[wheel.as_ref()]].concat()).ok();
     for program in ["agency-node", "aggregator", "simulate"] {
         let said = run(bin.join(program), &["--version".as_ref()]).ok();
         assert_eq!(said.trim(), format!("{program} {}", env!("CARGO_PKG_VERSION")));
@@ -100,7 +99,7 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
     // The module as it was installed, with pandas of another environment.
     let ask = |code: &str| run(bin.join("python3"), &["-c".as_ref(), code.as_ref()]).last_line();
     let packages = ask("import site; print(site.getsitepackages()[0])");
-    check.env("PYTHONPATH", packages).env("PYTHONDONTWRITEBYTECODE", "1");
+    check.env("PYTHONPATH", packages);
     let found = ask("import tributary._program as program; print(program.find().resolve())");
     assert_eq!(Path::new(&found), bin.join("simulate").canonicalize().unwrap());
     call_within(check.arg(script).arg(out), LIMIT).ok();

@@ -1,6 +1,6 @@
 """Runs the example notebook as readers have it: ``python test_notebook.py``.
 
-With nbclient and ipykernel in a kernel, as people do; without them its cells in order.
+With nbclient and ipykernel in a kernel, as people do; without them its cells in order, with fewer runs.
 """
 
 import ast
@@ -11,6 +11,8 @@ import unittest
 from pathlib import Path
 
 NOTEBOOK = Path(__file__).resolve().parent.parent / "notebooks" / "first-model.ipynb"
+#: What makes it small.
+SMALLER = {"rounds, seeds = 40, 5": "rounds, seeds = 10, 2", "[0.5, 1, 2, 4, 8]": "[1, 8]"}
 
 
 class Notebook(unittest.TestCase):
@@ -46,7 +48,11 @@ class Notebook(unittest.TestCase):
 def run_cells():
     """Runs the code of all cells; returns what each would show: the value of its last line."""
     names, shown = {}, {}
-    for cell in json.loads(NOTEBOOK.read_text(encoding="utf-8"))["cells"]:
+    text = NOTEBOOK.read_text(encoding="utf-8")
+    for usual, small in SMALLER.items():
+        assert usual in text, usual
+        text = text.replace(usual, small)
+    for cell in json.loads(text)["cells"]:
         if cell["cell_type"] == "code":
             code = ast.parse("".join(cell["source"]), cell["id"])
             last = code.body.pop() if isinstance(code.body[-1], ast.Expr) else None

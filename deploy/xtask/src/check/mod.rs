@@ -46,17 +46,18 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     setup::run(repo, &Plan { libtorch: !args.no_torch, data: true })?;
     let mut took = Vec::new();
     // Only tests need what is installed, and installing mostly waits.
-    let has_databases = std::thread::scope(|scope| {
+    let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(args));
         for mut step in before(repo, args.no_torch) {
             took.push((step.title, timed(&mut step)?));
         }
-        installed.join().map_err(|_| anyhow!("installing what tests need has failed"))
+        let (start, mut command) = (Instant::now(), all_programs(repo, args.no_torch));
+        ui::heading(&format!("programs: {}", describe(&command)));
+        let programs = programs::in_messages(&build(&mut command)?)?;
+        took.push(("programs", start.elapsed()));
+        let failed = |_| anyhow!("installing what tests need has failed");
+        Ok((programs, installed.join().map_err(failed)?))
     })?;
-    let start = Instant::now();
-    let messages = build(&mut test_programs(repo, args.no_torch))?;
-    let programs = programs::in_messages(&messages)?;
-    took.push(("test programs", start.elapsed()));
     let start = Instant::now();
     let passed = runner::run(&programs, &variables(args, has_databases))?;
     took.push(("tests", start.elapsed()));
@@ -111,14 +112,13 @@ fn before(repo: &Repo, no_torch: bool) -> Vec<Step> {
             title: "lints",
             command: workspace(&["clippy", "--all-targets"], &["--", "-D", "warnings"]),
         },
-        // With the tests, whose own dependencies have a say in features: else they build all again.
-        Step { title: "programs", command: workspace(&["build", "--bins", "--tests"], &[]) },
     ]
 }
 
-fn test_programs(repo: &Repo, no_torch: bool) -> Command {
+/// Together with the tests, whose own dependencies have a say in features. Examples are only linted: nothing runs them.
+fn all_programs(repo: &Repo, no_torch: bool) -> Command {
     let messages = "--message-format=json-render-diagnostics";
-    workspace(repo, no_torch, &["test", "--no-run", messages], &[])
+    workspace(repo, no_torch, &["build", "--bins", "--tests", messages], &[])
 }
 
 fn after(repo: &Repo, args: &TestArgs) -> Vec<Step> {
@@ -197,7 +197,7 @@ mod step_tests {
     fn lines(no_torch: bool, all: bool) -> Vec<String> {
         let repo = Repo::at("/r".as_ref(), "/c".as_ref());
         let steps = before(&repo, no_torch).into_iter();
-        let commands = steps.map(|step| step.command).chain([test_programs(&repo, no_torch)]);
+        let commands = steps.map(|step| step.command).chain([all_programs(&repo, no_torch)]);
         let after = after(&repo, &TestArgs { no_torch, all }).into_iter();
         commands.chain(after.map(|step| step.command)).map(|command| describe(&command)).collect()
     }
@@ -211,15 +211,14 @@ mod step_tests {
             [
                 "fmt --all --check",
                 "clippy --all-targets --workspace --locked -- -D warnings",
-                "build --bins --tests --workspace --locked",
-                "test --no-run --message-format=json-render-diagnostics --workspace --locked",
+                "build --bins --tests --message-format=json-render-diagnostics --workspace --locked",
                 "test --doc --workspace --locked",
                 "doc --no-deps --workspace --locked",
                 "test --locked --manifest-path dp/oracle/Cargo.toml --target-dir target/oracle",
                 "run --locked --manifest-path proto/wire/generate/Cargo.toml -- --check",
             ]
         );
-        assert!(lines[5].contains("RUSTDOCFLAGS='-D warnings'"));
+        assert!(lines[4].contains("RUSTDOCFLAGS='-D warnings'"));
     }
 
     #[test]

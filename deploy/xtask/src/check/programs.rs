@@ -34,7 +34,7 @@ impl Program {
     }
 }
 
-/// The test programs in the messages that `cargo test --no-run` writes with `--message-format=json`.
+/// The test programs in the messages that `cargo build --tests` writes with `--message-format=json`.
 pub fn in_messages(messages: &str) -> Result<Vec<Program>> {
     let mut found = Vec::new();
     for line in messages.lines() {

@@ -91,8 +91,7 @@ pub fn glibc(program: &Path) -> Result<String> {
 
 fn newest_glibc(bytes: &[u8]) -> Option<u32> {
     const START: &[u8] = b"GLIBC_2.";
-    let after = bytes.windows(START.len()).enumerate().filter(|(_, window)| *window == START);
-    let minors = after.filter_map(|(at, _)| {
+    let minors = memchr::memmem::find_iter(bytes, START).filter_map(|at| {
         let digits = bytes.get(at + START.len()..)?.iter().take_while(|b| b.is_ascii_digit());
         digits.map(|digit| char::from(*digit)).collect::<String>().parse().ok()
     });

@@ -672,7 +672,8 @@ fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
 #[test]
 fn offers_without_end_fill_no_record() {
     let mut scene = Scene::new();
-    for i in 0..300 {
+    // More than an hour has room for, even at one entry each.
+    for i in 0..110 {
         scene.federation.change(|m| m.nonce = format!("{i:04x}"));
         assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
         assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
