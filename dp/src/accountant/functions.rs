@@ -31,6 +31,7 @@ const FACTORIALS: [f64; 13] = [
 const FRACTION: u64 = (1 << 52) - 1;
 
 /// `e^x`.
+#[inline]
 pub(crate) fn exp(x: f64) -> f64 {
     if x.is_nan() || x > 709.8 {
         return if x.is_nan() { x } else { f64::INFINITY };
@@ -38,10 +39,12 @@ pub(crate) fn exp(x: f64) -> f64 {
     if x < -745.2 {
         return 0.0;
     }
-    let power = (x * LOG2_E + 0.5).floor();
-    let rest = (x - power * LN_2_HIGH) - power * LN_2_LOW;
+    // Rounded down by hand: on the oldest x86-64 `floor` is a call.
+    let above = x * LOG2_E + 0.5;
+    let power = above as i32 - i32::from(f64::from(above as i32) > above);
+    let rest = (x - f64::from(power) * LN_2_HIGH) - f64::from(power) * LN_2_LOW;
     // In two steps: either end of the range is beyond what one power of two reaches.
-    let half = (power / 2.0).floor();
+    let half = power >> 1;
     (1.0 + series(rest)) * power_of_two(half) * power_of_two(power - half)
 }
 
@@ -93,8 +96,8 @@ fn area(s: f64) -> f64 {
 }
 
 /// `2^n` for whole numbers within the range of exponents.
-fn power_of_two(n: f64) -> f64 {
-    f64::from_bits(((n + 1023.0) as u64) << 52)
+fn power_of_two(n: i32) -> f64 {
+    f64::from_bits(((n + 1023) as u64) << 52)
 }
 
 /// A positive number over the largest power of two below it: in [1, 2).

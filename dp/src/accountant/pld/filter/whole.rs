@@ -5,6 +5,9 @@
 //! privacy via characteristic function", 2022, theorem 10). Nothing is said of jobs that come after: that is what a
 //! [price](super::Price) is for, which is a little more.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+
 use super::super::LossMechanism;
 use super::super::grid::LossGrid;
 use super::super::mechanism::Direction;
@@ -23,13 +26,25 @@ const ROUNDING: f64 = 1e-11;
 /// No epsilon above this is looked for.
 const MOST: f64 = 1e4;
 
+/// An epsilon that is computed once: whoever asks meanwhile waits for it.
+type Shared = Arc<OnceLock<Option<f64>>>;
+
+/// Epsilons that were asked for before, by the bits of all that they follow from. A job's is asked for whenever its plan
+/// is derived.
+static KNOWN: Mutex<BTreeMap<Vec<u64>, Shared>> = Mutex::new(BTreeMap::new());
+
+/// Most epsilons that are kept.
+const MOST_KNOWN: usize = 4096;
+
 /// The privacy loss of all releases of a job.
 #[derive(Debug, Clone)]
 pub struct WholeLoss {
     /// Of those that everybody is in, together: one Gaussian release with noise `1 / mu`.
     mu: f64,
-    /// Of the others, with the unit and without.
-    sampled: Vec<LossGrid>,
+    /// The others, each so many times.
+    sampled: Vec<(SampledNoise, u32)>,
+    /// Probability of a release's losses that are cut off.
+    rare: f64,
     /// What rounding may do to a probability.
     rounding: f64,
 }
@@ -47,27 +62,42 @@ impl WholeLoss {
             if sampling_rate == 1.0 {
                 precision += f64::from(*count) / (z * z) * (1.0 + 8.0 * f64::EPSILON);
             } else {
-                sampled.push((noise, *count));
+                sampled.push((*noise, *count));
                 all += f64::from(*count);
             }
         }
         let rare = RARE * delta / f64::max(all, 1.0);
-        let side = |direction: Direction| {
-            let of_kind = |(noise, count): &(&SampledNoise, u32)| {
-                repeated(&of_release(noise, direction, (rare, 1.0), WHOLE), *count, WHOLE)
-            };
-            sampled.iter().map(of_kind).reduce(|a, b| {
-                let (a, b) = (spread(a.clone(), b.step), spread(b, a.step));
-                composed(&a, &b)
-            })
-        };
-        let sides = [Direction::Remove, Direction::Add].into_iter().filter_map(side).collect();
-        Ok(Self { mu: precision.sqrt(), sampled: sides, rounding: exp(ROUNDING * (all + 1.0)) })
+        Ok(Self { mu: precision.sqrt(), sampled, rare, rounding: exp(ROUNDING * (all + 1.0)) })
     }
 
     /// The least epsilon at this delta, rounded upwards; `None` where losses are so large that no grid holds them.
     pub fn epsilon(&self, delta: f64) -> Option<f64> {
-        let fits = |epsilon: f64| self.delta(epsilon) <= delta;
+        *self.known(delta).get_or_init(|| self.search(delta))
+    }
+
+    /// The place of an epsilon.
+    fn known(&self, delta: f64) -> Shared {
+        let Self { mu, ref sampled, rare, rounding } = *self;
+        let kinds = sampled.iter().flat_map(|&(noise, count)| {
+            let SampledNoise { sampling_rate, noise_multiplier } = noise;
+            [sampling_rate, noise_multiplier, f64::from(count)]
+        });
+        let terms = [delta, mu, rare, rounding].into_iter().chain(kinds);
+        let key: Vec<u64> = terms.map(f64::to_bits).collect();
+        let Ok(mut known) = KNOWN.lock() else { return Shared::default() };
+        if known.len() >= MOST_KNOWN && !known.contains_key(&key) {
+            known.clear();
+        }
+        Arc::clone(known.entry(key).or_default())
+    }
+
+    fn search(&self, delta: f64) -> Option<f64> {
+        let sides = [Direction::Remove, Direction::Add];
+        let laws: Vec<_> = sides.into_iter().filter_map(|side| self.law(side)).collect();
+        let fits = |epsilon: f64| match laws.is_empty() {
+            true => hockey_stick(self.mu, epsilon).high <= delta,
+            false => laws.iter().all(|law| self.delta(law, epsilon) <= delta),
+        };
         if fits(0.0) {
             return Some(0.0);
         }
@@ -85,15 +115,23 @@ impl WholeLoss {
         Some(high)
     }
 
-    /// Delta at an epsilon of at least 0, against neighbours with and without the unit.
-    fn delta(&self, epsilon: f64) -> f64 {
-        let noise = |epsilon: f64| hockey_stick(self.mu, epsilon).high;
-        let side = |law: &LossGrid| {
-            let losses = (law.first..).map(|index| index as f64 * law.step).zip(&law.mass);
-            losses.fold(law.infinity, |sum, (loss, mass)| sum + mass * noise(epsilon - loss))
+    /// The loss of all sampled releases against one neighbour, if there are any.
+    fn law(&self, direction: Direction) -> Option<LossGrid> {
+        let of_kind = |(noise, count): &(SampledNoise, u32)| {
+            repeated(&of_release(noise, direction, (self.rare, 1.0), WHOLE), *count, WHOLE)
         };
-        let delta = self.sampled.iter().map(side).fold(0.0, f64::max);
-        if self.sampled.is_empty() { noise(epsilon) } else { delta * self.rounding }
+        self.sampled.iter().map(of_kind).reduce(|a, b| {
+            let (a, b) = (spread(a.clone(), b.step), spread(b, a.step));
+            composed(&a, &b)
+        })
+    }
+
+    /// Delta against that neighbour at an epsilon of at least 0.
+    fn delta(&self, law: &LossGrid, epsilon: f64) -> f64 {
+        let noise = |epsilon: f64| hockey_stick(self.mu, epsilon).high;
+        let losses = (law.first..).map(|index| index as f64 * law.step).zip(&law.mass);
+        losses.fold(law.infinity, |sum, (loss, mass)| sum + mass * noise(epsilon - loss))
+            * self.rounding
     }
 }
 
@@ -159,6 +197,24 @@ mod tests {
         assert!(epsilon(&[a, b], 1e-6) < all);
         assert_eq!(epsilon(&[], 1e-6), 0.0);
         assert_eq!(epsilon(&[(noise(0.1, 1.0), 0)], 1e-6), 0.0);
+    }
+
+    #[test]
+    fn a_known_epsilon_is_that_of_the_same_releases_and_delta() {
+        let usual = [(noise(0.1, 2.0), 10), (noise(1.0, 20.0), 3)];
+        let [sampled, all] = usual;
+        for (releases, planned, asked) in [
+            (usual, 1e-6, 1e-6),
+            (usual, 1e-6, 1e-7),
+            (usual, 1e-4, 1e-6),
+            ([(noise(0.2, 2.0), 10), all], 1e-6, 1e-6),
+            ([(noise(0.1, 3.0), 10), all], 1e-6, 1e-6),
+            ([(noise(0.1, 2.0), 11), all], 1e-6, 1e-6),
+            ([sampled, (noise(1.0, 20.0), 4)], 1e-6, 1e-6),
+        ] {
+            let loss = WholeLoss::new(&releases, planned).unwrap();
+            assert_eq!([loss.epsilon(asked), loss.epsilon(asked)], [loss.search(asked); 2]);
+        }
     }
 
     #[test]
