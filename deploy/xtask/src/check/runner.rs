@@ -3,6 +3,7 @@
 //! One thread in each part: the time between two lines is then that of a test, and a part that waits leaves the
 //! processor to another.
 
+use std::collections::VecDeque;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::sync::{Mutex, PoisonError};
@@ -19,6 +20,9 @@ const PART: usize = 12;
 
 /// The package whose tests start whole federations: they come first, a few at a time.
 const FEDERATIONS: &str = "tributary-tests";
+
+/// Packages with long tests that only compute. They come next, so that none of them is left alone at the end.
+const COMPUTING: [&str; 3] = ["simulate", "tributary-simulations", "tributary-torch"];
 
 /// Tests that are named at the end.
 const NAMED: usize = 15;
@@ -69,16 +73,18 @@ pub fn run(programs: &[Program], variables: &[(&str, &str)]) -> Result<usize> {
         let tests = program.tests()?;
         parts.extend(tests.chunks(most).map(|tests| Part { program, tests: tests.to_vec() }));
     }
-    parts.sort_by_key(|part| part.program.package != FEDERATIONS);
-    // One more than there are cores: tests of federations wait a good deal.
+    parts.sort_by_key(|part| (!part.is_federation(), !part.computes()));
+    // One more than there are cores: tests of federations wait a good deal. What they still leave is used by another.
     let workers = 1 + std::thread::available_parallelism().map_or(1, usize::from);
-    let (queue, outcome) = (Mutex::new(parts.into_iter()), Mutex::new(Outcome::default()));
+    let (queue, outcome) = (Mutex::new(VecDeque::from(parts)), Mutex::new(Outcome::default()));
     let start = Instant::now();
     std::thread::scope(|scope| {
-        for _ in 0..workers {
-            scope.spawn(|| {
+        let takers = std::iter::repeat_n(VecDeque::pop_front as Take<'_>, workers);
+        for take in takers.chain([beside_federations as Take<'_>]) {
+            let (queue, outcome) = (&queue, &outcome);
+            scope.spawn(move || {
                 loop {
-                    let next = queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    let next = take(&mut queue.lock().unwrap_or_else(PoisonError::into_inner));
                     let Some(part) = next.filter(|_| interrupt::check().is_ok()) else { return };
                     let ran = part.run(variables);
                     outcome.lock().unwrap_or_else(PoisonError::into_inner).take(ran);
@@ -101,6 +107,15 @@ pub fn run(programs: &[Program], variables: &[(&str, &str)]) -> Result<usize> {
         bail!("tests failed\n{}", outcome.failed.join("\n"));
     }
     Ok(outcome.timed.len())
+}
+
+/// How a worker chooses its next part.
+type Take<'a> = fn(&mut VecDeque<Part<'a>>) -> Option<Part<'a>>;
+
+/// A part that only computes, as long as federations wait for their turn.
+fn beside_federations<'a>(queue: &mut VecDeque<Part<'a>>) -> Option<Part<'a>> {
+    queue.front().filter(|part| part.is_federation())?;
+    queue.remove(queue.iter().position(Part::computes)?)
 }
 
 impl Outcome {
@@ -129,6 +144,14 @@ impl Outcome {
 }
 
 impl Part<'_> {
+    fn is_federation(&self) -> bool {
+        self.program.package == FEDERATIONS
+    }
+
+    fn computes(&self) -> bool {
+        COMPUTING.contains(&self.program.package.as_str())
+    }
+
     fn run(&self, variables: &[(&str, &str)]) -> Result<Ran> {
         let Program { package, .. } = self.program;
         let mut command = self.program.command();
@@ -186,6 +209,20 @@ mod tests {
         for other in ["running 3 tests", "test result: ok. 3 passed", "a ... ok", ""] {
             assert_eq!(result_of(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn only_what_computes_is_run_beside_federations() {
+        let programs =
+            [FEDERATIONS, "simulate", "simulate", "tributary-transport"].map(|package| Program {
+                package: package.into(),
+                path: "p".into(),
+                folder: "f".into(),
+            });
+        let parts = || programs.iter().map(|program| Part { program, tests: Vec::new() });
+        let taken =
+            |mut queue: VecDeque<_>| std::iter::from_fn(|| beside_federations(&mut queue)).count();
+        assert_eq!([taken(parts().collect()), taken(parts().skip(1).collect())], [2, 0]);
     }
 
     fn program(script: &str) -> (tempfile::TempDir, Program) {
