@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+use std::sync::LazyLock;
+
 use tributary_simulations::audit::{
     AUDIT_DELTA, Broken, COMPACT, Effort, FilePipeline, MOST_CHECKS, Mutant, NodePipeline, Report,
     Subject, Verdict, add_compact, add_planted, built_in_job, run, run_releases, state,
@@ -145,16 +147,17 @@ fn faults_of_both_encodings_are_caught_in_the_compact_one_too() {
 }
 
 /// A report that has nothing else.
-fn planted(pipeline: &mut dyn FilePipeline, seed: u64) -> Report {
-    let base = run_releases(&subject(), &mut NodePipeline, LITTLE, seed).unwrap();
-    let mut report = Report { checks: Vec::new(), passed: true, ..base };
+fn planted(pipeline: &mut dyn FilePipeline) -> Report {
+    static BASE: LazyLock<Report> =
+        LazyLock::new(|| run_releases(&subject(), &mut NodePipeline, LITTLE, 1).unwrap());
+    let mut report = Report { checks: Vec::new(), passed: true, ..BASE.clone() };
     add_planted(&mut report, pipeline, LITTLE, &mut |_, _, _| {}).unwrap();
     report
 }
 
 #[test]
 fn one_row_or_person_more_in_a_file_is_within_the_noise_of_every_release() {
-    let report = planted(&mut NodePipeline, 1);
+    let report = planted(&mut NodePipeline);
     assert!(report.passed, "{report}");
     for kind in ["count", "mean", "median", "persons", "person-mean"] {
         assert!(report.checks.iter().any(|c| c.name == format!("planted.{kind}")), "{kind}");
@@ -165,7 +168,7 @@ fn one_row_or_person_more_in_a_file_is_within_the_noise_of_every_release() {
             assert!(report.checks.iter().any(|c| c.name == name), "{name}");
         }
     }
-    assert_eq!(report, planted(&mut NodePipeline, 1));
+    assert_eq!(report, planted(&mut NodePipeline));
 }
 
 #[test]
@@ -177,7 +180,7 @@ fn files_that_are_read_or_counted_wrongly_are_caught() {
         (Mutant::PartsMixed, &["planted.parts"]),
         (Mutant::HalfSigma, &["planted.noise"]),
     ] {
-        let report = planted(&mut Broken::new(mutant), 1);
+        let report = planted(&mut Broken::new(mutant));
         let failed = report.failed();
         for check in by {
             assert!(failed.contains(check), "{mutant:?}: {check} does not fail:\n{report}");

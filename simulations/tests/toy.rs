@@ -38,7 +38,11 @@ fn compared(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
     try_run(out, true, change).unwrap()
 }
 
-fn try_run(out: &Path, compares: bool, change: impl FnOnce(&mut Scenario)) -> Result<Summary, SimulationError> {
+fn try_run(
+    out: &Path,
+    compares: bool,
+    change: impl FnOnce(&mut Scenario),
+) -> Result<Summary, SimulationError> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/toy.toml");
     let mut scenario = Scenario::load(&file).unwrap();
     // With certificates, which most of these tests are about.

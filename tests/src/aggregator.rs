@@ -1,7 +1,7 @@
 //! An aggregator by its command line. Whatever fails is a failing test.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -91,7 +91,14 @@ impl Aggregator {
 
     /// Waits until a job is over.
     pub fn wait_until_over(&self, job: &str) -> Value {
-        self.wait_until(job, "over", crate::JOB, over)
+        let start = Instant::now();
+        self.wait_until(job, "over", crate::JOB, |status| {
+            // Each look is a process, which takes the processor from the job: the longer it runs, the rarer they are.
+            if !over(status) {
+                std::thread::sleep((start.elapsed() / 8).min(Duration::from_millis(300)));
+            }
+            over(status)
+        })
     }
 
     /// Waits until a job is done.

@@ -81,7 +81,7 @@ impl Mutant {
 pub struct Broken {
     mutant: Mutant,
     pipeline: NodePipeline,
-    weak: Option<(f64, DiscreteGaussian)>,
+    weak: Option<DiscreteGaussian>,
 }
 
 impl Broken {
@@ -104,13 +104,14 @@ impl Broken {
         factor: f64,
     ) -> Result<Lanes, SimulationError> {
         let Some(planned) = call.noise else { return self.pipeline.vector(call, trainer) };
-        let sigma = (planned.sigma() * factor).max(0.5);
-        if self.weak.as_ref().is_none_or(|(held, _)| *held != sigma) {
-            self.weak =
-                Some((sigma, DiscreteGaussian::new(sigma).map_err(SimulationError::settings)?));
-        }
-        let noise = self.weak.as_ref().map(|(_, sampler)| sampler);
-        self.pipeline.vector(&Call { noise, ..*call }, trainer)
+        let weak = self.sampler((planned.sigma() * factor).max(0.5))?;
+        self.pipeline.vector(&Call { noise: Some(&weak), ..*call }, trainer)
+    }
+
+    /// A sampler for one call. The last one is kept, and with it its table.
+    pub(super) fn sampler(&mut self, sigma: f64) -> Result<DiscreteGaussian, SimulationError> {
+        let sampler = DiscreteGaussian::new(sigma).map_err(SimulationError::settings)?;
+        Ok(self.weak.insert(sampler).clone())
     }
 
     /// The vector without noise, made from one seed, and noise from another.

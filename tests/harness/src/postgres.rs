@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 
 use anyhow::{Context, Result, ensure};
 
@@ -45,8 +45,7 @@ impl Postgres {
         let server = Self { folder, programs };
         run(Command::new("chmod").arg("700").arg(&server.folder))?;
         Self::hand_over(&server.folder)?;
-        let how = ["-A", "trust", "-U", "owner", "-E", "UTF8", "--locale=C", "-N", "-D"];
-        run(server.program("initdb").args(how).arg(server.path("data")))?;
+        server.initialise()?;
         let (file, socket) = (server.path("data/postgresql.conf"), server.folder.display());
         let own =
             format!("unix_socket_directories = '{socket}'\nlisten_addresses = ''\nfsync = off");
@@ -153,6 +152,27 @@ impl Postgres {
         Ok(())
     }
 
+    /// Makes its data directory. Copying is several times as fast, so the first one is kept beside the running program.
+    fn initialise(&self) -> Result<()> {
+        let copy = |from: &Path, to: &Path| run(Command::new("cp").arg("-a").arg(from).arg(to));
+        let version = run(self.program("initdb").arg("--version"))?;
+        let name = version.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        let (data, kept) = (self.path("data"), std::env::current_exe()?.with_file_name(name));
+        if kept.is_dir() {
+            copy(&kept, &data)?;
+            return Ok(());
+        }
+        let how =
+            ["-A", "trust", "-U", "owner", "-E", "UTF8", "--locale=C", "--wal-segsize=1", "-N"];
+        run(self.program("initdb").args(how).arg("-D").arg(&data))?;
+        // Whole or not at all. Another test may be faster, or the folder closed.
+        let partial = kept.with_extension(unique());
+        if copy(&data, &partial).is_err() || fs::rename(&partial, &kept).is_err() {
+            let _ = fs::remove_dir_all(&partial);
+        }
+        Ok(())
+    }
+
     fn program(&self, name: &str) -> Command {
         Self::as_its_user(&self.programs.join(name))
     }
@@ -186,7 +206,9 @@ fn run(command: &mut Command) -> Result<String> {
 }
 
 fn is_root() -> bool {
-    Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout.trim_ascii() == b"0")
+    static IS: LazyLock<bool> =
+        LazyLock::new(|| run(Command::new("id").arg("-u")).is_ok_and(|id| id == "0"));
+    *IS
 }
 
 /// Where `initdb`, `pg_ctl` and `psql` are.

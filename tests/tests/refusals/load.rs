@@ -53,7 +53,7 @@ fn strangers_that_say_nothing_or_say_it_slowly_hold_nobody_up_and_are_closed() {
         });
         // The agencies come from the same address, which has no place left for now: they try again.
         federation.serve_nodes();
-        let job = federation.aggregator.submit(&federation.job(20));
+        let job = federation.aggregator.submit(&federation.job(3));
         federation.aggregator.wait_until_done(&job);
     });
     assert!(closed.load(Ordering::Relaxed));

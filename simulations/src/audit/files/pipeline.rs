@@ -93,8 +93,7 @@ impl FilePipeline for Broken {
                 vector(call, &all, work)
             }
             Mutant::HalfSigma => {
-                let half = DiscreteGaussian::new(call.noise.sigma() / 2.0);
-                let half = half.map_err(SimulationError::settings)?;
+                let half = self.sampler(call.noise.sigma() / 2.0)?;
                 vector(&FileCall { noise: &half, ..*call }, operation, work)
             }
             _ => vector(call, operation, work),
