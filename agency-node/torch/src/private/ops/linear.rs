@@ -18,7 +18,8 @@ pub(crate) fn forward(
     products: Kind,
 ) -> Result<Tensor, PrivateError> {
     if products == input.kind() {
-        let images = if *ONEDNN_IS_FASTER { as_images(input, weight)? } else { None };
+        let pays = *ONEDNN_IS_FASTER && weight.numel() >= FEWEST_WEIGHTS;
+        let images = if pays { as_images(input, weight)? } else { None };
         return match images {
             Some(images) => convolved(&images, input, weight, bias),
             None => Ok(input.f_linear(weight, bias)?),
@@ -31,6 +32,9 @@ pub(crate) fn forward(
         None => output,
     })
 }
+
+/// With fewer weights oneDNN takes longer to prepare a product than to make it.
+const FEWEST_WEIGHTS: usize = 64 * 64;
 
 /// As many images as make libtorch give a convolution on one thread to oneDNN.
 const IMAGES: i64 = 16;
