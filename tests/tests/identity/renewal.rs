@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use tributary_tests::lossy::LossyLine;
 use tributary_transport::NodeCredentials;
 
 use crate::identity::help::{configured, federation, serial, try_connect, wait_for};
@@ -10,6 +11,10 @@ use crate::identity::help::{configured, federation, serial, try_connect, wait_fo
 fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
     let agencies = ["north", "east", "south"];
     let mut federation = configured(&agencies, |_, text| Some(text.replace("\"30d\"", "\"20s\"")));
+    // Late, so that the job lasts and leaves the processor to others.
+    let (url, line) = (federation.aggregator.url(), LossyLine::to(federation.aggregator.address()));
+    line.delay(Duration::from_millis(40));
+    federation.node("south").edit("node.toml", |text| text.replace(&url, &line.url()));
     federation.serve_nodes();
     let first: Vec<_> = federation.nodes.iter().map(serial).collect();
     let old = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
