@@ -1,12 +1,13 @@
 //! The tables inside the source archive (a gzipped tar; one table is zipped once more).
 
-use std::fs::File;
 use std::io::{Cursor, Read};
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use flate2::read::GzDecoder;
 use zip::ZipArchive;
+
+use crate::files;
 
 /// The source tables as CSV text.
 #[derive(Debug, Default)]
@@ -23,25 +24,28 @@ pub struct Source {
 
 /// Reads the four tables out of the archive, whose digest has been verified.
 pub fn read(archive: &Path) -> Result<Source> {
-    let file = File::open(archive).with_context(|| format!("cannot open {}", archive.display()))?;
-    let mut source = Source::default();
-    let mut tar = tar::Archive::new(GzDecoder::new(file));
-    for entry in tar.entries().context("the source archive is damaged")? {
-        let mut entry = entry.context("the source archive is damaged")?;
-        let path = entry.path().context("the source archive is damaged")?.into_owned();
-        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let table = match name {
-            "flights.csv.zip" => &mut source.flights,
-            "weather.csv" => &mut source.weather,
-            "planes.csv" => &mut source.planes,
-            "airports.csv" => &mut source.airports,
-            _ => continue,
-        };
-        let name = name.to_owned();
-        entry.read_to_end(table).with_context(|| format!("cannot read {name}"))?;
+    let [flights, weather, planes, airports] =
+        members(archive, ["flights.csv.zip", "weather.csv", "planes.csv", "airports.csv"])?;
+    Ok(Source { flights: unzip(flights)?, weather, planes, airports })
+}
+
+/// The files of a gzipped tar whose paths end so.
+pub fn members<const N: usize>(archive: &Path, names: [&str; N]) -> Result<[Vec<u8>; N]> {
+    let damaged = || format!("{} is damaged", archive.display());
+    let mut found = names.map(|_| Vec::new());
+    let mut tar = tar::Archive::new(GzDecoder::new(files::open(archive)?));
+    for entry in tar.entries().with_context(damaged)? {
+        let mut entry = entry.with_context(damaged)?;
+        let path = entry.path().with_context(damaged)?.into_owned();
+        if let Some((name, bytes)) = names.iter().zip(&mut found).find(|one| path.ends_with(one.0))
+        {
+            entry.read_to_end(bytes).with_context(|| format!("cannot read {name}"))?;
+        }
     }
-    source.flights = unzip(std::mem::take(&mut source.flights))?;
-    Ok(source)
+    match names.iter().zip(&found).find(|(_, bytes)| bytes.is_empty()) {
+        Some((name, _)) => bail!("{} has no {name}", archive.display()),
+        None => Ok(found),
+    }
 }
 
 fn unzip(bytes: Vec<u8>) -> Result<Vec<u8>> {
@@ -54,6 +58,7 @@ fn unzip(bytes: Vec<u8>) -> Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
     use std::io::Write;
 
     use super::*;
@@ -87,5 +92,7 @@ mod tests {
         let source = read(&path).unwrap();
         assert_eq!((&source.flights[..], &source.weather[..]), (&b"F"[..], &b"W"[..]));
         assert_eq!((&source.planes[..], &source.airports[..]), (&b"P"[..], &b"A"[..]));
+        assert_eq!(members(&path, ["p/data/planes.csv"]).unwrap(), [b"P".to_vec()]);
+        assert!(members(&path, ["p/c"]).unwrap_err().to_string().contains("no p/c"));
     }
 }

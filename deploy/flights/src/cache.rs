@@ -2,10 +2,13 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::digest::has_digest;
+use crate::files;
 
 /// The folder. It need not exist yet.
 #[derive(Debug, Clone)]
@@ -36,11 +39,9 @@ impl Cache {
     /// # Errors
     /// If the folder cannot be made or its lock not be opened.
     pub fn lock(&self) -> Result<File> {
-        fs::create_dir_all(&self.0)
-            .with_context(|| format!("cannot create {}", self.0.display()))?;
+        files::make_folder(&self.0)?;
         let path = self.0.join("lock");
-        let file =
-            File::create(&path).with_context(|| format!("cannot open {}", path.display()))?;
+        let file = files::create(&path)?;
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => {
@@ -52,6 +53,31 @@ impl Cache {
         }
         file.lock().with_context(|| format!("cannot lock {}", path.display()))?;
         Ok(file)
+    }
+
+    /// The file of this name and SHA-256, for whoever holds the lock. If it is not there `fetch` makes it, in an empty
+    /// folder of its own.
+    ///
+    /// # Errors
+    /// Those of `fetch`, or if it makes another file.
+    pub fn pinned(
+        &self,
+        (name, sha256): (&str, &str),
+        fetch: impl FnOnce(&Path) -> Result<PathBuf>,
+    ) -> Result<PathBuf> {
+        let (kept, work) = (self.0.join(name), self.0.join(format!("{name}.partial")));
+        if !has_digest(&kept, sha256) {
+            files::remove_folder(&work)?;
+            files::make_folder(&work)?;
+            let fetched = fetch(&work)?;
+            ensure!(
+                has_digest(&fetched, sha256),
+                "{name} does not have the pinned SHA-256 {sha256}"
+            );
+            files::rename(&fetched, &kept)?;
+            files::remove_folder(&work)?;
+        }
+        Ok(kept)
     }
 }
 
@@ -88,5 +114,19 @@ mod tests {
         assert!(matches!(second.try_lock(), Err(TryLockError::WouldBlock)));
         drop(held);
         assert!(second.try_lock().is_ok());
+    }
+
+    #[test]
+    fn only_the_pinned_file_is_kept_and_it_is_fetched_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let (cache, digest) = (Cache::at(dir.path()), crate::digest::sha256_bytes(b"right"));
+        let get = |content: &str| {
+            let fetch =
+                |work: &Path| files::write(&work.join("x"), content).map(|()| work.join("x"));
+            cache.pinned(("file", &digest), fetch)
+        };
+        assert!(get("wrong").unwrap_err().to_string().contains("pinned SHA-256"));
+        assert_eq!(get("right").unwrap(), get("wrong").unwrap());
+        assert_eq!(files::below(dir.path()).unwrap(), [dir.path().join("file")]);
     }
 }

@@ -1,35 +1,27 @@
 //! SHA-256 of files, in hex.
 
-use std::fs::File;
-use std::io::{BufReader, Read};
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 
+use crate::files;
+
 /// SHA-256 of a file as 64 lower-case hex digits.
 pub fn sha256_file(path: &Path) -> Result<String> {
-    let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
-    let mut reader = BufReader::new(file);
-    let mut hasher = Sha256::new();
-    let mut buffer = vec![0_u8; 1 << 20];
-    loop {
-        let read =
-            reader.read(&mut buffer).with_context(|| format!("cannot read {}", path.display()))?;
-        match buffer.get(..read) {
-            Some(bytes) if !bytes.is_empty() => hasher.update(bytes),
-            _ => return Ok(hex(&hasher.finalize())),
-        }
-    }
+    let (mut file, mut hasher) = (files::open(path)?, Sha256::new());
+    std::io::copy(&mut file, &mut hasher).with_context(|| files::cannot("read", path))?;
+    Ok(format!("{:x}", hasher.finalize()))
 }
 
 /// SHA-256 of bytes as 64 lower-case hex digits.
 pub fn sha256_bytes(bytes: &[u8]) -> String {
-    hex(&Sha256::digest(bytes))
+    format!("{:x}", Sha256::digest(bytes))
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+/// Whether a file is there with this SHA-256.
+pub fn has_digest(path: &Path, sha256: &str) -> bool {
+    sha256_file(path).is_ok_and(|found| found == sha256)
 }
 
 #[cfg(test)]

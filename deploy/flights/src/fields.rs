@@ -1,78 +1,57 @@
 //! Reading typed cells of a CSV table by column name, with errors that name table, row and column.
 
-use std::collections::HashMap;
 use std::str::FromStr;
 
 use anyhow::{Context, Result, anyhow};
 use csv::{Reader, StringRecord};
 
-/// A CSV table with a header.
-pub struct Table<'a> {
-    name: &'static str,
-    reader: Reader<&'a [u8]>,
-    columns: HashMap<String, usize>,
-}
-
-impl<'a> Table<'a> {
-    /// Opens a table and reads its header.
-    pub fn open(name: &'static str, text: &'a [u8]) -> Result<Self> {
-        let mut reader = Reader::from_reader(text);
-        let header = reader.headers().with_context(|| format!("{name}: no header"))?;
-        let columns = header.iter().enumerate().map(|(i, c)| (c.to_owned(), i)).collect();
-        Ok(Self { name, reader, columns })
-    }
-
-    /// Position of a column; an error if the table has none of that name.
-    pub fn column(&self, column: &'static str) -> Result<Field> {
-        let index = self.columns.get(column).copied();
-        let index = index.ok_or_else(|| anyhow!("{}: no column {column}", self.name))?;
-        Ok(Field { index, column })
-    }
-
-    /// Calls `each` on every row.
-    pub fn for_each(mut self, mut each: impl FnMut(&Row) -> Result<()>) -> Result<()> {
-        let mut row = Row(StringRecord::new());
-        let mut line = 1;
-        while self.reader.read_record(&mut row.0).with_context(|| self.name.to_owned())? {
-            line += 1;
-            each(&row).with_context(|| format!("{}, row {line}", self.name))?;
-        }
-        Ok(())
-    }
-}
-
-/// A column of an opened table.
+/// A cell of a row.
 #[derive(Debug, Clone, Copy)]
-pub struct Field {
-    index: usize,
-    column: &'static str,
+pub struct Cell<'a> {
+    /// Empty for `NA`.
+    text: &'a str,
+    column: &'a str,
 }
 
-/// One row.
-pub struct Row(StringRecord);
+/// Calls `each` with the cells of these columns, for every row of a table with a header.
+pub fn for_each<const N: usize>(
+    (name, text): (&str, &[u8]),
+    columns: [&str; N],
+    mut each: impl FnMut([Cell<'_>; N]) -> Result<()>,
+) -> Result<()> {
+    let mut reader = Reader::from_reader(text);
+    let header = reader.headers().with_context(|| format!("{name}: no header"))?;
+    let mut places = columns.map(|column| (column, 0));
+    for (column, at) in &mut places {
+        let found = header.iter().position(|own| own == *column);
+        *at = found.with_context(|| format!("{name}: no column {column}"))?;
+    }
+    let (mut row, mut line) = (StringRecord::new(), 1);
+    while reader.read_record(&mut row).with_context(|| name.to_owned())? {
+        line += 1;
+        let text = |at| row.get(at).filter(|text| *text != "NA").unwrap_or_default();
+        let cells = places.map(|(column, at)| Cell { text: text(at), column });
+        each(cells).with_context(|| format!("{name}, row {line}"))?;
+    }
+    Ok(())
+}
 
-impl Row {
-    /// The cell's text; `NA` and missing cells are empty.
-    pub fn text(&self, field: Field) -> &str {
-        match self.0.get(field.index) {
-            None | Some("NA") => "",
-            Some(text) => text,
-        }
+impl Cell<'_> {
+    /// Its text.
+    pub fn text(self) -> String {
+        self.text.to_owned()
     }
 
-    /// The cell as a number, `None` if it is empty.
-    pub fn optional<T: FromStr>(&self, field: Field) -> Result<Option<T>> {
-        let text = self.text(field);
-        if text.is_empty() {
-            return Ok(None);
-        }
-        let parsed = text.parse().ok();
-        parsed.map(Some).ok_or_else(|| anyhow!("column {}: cannot read {text:?}", field.column))
+    /// As a number, `None` if it is empty.
+    pub fn optional<T: FromStr>(self) -> Result<Option<T>> {
+        let Self { text, column } = self;
+        let number = || text.parse().map_err(|_| anyhow!("column {column}: cannot read {text:?}"));
+        (!text.is_empty()).then(number).transpose()
     }
 
-    /// The cell as a number; an error if it is empty.
-    pub fn required<T: FromStr>(&self, field: Field) -> Result<T> {
-        self.optional(field)?.ok_or_else(|| anyhow!("column {}: empty", field.column))
+    /// As a number; an error if it is empty.
+    pub fn required<T: FromStr>(self) -> Result<T> {
+        self.optional()?.ok_or_else(|| anyhow!("column {}: empty", self.column))
     }
 }
 
@@ -82,24 +61,21 @@ mod tests {
 
     #[test]
     fn errors_name_table_row_and_column() {
-        let table = Table::open("t.csv", b"a,b\n1,NA\nx,2\n").unwrap();
-        let (a, b) = (table.column("a").unwrap(), table.column("b").unwrap());
-        assert!(table.column("c").unwrap_err().to_string().contains("no column c"));
+        let table = ("t.csv", &b"a,b\n1,NA\nx,2\n"[..]);
+        let error = for_each(table, ["c"], |_| Ok(())).unwrap_err();
+        assert!(error.to_string().contains("no column c"));
         let mut seen = Vec::new();
-        let error = table
-            .for_each(|row| {
-                seen.push((row.required::<i32>(a)?, row.optional::<i32>(b)?));
-                Ok(())
-            })
-            .unwrap_err();
+        let read = for_each(table, ["b", "a"], |[b, a]| {
+            seen.push((a.required::<i32>()?, b.optional::<i32>()?));
+            Ok(())
+        });
         assert_eq!(seen, [(1, None)]);
-        let text = format!("{error:#}");
+        let text = format!("{:#}", read.unwrap_err());
         assert!(text.contains("t.csv, row 3") && text.contains("column a"), "{text}");
     }
 
     #[test]
     fn ragged_rows_are_refused() {
-        let table = Table::open("t.csv", b"a,b\n1\n").unwrap();
-        assert!(table.for_each(|_| Ok(())).is_err());
+        assert!(for_each(("t.csv", b"a,b\n1\n"), ["a"], |_| Ok(())).is_err());
     }
 }

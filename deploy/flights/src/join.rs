@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::calendar::{Date, previous_hour};
 use crate::columns::LATE_AFTER_MINUTES;
-use crate::tables::{Airport, Flight, Plane, Tables, Weather};
+use crate::tables::{Airport, Flight, Tables};
 
 /// Where a row goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,18 +61,13 @@ pub fn row(flight: &Flight, tables: &Tables, congestion: &Congestion<'_>) -> Opt
     let late = flight.arrival_delay? > LATE_AFTER_MINUTES;
     let hour = flight.departure / 60;
     let (day_before, hour_before) = previous_hour(flight.date, hour as u8);
-    let no_weather = Weather::default();
-    let weather = tables
-        .weather
-        .get(&(flight.origin.clone(), day_before, hour_before))
-        .unwrap_or(&no_weather);
-    let no_plane = Plane::default();
-    let plane = tables.planes.get(&flight.tail).unwrap_or(&no_plane);
+    let weather = tables.weather.get(&(flight.origin.clone(), day_before, hour_before));
+    let plane = tables.planes.get(&flight.tail).cloned().unwrap_or_default();
     let age = plane.year.and_then(|made| flight.date.year.checked_sub(made));
     let origin = flight.origin.as_str();
     let in_hour = congestion.hours.get(&(origin, flight.date, hour)).copied();
     let on_day = congestion.days.get(&(origin, flight.date)).copied();
-    Some(vec![
+    let mut cells = vec![
         flight.carrier.clone(),
         flight.date.month.to_string(),
         flight.date.day_of_week().to_string(),
@@ -84,21 +79,12 @@ pub fn row(flight: &Flight, tables: &Tables, congestion: &Congestion<'_>) -> Opt
         or_empty(block_minutes(flight, &tables.airports)),
         or_empty(in_hour),
         or_empty(on_day),
-        weather.temp.clone(),
-        weather.dewp.clone(),
-        weather.humid.clone(),
-        weather.wind_sector.to_owned(),
-        weather.wind_speed.clone(),
-        weather.wind_gust.clone(),
-        weather.precip.clone(),
-        weather.pressure.clone(),
-        weather.visib.clone(),
-        or_empty(age),
-        plane.seats.clone(),
-        plane.engines.clone(),
-        plane.engine.clone(),
-        if late { "1" } else { "0" }.to_owned(),
-    ])
+    ];
+    cells.extend(weather.cloned().unwrap_or_default());
+    cells.push(or_empty(age));
+    cells.extend(plane.cells);
+    cells.push(u8::from(late).to_string());
+    Some(cells)
 }
 
 /// Scheduled minutes from gate to gate: the difference of the local times, corrected for the

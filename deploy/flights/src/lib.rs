@@ -4,12 +4,13 @@
 //! made of it ([`prepare()`]). Both are run by a person, whom errors tell what to do. Knows no job, no model and
 //! nothing else of the workspace.
 
-mod archive;
+pub mod archive;
 pub mod cache;
 mod calendar;
 pub mod columns;
 pub mod digest;
 mod fields;
+pub mod files;
 mod join;
 mod manifest;
 pub mod packages;

@@ -1,26 +1,23 @@
 //! The manifest of a folder: SHA-256 of every file, in the format of `sha256sum -c`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use crate::digest::sha256_file;
+use crate::digest::{has_digest, sha256_file};
+use crate::files;
 
 /// Name of the manifest in its folder.
 pub const NAME: &str = "MANIFEST";
 
 /// Writes the manifest of everything below `dir` and returns its text; files in order of path.
 pub fn write(dir: &Path) -> Result<String> {
-    let mut files = Vec::new();
-    collect(dir, dir, &mut files)?;
-    files.sort();
     let mut text = String::new();
-    for file in files.iter().filter(|file| *file != Path::new(NAME)) {
-        text.push_str(&format!("{}  {}\n", sha256_file(&dir.join(file))?, file.display()));
+    for path in files::below(dir)?.iter().filter(|path| **path != dir.join(NAME)) {
+        text += &format!("{}  {}\n", sha256_file(path)?, path.strip_prefix(dir)?.display());
     }
-    let path = dir.join(NAME);
-    fs::write(&path, &text).with_context(|| format!("cannot write {}", path.display()))?;
+    files::write(&dir.join(NAME), &text)?;
     Ok(text)
 }
 
@@ -28,23 +25,8 @@ pub fn write(dir: &Path) -> Result<String> {
 /// manifest fits nothing.
 pub fn fits(dir: &Path) -> bool {
     let text = fs::read_to_string(dir.join(NAME)).unwrap_or_default();
-    let line_fits = |line: &str| {
-        let Some((digest, file)) = line.split_once("  ") else { return false };
-        sha256_file(&dir.join(file)).is_ok_and(|found| found == digest)
-    };
-    !text.is_empty() && text.lines().all(line_fits)
-}
-
-fn collect(root: &Path, dir: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
-        let path = entry.with_context(|| format!("cannot read {}", dir.display()))?.path();
-        if path.is_dir() {
-            collect(root, &path, files)?;
-        } else if let Ok(relative) = path.strip_prefix(root) {
-            files.push(relative.to_owned());
-        }
-    }
-    Ok(())
+    let fits = |(digest, file): (&str, &str)| has_digest(&dir.join(file), digest);
+    !text.is_empty() && text.lines().all(|line| line.split_once("  ").is_some_and(fits))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! anything out of it: for a source archive it must ask the archive's own `setup.py` for the
 //! name. The digest is checked again here.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -13,10 +13,9 @@ use anyhow::{Context, Result, anyhow, bail};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::Check;
 use crate::digest::sha256_file;
 use crate::packages::{Kind, Package};
-use crate::python;
+use crate::{Check, files, python};
 
 const BYTES: &str = "  {prefix:24} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 
@@ -30,16 +29,13 @@ pub fn download(package: &Package, work: &Path, check: Check) -> Result<PathBuf>
     let python = python::with_pip()
         .map_err(|problem| anyhow!("{} comes through pip, but {problem}", package.requirement()))?;
     let (dest, tmp) = (work.join("files"), work.join("tmp"));
-    for dir in [&dest, &tmp] {
-        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    }
+    files::make_folder(&dest)?;
+    files::make_folder(&tmp)?;
     let requirements = work.join("requirements.txt");
     let pinned = format!("{} --hash=sha256:{}\n", package.requirement(), package.sha256);
-    fs::write(&requirements, pinned)
-        .with_context(|| format!("cannot write {}", requirements.display()))?;
+    files::write(&requirements, pinned)?;
     let log_path = work.join("pip.log");
-    let log =
-        File::create(&log_path).with_context(|| format!("cannot write {}", log_path.display()))?;
+    let log = files::create(&log_path)?;
     let errors = log.try_clone().context("cannot share pip's log")?;
 
     let mut child = Command::new(&python)
@@ -55,7 +51,8 @@ pub fn download(package: &Package, work: &Path, check: Check) -> Result<PathBuf>
         if let Some(status) = child.try_wait().context("cannot wait for pip")? {
             break status;
         }
-        bar.set_position(size_below(work).min(package.bytes));
+        // Folders of pip come and go.
+        bar.set_position(files::size_below(work).unwrap_or(bar.position()).min(package.bytes));
         std::thread::sleep(Duration::from_millis(100));
         if let Err(stop) = check() {
             // Already gone is fine: the person wants it stopped.
@@ -74,18 +71,8 @@ pub fn download(package: &Package, work: &Path, check: Check) -> Result<PathBuf>
 }
 
 fn arguments(package: &Package, requirements: &Path, dest: &Path) -> Vec<std::ffi::OsString> {
-    let mut args: Vec<std::ffi::OsString> = [
-        "-m",
-        "pip",
-        "download",
-        "--no-deps",
-        "--no-cache-dir",
-        "--disable-pip-version-check",
-        "--no-input",
-        "--require-hashes",
-    ]
-    .map(Into::into)
-    .to_vec();
+    let always = "-m pip download --no-deps --no-cache-dir --disable-pip-version-check --no-input --require-hashes";
+    let mut args: Vec<std::ffi::OsString> = always.split(' ').map(Into::into).collect();
     match package.kind {
         // Not `:all:`: pip would also build its own build tools from source.
         Kind::Source => args.push(format!("--no-binary={}", package.name).into()),
@@ -102,10 +89,8 @@ fn arguments(package: &Package, requirements: &Path, dest: &Path) -> Vec<std::ff
 
 /// The one file in `dest` that has the pinned digest.
 fn verified(package: &Package, dest: &Path) -> Result<PathBuf> {
-    let entries = fs::read_dir(dest).with_context(|| format!("cannot read {}", dest.display()))?;
     let mut seen = Vec::new();
-    for entry in entries {
-        let path = entry.with_context(|| format!("cannot read {}", dest.display()))?.path();
+    for path in files::below(dest)? {
         let digest = sha256_file(&path)?;
         if digest == package.sha256 {
             return Ok(path);
@@ -147,21 +132,6 @@ pub fn bytes_bar(label: &str, total: u64) -> ProgressBar {
         Ok(style) => bar.with_style(style.progress_chars("=> ")),
         Err(_) => bar,
     }
-}
-
-/// Bytes in all files below a folder; files that vanish meanwhile count as nothing.
-fn size_below(dir: &Path) -> u64 {
-    let Ok(entries) = fs::read_dir(dir) else { return 0 };
-    entries
-        .filter_map(|entry| {
-            let entry = entry.ok()?;
-            let kind = entry.file_type().ok()?;
-            if kind.is_dir() {
-                return Some(size_below(&entry.path()));
-            }
-            kind.is_file().then(|| entry.metadata().map_or(0, |meta| meta.len()))
-        })
-        .sum()
 }
 
 #[cfg(test)]
@@ -214,15 +184,5 @@ mod tests {
         assert!(ProgressStyle::with_template(BYTES).is_ok());
         let text = (0..20).map(|n| format!("{n}\n")).collect::<String>();
         assert!(end_of(&text).starts_with("    8\n") && end_of(&text).ends_with("    19"));
-    }
-
-    #[test]
-    fn sizes_add_up_over_folders() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join("sub")).unwrap();
-        fs::write(dir.path().join("a"), [0; 10]).unwrap();
-        fs::write(dir.path().join("sub/b"), [0; 7]).unwrap();
-        assert_eq!(size_below(dir.path()), 17);
-        assert_eq!(size_below(&dir.path().join("absent")), 0);
     }
 }

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 
 use crate::archive::Source;
 use crate::calendar::Date;
-use crate::fields::Table;
+use crate::fields::{Cell, for_each};
 
 /// All four tables.
 #[derive(Debug)]
@@ -45,40 +45,16 @@ pub struct Flight {
     pub distance: u32,
 }
 
-/// An hour's weather: the source's text, empty where missing.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Weather {
-    /// Degrees F.
-    pub temp: String,
-    /// Degrees F.
-    pub dewp: String,
-    /// Percent.
-    pub humid: String,
-    /// One of eight sectors, `calm`, or empty.
-    pub wind_sector: &'static str,
-    /// Miles per hour.
-    pub wind_speed: String,
-    /// Miles per hour.
-    pub wind_gust: String,
-    /// Inches.
-    pub precip: String,
-    /// Millibars.
-    pub pressure: String,
-    /// Miles.
-    pub visib: String,
-}
+/// An hour's weather, as the prepared data has it from `temp` to `visib`: the source's text, empty where missing.
+pub type Weather = [String; 9];
 
 /// An aircraft.
 #[derive(Debug, Clone, Default)]
 pub struct Plane {
     /// Year in which it was made.
     pub year: Option<u16>,
-    /// Seats.
-    pub seats: String,
-    /// Number of engines.
-    pub engines: String,
-    /// Type of engine.
-    pub engine: String,
+    /// Seats, number of engines and their type.
+    pub cells: [String; 3],
 }
 
 /// An airport's clock.
@@ -107,26 +83,33 @@ impl Tables {
 }
 
 fn flights(text: &[u8]) -> Result<Vec<Flight>> {
-    let table = Table::open("flights.csv", text)?;
-    let [year, month, day] = [table.column("year")?, table.column("month")?, table.column("day")?];
-    let departure = table.column("sched_dep_time")?;
-    let arrival = table.column("sched_arr_time")?;
-    let delay = table.column("arr_delay")?;
-    let [carrier, tail] = [table.column("carrier")?, table.column("tailnum")?];
-    let [origin, dest] = [table.column("origin")?, table.column("dest")?];
-    let distance = table.column("distance")?;
+    let columns = [
+        "year",
+        "month",
+        "day",
+        "sched_dep_time",
+        "sched_arr_time",
+        "arr_delay",
+        "carrier",
+        "tailnum",
+        "origin",
+        "dest",
+        "distance",
+    ];
     let mut flights = Vec::new();
-    table.for_each(|row| {
+    for_each(("flights.csv", text), columns, |cells| {
+        let [year, month, day, departure, arrival, delay, carrier, tail, origin, dest, miles] =
+            cells;
         flights.push(Flight {
-            date: date(row.required(year)?, row.required(month)?, row.required(day)?)?,
-            departure: clock(row.required(departure)?)?,
-            arrival: clock(row.required(arrival)?)?,
-            arrival_delay: row.optional(delay)?,
-            carrier: row.text(carrier).to_owned(),
-            tail: row.text(tail).to_owned(),
-            origin: row.text(origin).to_owned(),
-            dest: row.text(dest).to_owned(),
-            distance: row.required(distance)?,
+            date: date(year.required()?, month.required()?, day.required()?)?,
+            departure: clock(departure.required()?)?,
+            arrival: clock(arrival.required()?)?,
+            arrival_delay: delay.optional()?,
+            carrier: carrier.text(),
+            tail: tail.text(),
+            origin: origin.text(),
+            dest: dest.text(),
+            distance: miles.required()?,
         });
         Ok(())
     })?;
@@ -134,67 +117,50 @@ fn flights(text: &[u8]) -> Result<Vec<Flight>> {
 }
 
 fn weather(text: &[u8]) -> Result<HashMap<(String, Date, u8), Weather>> {
-    let table = Table::open("weather.csv", text)?;
-    let origin = table.column("origin")?;
-    let [year, month, day] = [table.column("year")?, table.column("month")?, table.column("day")?];
-    let hour = table.column("hour")?;
-    let [temp, dewp, humid] =
-        [table.column("temp")?, table.column("dewp")?, table.column("humid")?];
-    let [direction, speed, gust] =
-        [table.column("wind_dir")?, table.column("wind_speed")?, table.column("wind_gust")?];
-    let [precip, pressure, visib] =
-        [table.column("precip")?, table.column("pressure")?, table.column("visib")?];
+    let columns = [
+        "origin",
+        "year",
+        "month",
+        "day",
+        "hour",
+        "temp",
+        "dewp",
+        "humid",
+        "wind_dir",
+        "wind_speed",
+        "wind_gust",
+        "precip",
+        "pressure",
+        "visib",
+    ];
     let mut weather = HashMap::new();
-    table.for_each(|row| {
-        let date = date(row.required(year)?, row.required(month)?, row.required(day)?)?;
-        let key = (row.text(origin).to_owned(), date, row.required(hour)?);
-        weather.entry(key).or_insert(Weather {
-            temp: row.text(temp).to_owned(),
-            dewp: row.text(dewp).to_owned(),
-            humid: row.text(humid).to_owned(),
-            wind_sector: wind_sector(row.optional(direction)?),
-            wind_speed: row.text(speed).to_owned(),
-            wind_gust: row.text(gust).to_owned(),
-            precip: row.text(precip).to_owned(),
-            pressure: row.text(pressure).to_owned(),
-            visib: row.text(visib).to_owned(),
-        });
+    for_each(("weather.csv", text), columns, |[origin, year, month, day, hour, rest @ ..]| {
+        let date = date(year.required()?, month.required()?, day.required()?)?;
+        let mut cells = rest.map(Cell::text);
+        cells[3] = wind_sector(rest[3].optional()?).to_owned();
+        weather.entry((origin.text(), date, hour.required()?)).or_insert(cells);
         Ok(())
     })?;
     Ok(weather)
 }
 
 fn planes(text: &[u8]) -> Result<HashMap<String, Plane>> {
-    let table = Table::open("planes.csv", text)?;
-    let [tail, year, seats] =
-        [table.column("tailnum")?, table.column("year")?, table.column("seats")?];
-    let [engines, engine] = [table.column("engines")?, table.column("engine")?];
-    let mut planes = HashMap::new();
-    table.for_each(|row| {
-        let plane = Plane {
-            year: row.optional(year)?,
-            seats: row.text(seats).to_owned(),
-            engines: row.text(engines).to_owned(),
-            engine: row.text(engine).to_owned(),
-        };
-        planes.insert(row.text(tail).to_owned(), plane);
+    let (columns, mut planes) = (["tailnum", "year", "seats", "engines", "engine"], HashMap::new());
+    for_each(("planes.csv", text), columns, |[tail, year, rest @ ..]| {
+        planes.insert(tail.text(), Plane { year: year.optional()?, cells: rest.map(Cell::text) });
         Ok(())
     })?;
     Ok(planes)
 }
 
 fn airports(text: &[u8]) -> Result<HashMap<String, Airport>> {
-    let table = Table::open("airports.csv", text)?;
-    let [faa, tz, dst] = [table.column("faa")?, table.column("tz")?, table.column("dst")?];
     let atlantic = Airport { utc_offset: -240, daylight_saving: false };
-    let mut airports: HashMap<_, _> =
-        ATLANTIC.iter().map(|code| ((*code).to_owned(), atlantic)).collect();
-    table.for_each(|row| {
+    let mut airports = HashMap::from(ATLANTIC.map(|code| (code.to_owned(), atlantic)));
+    for_each(("airports.csv", text), ["faa", "tz", "dst"], |[faa, tz, dst]| {
         // Whole hours for every US airport; some abroad have none or a half.
-        if let Some(hours) = row.optional::<f64>(tz)? {
-            let utc_offset = (hours * 60.0) as i32;
-            let airport = Airport { utc_offset, daylight_saving: row.text(dst) == "A" };
-            airports.insert(row.text(faa).to_owned(), airport);
+        if let Some(hours) = tz.optional::<f64>()? {
+            let (utc_offset, daylight_saving) = ((hours * 60.0) as i32, dst.text() == "A");
+            airports.insert(faa.text(), Airport { utc_offset, daylight_saving });
         }
         Ok(())
     })?;

@@ -1,15 +1,15 @@
 //! Writing the silos, the test table and the dictionary of columns.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use csv::Writer;
 
-use crate::Check;
 use crate::columns::COLUMNS;
 use crate::join::{Congestion, Split, row};
 use crate::tables::Tables;
+use crate::{Check, files};
 
 /// Rows written.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,13 +23,13 @@ pub struct Counts {
 /// Writes `<carrier>/train.csv` for each carrier (folder in lower case), `test.csv` with the
 /// held-out days of all of them, and `dictionary.csv`. Rows keep the order of the source.
 pub fn write(tables: &Tables, carriers: &[String], out: &Path, check: Check) -> Result<Counts> {
-    fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
+    files::make_folder(out)?;
     dictionary(&out.join("dictionary.csv"))?;
     let mut test = create(&out.join("test.csv"))?;
     let mut train = Vec::new();
     for carrier in carriers {
         let dir = out.join(carrier.to_ascii_lowercase());
-        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        files::make_folder(&dir)?;
         train.push((carrier, create(&dir.join("train.csv"))?, 0_u64));
     }
     let congestion = Congestion::count(&tables.flights);
@@ -59,8 +59,7 @@ pub fn write(tables: &Tables, carriers: &[String], out: &Path, check: Check) -> 
 }
 
 fn create(path: &Path) -> Result<Writer<File>> {
-    let mut writer =
-        Writer::from_path(path).with_context(|| format!("cannot create {}", path.display()))?;
+    let mut writer = Writer::from_writer(files::create(path)?);
     writer
         .write_record(COLUMNS.iter().map(|column| column.name))
         .with_context(|| format!("cannot write {}", path.display()))?;
@@ -68,8 +67,7 @@ fn create(path: &Path) -> Result<Writer<File>> {
 }
 
 fn dictionary(path: &Path) -> Result<()> {
-    let mut writer =
-        Writer::from_path(path).with_context(|| format!("cannot create {}", path.display()))?;
+    let mut writer = Writer::from_writer(files::create(path)?);
     writer.write_record(["column", "meaning", "known before departure because"])?;
     for column in COLUMNS {
         writer.write_record([column.name, column.meaning, column.known])?;
@@ -79,6 +77,8 @@ fn dictionary(path: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::archive::Source;
     use crate::columns::{AFTER_THE_FACT, LABEL};

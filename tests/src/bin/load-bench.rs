@@ -151,22 +151,15 @@ struct Usage {
 }
 
 impl Usage {
+    /// Of these processes together.
     fn of_all(pids: &[u32]) -> Result<Self> {
-        pids.iter().try_fold(Self { resident: 0, peak: 0, cpu: 0.0 }, |sum, pid| {
-            let Self { resident, peak, cpu } = Self::of(*pid)?;
-            Ok(Self {
-                resident: sum.resident + resident,
-                peak: sum.peak + peak,
-                cpu: sum.cpu + cpu,
-            })
-        })
-    }
-
-    fn of(pid: u32) -> Result<Self> {
-        let size = |what: &str| {
-            memory(&pid.to_string(), what).with_context(|| format!("no {what} in /proc"))
-        };
-        let cpu = processor_time(&pid.to_string()).context("no processor time in /proc")?;
-        Ok(Self { resident: size("VmRSS:")?, peak: size("VmHWM:")?, cpu })
+        let mut all = Self { resident: 0, peak: 0, cpu: 0.0 };
+        for pid in pids.iter().map(u32::to_string) {
+            let size = |what| memory(&pid, what).with_context(|| format!("no {what} in /proc"));
+            all.resident += size("VmRSS:")?;
+            all.peak += size("VmHWM:")?;
+            all.cpu += processor_time(&pid).context("no processor time in /proc")?;
+        }
+        Ok(all)
     }
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::peers::Peer;
+use crate::setup::{self, Plan};
 use crate::support::command::{self, cargo, executable};
 use crate::support::repo::Repo;
 
@@ -46,7 +47,10 @@ impl Program {
                 "dp-bench",
                 "--manifest-path dp/oracle/Cargo.toml --target-dir target/oracle --bin",
             ),
-            Self::Torch(name) => (name, "-p simulate -p tributary-torch --example"),
+            Self::Torch(name) => {
+                setup::run(repo, &Plan { libtorch: true, data: false })?;
+                (name, "-p simulate -p tributary-torch --example")
+            }
             Self::Script(peer, _) => return peer.install(repo, out),
         };
         executable(&command::build(&mut release_build(repo, what, name))?, name)

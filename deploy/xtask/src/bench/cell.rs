@@ -3,13 +3,13 @@
 //! A cell that fails is named in the result, and the next one runs. Only Ctrl-C ends the whole.
 
 use std::collections::HashMap;
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::{Value, json};
+use tributary_flights::files;
 
 use super::build::Program;
 use super::figures::{self, like, time};
@@ -70,7 +70,7 @@ pub fn run(
 ) -> Result<()> {
     let out = repo.root().join("target/bench");
     let logs = out.join("logs");
-    fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+    files::make_folder(&logs)?;
     ui::heading("Build");
     let mut paths = HashMap::new();
     for Cell { program, .. } in cells {
@@ -125,9 +125,8 @@ fn conclude(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
     let file = file.as_object_mut().context("figures without names")?;
     file.retain(|_, value| !value.is_null());
     let part = path.with_extension("json.part");
-    fs::write(&part, serde_json::to_string_pretty(file)? + "\n")
-        .and_then(|()| fs::rename(&part, path))
-        .with_context(|| format!("cannot write {}", path.display()))?;
+    files::write(&part, serde_json::to_string_pretty(file)? + "\n")?;
+    files::rename(&part, path)?;
     ui::heading("Results");
     figures::table(file).iter().for_each(|line| println!("  {line}"));
     println!("\n  all figures: {}", path.display());
@@ -138,6 +137,8 @@ fn conclude(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     /// A stand-in for a program, by its first argument.

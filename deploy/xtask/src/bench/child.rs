@@ -4,14 +4,14 @@
 //! ends the whole group: a benchmark's node processes, or Ray's workers, must not stay behind and
 //! slow the next cell down.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use tributary_flights::files;
 
 use crate::support::command::{describe, log_tail};
 use crate::support::interrupt;
@@ -30,8 +30,8 @@ pub fn run(command: &mut Command, logs: &Path, name: &str, limit: Duration) -> R
     let (out, log) = (logs.join(format!("{name}.out")), logs.join(format!("{name}.log")));
     let child = command
         .stdin(Stdio::null())
-        .stdout(create(&out)?)
-        .stderr(create(&log)?)
+        .stdout(files::create(&out)?)
+        .stderr(files::create(&log)?)
         .process_group(0)
         .spawn()
         .with_context(|| format!("cannot start `{}`", describe(command)))?;
@@ -54,7 +54,7 @@ pub fn run(command: &mut Command, logs: &Path, name: &str, limit: Duration) -> R
     if !status.success() {
         bail!(failed(&format!("failed ({status})")));
     }
-    read(&out)
+    Ok(String::from_utf8_lossy(&files::read(&out)?).into_owned())
 }
 
 /// A process group, ended when dropped.
@@ -84,17 +84,10 @@ impl Drop for Group {
     }
 }
 
-fn create(path: &PathBuf) -> Result<File> {
-    File::create(path).with_context(|| format!("cannot write {}", path.display()))
-}
-
-fn read(path: &Path) -> Result<String> {
-    let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const LONG: Duration = Duration::from_secs(20);

@@ -37,7 +37,7 @@ enum Benchmark {
     /// Differential privacy: noise samplers, beside opendp's.
     Dp(dp::DpArgs),
     /// Reading: three million rows of a Parquet file, time and memory.
-    Data(data::DataArgs),
+    Data,
     /// Training of language models: tokens a second, beside PyTorch and Opacus.
     Train(train::TrainArgs),
 }
@@ -48,7 +48,7 @@ pub fn run(repo: &Repo, args: &BenchArgs) -> Result<()> {
         Benchmark::Secagg(args) => secagg::run(repo, args),
         Benchmark::Load(args) => load::run(repo, args),
         Benchmark::Dp(args) => dp::run(repo, args),
-        Benchmark::Data(args) => data::run(repo, args),
+        Benchmark::Data => data::run(repo),
         Benchmark::Train(args) => train::run(repo, args),
     }
 }

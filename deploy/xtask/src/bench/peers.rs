@@ -1,6 +1,5 @@
 //! Other systems beside us, each in a virtual environment of its own with pinned versions.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -8,11 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::child;
-use crate::support::command::capture;
 use crate::support::repo::Repo;
+use crate::support::venv::Venv;
 
-/// Holds the requirements that were installed, once all of them are.
-const STAMP: &str = "installed-requirements.txt";
 /// PyTorch and its libraries are some gigabytes.
 const INSTALL_LIMIT: Duration = Duration::from_secs(60 * 60);
 
@@ -55,31 +52,13 @@ pub const OPACUS: Peer = Peer {
 impl Peer {
     /// Sets the environment up in `out`, unless it is there and complete; returns its Python.
     pub fn install(&self, repo: &Repo, out: &Path) -> Result<PathBuf> {
-        let requirements = scripts(repo).join(self.requirements);
-        let wanted = fs::read_to_string(&requirements)
-            .with_context(|| format!("cannot read {}", requirements.display()))?;
-        let venv = out.join(self.venv);
-        let (python, stamp) = (venv.join("bin/python"), venv.join(STAMP));
-        if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted)
-            && capture(Command::new(&python).args(["-c", self.probe])).is_ok()
-        {
-            return Ok(python);
-        }
-        println!("  installing {} into {} (some minutes, once)", self.name, venv.display());
-        let advice = format!(
-            "cannot install {}; it needs Python 3.11 or newer with `venv` (Debian: python3-venv) and a \
-             package index that pip reaches. Without --peers nothing is installed",
-            self.name
-        );
-        let run = |step: &str, command: &mut Command| {
+        let requirements = &[scripts(repo).join(self.requirements)];
+        let venv = Venv { name: self.name, requirements, alone: None, probe: self.probe };
+        venv.ensure(&out.join(self.venv), |step, command| {
             let name = format!("{}-{step}", self.venv);
-            child::run(command, &out.join("logs"), &name, INSTALL_LIMIT).context(advice.clone())
-        };
-        run("make", Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
-        let pip = ["-m", "pip", "install", "--disable-pip-version-check", "--no-input", "-r"];
-        run("pip", Command::new(&python).args(pip).arg(&requirements))?;
-        fs::write(&stamp, wanted).with_context(|| format!("cannot write {}", stamp.display()))?;
-        Ok(python)
+            let ran = child::run(command, &out.join("logs"), &name, INSTALL_LIMIT);
+            ran.map(drop).context("without --peers nothing is installed")
+        })
     }
 
     /// The command that runs one of the scripts.
@@ -100,7 +79,10 @@ fn scripts(repo: &Repo) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+    use crate::support::venv::STAMP;
 
     fn requirements(peer: &Peer) -> String {
         let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("../bench");

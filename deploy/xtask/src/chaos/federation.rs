@@ -1,12 +1,12 @@
 //! The federation of a chaos run: setting it up, killing its processes and starting them again, and what their
 //! command lines say afterwards.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use tributary_flights::files;
 use tributary_harness::{Postgres, Who, call, edit, least_survivors, table};
 
 use super::draw::Victim;
@@ -46,8 +46,7 @@ impl Federation {
         };
         for (seed, agency) in (0..).zip(AGENCIES) {
             let file = work.join(format!("{agency}.csv"));
-            fs::write(&file, table::table(seed, RECORDS))
-                .with_context(|| format!("cannot write {}", file.display()))?;
+            files::write(&file, table::table(seed, RECORDS))?;
             processes.enrol(agency, |node| {
                 node.hurry()?;
                 node.allow(&[DATASET], least_survivors(AGENCIES.len()))?;
@@ -103,7 +102,7 @@ impl Federation {
     /// Submits a job file's text.
     pub fn submit(&self, text: &str) -> Result<String> {
         let file = self.work.join("job.toml");
-        fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
+        files::write(&file, text)?;
         self.processes.aggregator.submit(&file)
     }
 

@@ -14,11 +14,11 @@ mod run;
 mod summary;
 mod takeover;
 
-use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Args;
+use tributary_flights::files;
 
 use crate::demo::{Profile, binaries};
 use crate::support::repo::Repo;
@@ -27,6 +27,9 @@ use crate::support::ui;
 use draw::Draw;
 use federation::Federation;
 use summary::Summary;
+
+/// What a run leaves in its folder, which the next one empties.
+const OWN: [&str; 3] = ["federation", "logs", "summary.json"];
 
 /// Kill processes of a real federation until enough have died.
 #[derive(Debug, Args)]
@@ -58,23 +61,19 @@ pub struct ChaosArgs {
 /// Runs the command.
 pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     let out = repo.root().join(&args.out);
-    if out.exists() {
-        fs::remove_dir_all(&out).with_context(|| format!("cannot empty {}", out.display()))?;
+    let mut there = out.read_dir().into_iter().flatten().flatten();
+    if let Some(other) = there.find(|entry| OWN.iter().all(|name| entry.file_name() != *name)) {
+        bail!("{} is not of an earlier chaos run: name another --out", other.path().display());
     }
-    fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
-    let programs = match &args.binaries {
-        Some(folder) => binaries::in_folder(folder)?,
-        None => {
-            ui::heading("Build");
-            binaries::build(repo, args.profile)?
-        }
-    };
+    files::remove_folder(&out)?;
+    files::make_folder(&out)?;
+    let programs = binaries::find_or_build(repo, args.binaries.as_deref(), args.profile)?;
 
     ui::heading("Chaos");
     let work = out.join("federation");
     let mut federation =
         Federation::start(&programs, &work, &out.join("logs"), args.aggregators.into())?;
-    let mut summary = Summary::new(args.seed);
+    let mut summary = Summary { seed: args.seed, ..Summary::default() };
     println!(
         "  a first job runs undisturbed: the models of the others are checked against its model"
     );
@@ -85,10 +84,10 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
         println!("  {outcome}");
     }
     federation.processes.stop()?;
-    summary.write(&out.join("summary.json"))?;
+    files::write(&out.join("summary.json"), serde_json::to_string_pretty(&summary)? + "\n")?;
     println!("\n  {}: {}", out.join("summary.json").display(), summary.in_a_line());
     if let Some(fault) = summary.fault() {
         bail!("{fault}. The data directories are kept in {}", work.display());
     }
-    fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))
+    files::remove_folder(&work)
 }

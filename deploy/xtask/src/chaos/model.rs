@@ -5,10 +5,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use tributary_flights::files;
 
 /// All 32-bit numbers of the file's tensors, in the order of the header's names.
 pub fn parameters(path: &Path) -> Result<Vec<f32>> {
-    let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let bytes = files::read(path)?;
     parse(&bytes).with_context(|| format!("{} is not a model", path.display()))
 }
 

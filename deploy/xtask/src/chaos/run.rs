@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use tributary_harness::{Node, State};
 
 use super::ChaosArgs;
@@ -15,6 +15,7 @@ use super::model;
 use super::summary::Summary;
 use super::takeover;
 use crate::support::interrupt;
+use crate::support::watch::Watch;
 
 /// Without a finished round for this long after the last kill, something is stuck.
 const STALL: Duration = Duration::from_secs(120);
@@ -29,16 +30,14 @@ const POLL: Duration = Duration::from_millis(60);
 /// Runs a job with nobody disturbing it; returns its model.
 pub fn undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f32>> {
     let id = federation.submit(&job::text(0, rounds))?;
-    let started = Instant::now();
+    let mut watch = Watch::new(&id, STALL);
     loop {
-        federation.processes.expect_running()?;
-        let status = federation.processes.status(&id)?;
+        let status = watch.status(&mut federation.processes)?;
         match status.state {
             State::Done => break,
             State::Failed => bail!("the undisturbed job failed: {}", status.reason),
-            _ => ensure!(started.elapsed() < STALL, "the undisturbed job is stuck: {status:?}"),
+            _ => interrupt::sleep(POLL)?,
         }
-        interrupt::sleep(POLL)?;
     }
     let (folder, refused) = federation.verified(&id)?;
     if let Some(refused) = refused {
@@ -58,24 +57,18 @@ pub fn disturbed(
     let begun = Instant::now();
     let before = summary.kills;
     let id = federation.submit(&job::text(summary.runs + 1, args.rounds))?;
-    let (mut newest, mut lost, mut moved) = (0, 0, Instant::now());
+    let (mut newest, mut watch) = (0, Watch::new(&id, STALL));
     let mut next = Instant::now() + draw.millis(CALM);
     let status = loop {
         federation.revive(summary.kills >= args.kills)?;
-        federation.processes.expect_running()?;
-        let status = federation.processes.status(&id)?;
+        let status = watch.status(&mut federation.processes)?;
         if status.round < newest {
-            lost += u64::from(newest - status.round);
+            summary.lost_rounds += u64::from(newest - status.round);
             summary.findings.push(format!("{id}: back from round {newest} to {}", status.round));
         }
-        if status.round != newest {
-            (newest, moved) = (status.round, Instant::now());
-        }
+        newest = status.round;
         if matches!(status.state, State::Done | State::Failed) {
             break status;
-        }
-        if moved.elapsed() > STALL {
-            bail!("{id} is stuck after round {newest}: {status:?}");
         }
         if summary.kills < args.kills && Instant::now() >= next {
             let victim = draw.victim(federation.processes.nodes.len());
@@ -107,13 +100,12 @@ pub fn disturbed(
     summary.runs += 1;
     summary.rounds += u64::from(status.round);
     if status.state == State::Failed {
-        lost += u64::from(status.rounds.saturating_sub(status.round)).max(1);
+        summary.lost_rounds += u64::from(status.rounds.saturating_sub(status.round)).max(1);
         summary.findings.push(format!("{id} failed: {}", status.reason));
     }
     if status.round > 0 {
-        check(federation, &id, status.round, reference, summary, &mut lost)?;
+        check(federation, &id, status.round, reference, summary)?;
     }
-    summary.lost_rounds += lost;
     summary.seconds += begun.elapsed().as_secs_f64();
     let kills = summary.kills - before;
     let state = if status.state == State::Done { "done" } else { "FAILED" };
@@ -131,7 +123,6 @@ fn check(
     round: u32,
     reference: &[f32],
     summary: &mut Summary,
-    lost: &mut u64,
 ) -> Result<()> {
     let (folder, refused) = federation.verified(id)?;
     if let Some(refused) = refused {
@@ -150,7 +141,7 @@ fn check(
     let record = fs::read_to_string(folder.join("rounds.jsonl")).context("no record")?;
     let rounds = rounds(&record)?;
     if rounds.len() as u64 != u64::from(round) {
-        *lost += u64::from(round).abs_diff(rounds.len() as u64);
+        summary.lost_rounds += u64::from(round).abs_diff(rounds.len() as u64);
         summary.findings.push(format!("{id}: {} of {round} rounds in the record", rounds.len()));
     }
     let nodes = &federation.processes.nodes;

@@ -1,8 +1,5 @@
 //! What a chaos run came to, as JSON and in a line.
 
-use std::path::Path;
-
-use anyhow::{Context, Result};
 use serde::Serialize;
 
 /// The figures of a run. Everything but `kills`, `runs`, `rounds`, `attempts` and `model_distance`
@@ -42,18 +39,6 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Of a run that has not begun.
-    pub fn new(seed: u64) -> Self {
-        Self { seed, ..Self::default() }
-    }
-
-    /// Writes it as JSON.
-    pub fn write(&self, path: &Path) -> Result<()> {
-        let text = serde_json::to_string_pretty(self).context("the summary is no JSON")?;
-        std::fs::write(path, text + "\n")
-            .with_context(|| format!("cannot write {}", path.display()))
-    }
-
     /// The main figures.
     pub fn in_a_line(&self) -> String {
         let (count, longest) =

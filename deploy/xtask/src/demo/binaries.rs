@@ -7,19 +7,25 @@ use anyhow::{Context, Result, ensure};
 use super::Profile;
 use crate::support::command::{self, cargo, executable};
 use crate::support::repo::Repo;
+use crate::support::ui;
 
 /// The aggregator, the node daemon, and the researchers' tool, which evaluates a finished run.
 const PROGRAMS: [&str; 3] = ["aggregator", "agency-node", "simulate"];
 
-/// Builds them, with cargo's progress on the terminal; returns their folder.
-pub fn build(repo: &Repo, profile: Profile) -> Result<PathBuf> {
+/// Their folder: one that the person names, or where they are built now, with cargo's progress on the terminal.
+pub fn find_or_build(repo: &Repo, folder: Option<&Path>, profile: Profile) -> Result<PathBuf> {
+    if let Some(folder) = folder {
+        return in_folder(folder);
+    }
+    ui::heading("Build");
+    println!("  cargo compiles what is not there yet and shows how far it is");
     let messages = command::build(&mut build_command(repo, profile))?;
     let program = executable(&messages, "simulate")?;
     in_folder(program.parent().context("the programs lie nowhere")?)
 }
 
 /// A folder with programs that were built before.
-pub fn in_folder(folder: &Path) -> Result<PathBuf> {
+fn in_folder(folder: &Path) -> Result<PathBuf> {
     for program in PROGRAMS.map(|name| folder.join(name)) {
         ensure!(program.is_file(), "there is no {}", program.display());
     }

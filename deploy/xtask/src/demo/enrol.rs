@@ -15,15 +15,15 @@ pub fn run(scene: &Scene<'_>) -> Result<Federation> {
     let mut federation = Federation::begin(scene.programs, out.root(), &out.logs(), trainer, &[])?;
     println!("  the aggregator listens on {}", federation.aggregator.url());
     // Sums of so few agencies may be opened as the job has left, where the example wants more.
-    let floor = format!("min_survivors = {}", job.survivor_floor().min(5));
-    for agency in job.agencies() {
+    let floor = format!("min_survivors = {}", job.survivor_floor.min(5));
+    for agency in &job.agencies {
         let table = scene.data.join(agency).join("train.csv");
         if !table.is_file() {
             bail!("no data for agency {agency}: {} is missing", table.display());
         }
         federation.enrol(agency, |node| {
             node.write_policy(&[("min_survivors = 5", &floor), APPROVAL])?;
-            node.add_dataset(job.dataset(), &table, &[])
+            node.add_dataset(&job.dataset, &table, &[])
         })?;
     }
     federation.serve_nodes()?;
@@ -31,7 +31,7 @@ pub fn run(scene: &Scene<'_>) -> Result<Federation> {
         "  {} agencies enrolled with one-time tokens, each with its own key, certificate and \
          data: {}",
         federation.nodes.len(),
-        job.agencies().join(" ")
+        job.agencies.join(" ")
     );
     Ok(federation)
 }

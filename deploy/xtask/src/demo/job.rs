@@ -1,6 +1,7 @@
 //! The job of the demo: the file under `deploy/demo/`, shortened if the person asks for it.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
 use toml::{Table, Value};
 use tributary_harness::least_survivors;
 
@@ -10,12 +11,19 @@ const DEFAULT_FLOOR: i64 = 5;
 /// The job as it will be submitted.
 #[derive(Debug)]
 pub struct DemoJob {
-    text: String,
-    agencies: Vec<String>,
-    rounds: u32,
-    dataset: String,
-    survivor_floor: i64,
-    shortened: bool,
+    /// The job file.
+    pub text: String,
+    /// Agencies in the order of the roster, largest first.
+    pub agencies: Vec<String>,
+    /// Training rounds.
+    pub rounds: u32,
+    /// Name of the dataset at every agency.
+    pub dataset: String,
+    /// Smallest survivor set whose sum may be opened, as far as the job file decides it.
+    pub survivor_floor: i64,
+    /// Whether the person asked for another number of rounds or agencies: then the bar of the
+    /// main job says nothing.
+    pub is_shortened: bool,
 }
 
 impl DemoJob {
@@ -25,83 +33,40 @@ impl DemoJob {
     /// that one agency may still drop out.
     pub fn new(template: &str, rounds: Option<u32>, agencies: Option<u16>) -> Result<Self> {
         let mut table: Table = template.parse().context("the demo's job file is no TOML")?;
-        let mut names = agency_names(&table)?;
-        let mut shortened = false;
-        if let Some(count) = agencies.map(usize::from).filter(|count| *count < names.len()) {
+        let file: File = table.clone().try_into().context("the demo's job file is incomplete")?;
+        let File { agencies: mut names, dataset, training, secure_aggregation } = file;
+        ensure!(names.len() >= 3, "the demo's job file must list at least three agencies");
+        let floor = secure_aggregation.get("min_survivors").and_then(Value::as_integer);
+        let mut survivor_floor = floor.unwrap_or(DEFAULT_FLOOR);
+        let fewer = agencies.map(usize::from).filter(|count| *count < names.len());
+        if let Some(count) = fewer {
             names.truncate(count);
+            survivor_floor = lowest_floor(count);
             table.insert("agencies".into(), names.clone().into());
             section(&mut table, "secure_aggregation")?
-                .insert("min_survivors".into(), Value::Integer(lowest_floor(count)));
-            shortened = true;
+                .insert("min_survivors".into(), survivor_floor.into());
         }
-        let training = section(&mut table, "training")?;
-        let own_rounds = training.get("rounds").and_then(Value::as_integer);
-        let own_rounds = own_rounds.and_then(|rounds| u32::try_from(rounds).ok());
-        let own_rounds = own_rounds.context("the demo's job file has no training.rounds")?;
-        if let Some(rounds) = rounds.filter(|rounds| *rounds != own_rounds) {
-            training.insert("rounds".into(), Value::Integer(rounds.into()));
-            shortened = true;
-        }
-        let survivor_floor = section(&mut table, "secure_aggregation")?
-            .get("min_survivors")
-            .and_then(Value::as_integer)
-            .unwrap_or(DEFAULT_FLOOR);
-        let dataset = table.get("dataset").and_then(Value::as_str).map(str::to_owned);
-        let text = if shortened {
-            toml::to_string_pretty(&table).context("cannot write the shortened job")?
-        } else {
-            template.to_owned()
-        };
-        Ok(Self {
-            text,
-            agencies: names,
-            rounds: rounds.unwrap_or(own_rounds),
-            dataset: dataset.context("the demo's job file has no dataset")?,
-            survivor_floor,
-            shortened,
-        })
-    }
-
-    /// The job file.
-    pub fn text(&self) -> &str {
-        &self.text
-    }
-
-    /// Agencies in the order of the roster, largest first.
-    pub fn agencies(&self) -> &[String] {
-        &self.agencies
-    }
-
-    /// Training rounds.
-    pub fn rounds(&self) -> u32 {
-        self.rounds
-    }
-
-    /// Name of the dataset at every agency.
-    pub fn dataset(&self) -> &str {
-        &self.dataset
-    }
-
-    /// Smallest survivor set whose sum may be opened, as far as the job file decides it.
-    pub fn survivor_floor(&self) -> i64 {
-        self.survivor_floor
-    }
-
-    /// Whether the person asked for another number of rounds or agencies: then the bar of the
-    /// main job says nothing.
-    pub fn is_shortened(&self) -> bool {
-        self.shortened
+        let rounds = rounds.unwrap_or(training.rounds);
+        section(&mut table, "training")?.insert("rounds".into(), rounds.into());
+        let is_shortened = fewer.is_some() || rounds != training.rounds;
+        let text = if is_shortened { toml::to_string_pretty(&table)? } else { template.to_owned() };
+        Ok(Self { text, agencies: names, rounds, dataset, survivor_floor, is_shortened })
     }
 }
 
-fn agency_names(table: &Table) -> Result<Vec<String>> {
-    let list = table.get("agencies").and_then(Value::as_array);
-    let names: Option<Vec<String>> =
-        list.and_then(|list| list.iter().map(|v| v.as_str().map(str::to_owned)).collect());
-    match names {
-        Some(names) if names.len() >= 3 => Ok(names),
-        _ => bail!("the demo's job file must list at least three agencies"),
-    }
+/// What is read of the file.
+#[derive(Deserialize)]
+struct File {
+    agencies: Vec<String>,
+    dataset: String,
+    training: Training,
+    #[serde(default)]
+    secure_aggregation: Table,
+}
+
+#[derive(Deserialize)]
+struct Training {
+    rounds: u32,
 }
 
 /// The smallest floor that the protocol's own thresholds leave, at most the default of 5.
@@ -147,19 +112,19 @@ mod tests {
     #[test]
     fn unchanged_wishes_leave_the_file_as_it_is() {
         let job = DemoJob::new(TEMPLATE, None, Some(10)).unwrap();
-        assert_eq!(job.text(), TEMPLATE);
-        assert!(!job.is_shortened());
-        assert_eq!((job.agencies().len(), job.rounds(), job.dataset()), (10, 200, "flights"));
+        assert_eq!(job.text, TEMPLATE);
+        assert!(!job.is_shortened);
+        assert_eq!((job.agencies.len(), job.rounds, &*job.dataset), (10, 200, "flights"));
     }
 
     #[test]
     fn a_shortened_job_is_still_valid() {
         for count in 3..10 {
             let job = DemoJob::new(TEMPLATE, Some(20), Some(count)).unwrap();
-            let spec = JobSpec::from_toml(job.text()).unwrap();
+            let spec = JobSpec::from_toml(&job.text).unwrap();
             assert_eq!(spec.agencies, AGENCIES[..usize::from(count)]);
-            assert_eq!((spec.training.rounds, job.rounds()), (20, 20));
-            assert!(job.is_shortened());
+            assert_eq!((spec.training.rounds, job.rounds), (20, 20));
+            assert!(job.is_shortened);
             let full = JobSpec::from_toml(TEMPLATE).unwrap();
             assert_eq!(spec.data, full.data);
         }

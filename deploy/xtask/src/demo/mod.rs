@@ -6,10 +6,10 @@
 //! binaries' command lines and reads their JSON; it uses none of their code.
 
 pub mod binaries;
-mod chaos;
 mod enrol;
 mod finish;
 mod job;
+mod mishap;
 mod output;
 mod report;
 mod training;
@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
+use tributary_flights::files;
 use tributary_harness::showcase;
 
 use crate::Trainer;
@@ -96,18 +97,10 @@ pub fn run(repo: &Repo, args: &DemoArgs) -> Result<()> {
     setup::run(repo, &Plan { libtorch: false, data: true })?;
     phases.end("setup");
 
-    let programs = match &args.binaries {
-        Some(folder) => binaries::in_folder(folder)?,
-        None => {
-            ui::heading("Build");
-            println!("  cargo compiles what is not there yet and shows how far it is");
-            binaries::build(repo, args.profile)?
-        }
-    };
+    let programs = binaries::find_or_build(repo, args.binaries.as_deref(), args.profile)?;
     phases.end("build");
 
-    let template = std::fs::read_to_string(repo.demo_job())
-        .with_context(|| format!("cannot read {}", repo.demo_job().display()))?;
+    let template = files::read_text(&repo.demo_job())?;
     let job = DemoJob::new(&template, args.rounds, args.agencies)?;
     let data = repo.flights();
     let scene = Scene { out: &out, data: &data, programs: &programs, job: &job, args };
@@ -136,7 +129,7 @@ impl Scene<'_> {
     /// Enrols, trains, stops and reports.
     pub fn play(&self, phases: &mut Phases) -> Result<()> {
         ui::heading("Enrol");
-        self.out.write("job.toml", self.job.text())?;
+        self.out.write("job.toml", &self.job.text)?;
         let mut federation = enrol::run(self)?;
         phases.end("enrol");
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use tributary_flights::files;
 
 /// Marks a folder as the demo's own.
 const MARKER: &str = ".tributary-demo";
@@ -27,11 +28,10 @@ impl Output {
                     root.display()
                 );
             }
-            fs::remove_dir_all(root).with_context(|| format!("cannot empty {}", root.display()))?;
+            files::remove_folder(root)?;
         }
         let out = Self(root.to_owned());
-        fs::create_dir_all(out.logs())
-            .with_context(|| format!("cannot create {}", root.display()))?;
+        files::make_folder(&out.logs())?;
         out.write(MARKER, "Made by `cargo xtask demo`, which may delete this folder.\n")?;
         // One spelling of the path for every process, whatever its current folder.
         let full = root.canonicalize().with_context(|| format!("no {}", root.display()))?;
@@ -56,7 +56,7 @@ impl Output {
     /// Writes a text file.
     pub fn write(&self, name: &str, text: &str) -> Result<()> {
         let path = self.path(name);
-        fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
+        files::write(&path, text)
     }
 }
 

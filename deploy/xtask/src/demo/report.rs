@@ -1,13 +1,12 @@
 //! What the demo says at the end, read from `summary.json`: proud where it may be, honest always.
 
 use std::collections::BTreeMap;
-use std::fs;
 
 use anyhow::{Context, Result};
 use serde::Deserialize;
-use serde_json::Value;
+use tributary_flights::files;
 
-use super::training::Mishap;
+use super::mishap::Mishap;
 use super::{Phases, Scene};
 use crate::support::ui;
 
@@ -20,7 +19,7 @@ const EPSILON: f64 = 2.0;
 /// The part of `summary.json` that is printed.
 #[derive(Debug, Deserialize)]
 struct Summary {
-    survivors: Vec<Value>,
+    survivors: Vec<Vec<String>>,
     test_auc: f64,
     test_accuracy: f64,
     pooled_test_auc: f64,
@@ -34,12 +33,11 @@ struct Summary {
 /// Prints the summary of a run.
 pub fn print(scene: &Scene<'_>, phases: &Phases, mishap: Option<&Mishap>) -> Result<()> {
     let path = scene.out.path("summary.json");
-    let text =
-        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = files::read_text(&path)?;
     let summary: Summary = serde_json::from_str(&text)
         .with_context(|| format!("{} is not as expected", path.display()))?;
-    println!("{}", summary.tell(scene.job.agencies().len(), mishap));
-    if scene.job.is_shortened() {
+    println!("{}", summary.tell(scene.job.agencies.len(), mishap));
+    if scene.job.is_shortened {
         println!("  The run was shortened, so the main job's bar does not apply.");
     } else {
         println!("{}", summary.verdict());
@@ -48,19 +46,13 @@ pub fn print(scene: &Scene<'_>, phases: &Phases, mishap: Option<&Mishap>) -> Res
     for phase in ["setup", "build", "enrol", "train", "finish"] {
         println!("    {phase:10} {}", ui::seconds(phases.of(phase)));
     }
-    let run = phases.of("enrol") + phases.of("train") + phases.of("finish");
+    let run = ui::seconds(phases.of("enrol") + phases.of("train") + phases.of("finish"));
+    println!("    total      {} ({run} after the build)", ui::seconds(phases.total()));
     println!(
-        "    {:10} {} ({} after the build)",
-        "total",
-        ui::seconds(phases.total()),
-        ui::seconds(run)
-    );
-    println!("\n  Results: {}", scene.out.root().display());
-    println!(
-        "    report.html is the story, summary.json the figures, model.safetensors the model,"
-    );
-    println!(
-        "    rounds.jsonl the signed record, privacy-statement.json what is promised to whom."
+        "\n  Results: {}\n    \
+         report.html is the story, summary.json the figures, model.safetensors the model,\n    \
+         rounds.jsonl the signed record, privacy-statement.json what is promised to whom.",
+        scene.out.root().display()
     );
     Ok(())
 }
@@ -103,13 +95,11 @@ impl Summary {
     }
 
     fn tell_mishap(&self, mishap: &Mishap) -> String {
-        let Mishap { agency, killed_after, restarted_after } = mishap;
-        let absent = self.survivors.iter().filter(|round| names(round, agency) == Some(false));
-        let back = match self.survivors.last().and_then(|round| names(round, agency)) {
-            Some(true) => "it is in the last one",
-            Some(false) => "it is NOT in the last one",
-            None => "the summary does not name who is in the last one",
-        };
+        let Mishap { victim: agency, kill_at: killed_after, restart_at: restarted_after, .. } =
+            mishap;
+        let absent = self.survivors.iter().filter(|round| !round.contains(agency));
+        let is_back = self.survivors.last().is_some_and(|round| round.contains(agency));
+        let back = if is_back { "it is in the last one" } else { "it is NOT in the last one" };
         format!(
             "  The node of {agency} was killed after round {killed_after} and started again after \
              round {restarted_after}: {} rounds went on without it, {back}.",
@@ -133,12 +123,6 @@ impl Summary {
     }
 }
 
-/// Whether a round's survivors include an agency; none if the round does not list names.
-fn names(round: &Value, agency: &str) -> Option<bool> {
-    let list = round.as_array().or_else(|| round.get("agencies")?.as_array())?;
-    Some(list.iter().any(|name| name.as_str() == Some(agency)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,7 +141,7 @@ mod tests {
 
     #[test]
     fn tells_the_mishap_from_the_record() {
-        let mishap = Mishap { agency: "wn".into(), killed_after: 1, restarted_after: 2 };
+        let mishap = Mishap { victim: "wn".into(), kill_at: 1, restart_at: 2, done: None };
         let text = summary(0.74).tell(2, Some(&mishap));
         assert!(text.contains("1 rounds went on without it, it is in the last one"), "{text}");
         assert!(text.contains("best single agency (ua)") && text.contains("1.900"), "{text}");
@@ -172,12 +156,5 @@ mod tests {
         let open = Summary { epsilon: None, ..summary(0.74) };
         assert_eq!(open.verdict().matches("MISSED").count(), 1);
         assert!(open.tell(2, None).contains("none promised"));
-    }
-
-    #[test]
-    fn survivors_may_be_listed_in_two_ways() {
-        assert_eq!(names(&serde_json::json!(["ua"]), "ua"), Some(true));
-        assert_eq!(names(&serde_json::json!({"round": 1, "agencies": ["ua"]}), "wn"), Some(false));
-        assert_eq!(names(&serde_json::json!(9), "ua"), None);
     }
 }

@@ -54,7 +54,7 @@ impl Stage {
             assert!(install.status().unwrap().success());
         }
         let job = DemoJob::new(JOB, None, None).unwrap();
-        for agency in job.agencies() {
+        for agency in &job.agencies {
             let silo = dir.path().join("data").join(agency);
             fs::create_dir_all(&silo).unwrap();
             fs::write(silo.join("train.csv"), "late\n1\n").unwrap();

@@ -1,6 +1,6 @@
 //! A Debian package: a folder laid as it will be installed, packed by `dpkg-deb`.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use tributary_flights::files;
 
 use super::contents::Package;
 use super::programs::{Programs, TRAINER, glibc};
@@ -36,9 +37,7 @@ pub fn make(
         .context("Debian packages need dpkg (Debian, Ubuntu: dpkg; Fedora: dpkg-dev)")?;
     let architecture = architecture.trim();
     let tree = out.join(package.name);
-    if tree.exists() {
-        fs::remove_dir_all(&tree).with_context(|| format!("cannot remove {}", tree.display()))?;
-    }
+    files::remove_folder(&tree)?;
     let lay = Tree { root: &tree, deploy: repo.root().join("deploy") };
     let mut needed = Vec::new();
     for name in package.programs {
@@ -58,7 +57,7 @@ pub fn make(
         ("@VERSION@", version),
         ("@ARCHITECTURE@", architecture),
         ("@GLIBC@", glibc),
-        ("@SIZE@", &(size_below(&tree)? / 1024).to_string()),
+        ("@SIZE@", &(files::size_below(&tree)? / 1024).to_string()),
         ("@USER@", package.user),
         ("@GROUPS@", package.groups),
         ("@STATE@", package.state),
@@ -76,7 +75,7 @@ pub fn make(
         pack.arg("-Znone");
     }
     capture(pack.args(["--root-owner-group", "--build"]).arg(&tree).arg(&file))?;
-    fs::remove_dir_all(&tree).with_context(|| format!("cannot remove {}", tree.display()))?;
+    files::remove_folder(&tree)?;
     Ok(file)
 }
 
@@ -96,7 +95,8 @@ impl Tree<'_> {
         }
         let pages = self.folder("usr/share/man/man1")?;
         capture(Command::new(program).arg("man").arg("--out").arg(&pages))?;
-        for page in files(&pages)?.iter().filter(|page| page.extension().is_some_and(|e| e == "1"))
+        for page in
+            files::below(&pages)?.iter().filter(|page| page.extension().is_some_and(|e| e == "1"))
         {
             compress(page, &page.with_extension("1.gz"))?;
             fs::remove_file(page).with_context(|| format!("cannot remove {}", page.display()))?;
@@ -112,7 +112,7 @@ impl Tree<'_> {
         for page in [package.guide, "operations.md", "notices.md"] {
             self.install(&self.deploy.join("docs").join(page), &format!("{folder}/{page}"), 0o644)?;
         }
-        for page in files(&self.deploy.join("docs").join(package.pages))? {
+        for page in files::below(&self.deploy.join("docs").join(package.pages))? {
             let name = page.file_name().unwrap_or_default().to_string_lossy();
             self.install(&page, &format!("{folder}/{}/{name}", package.pages), 0o644)?;
         }
@@ -126,7 +126,7 @@ impl Tree<'_> {
     /// The unit, whose program and guide lie elsewhere than after an installation by hand.
     fn unit(&self, package: &Package) -> Result<()> {
         let path = self.deploy.join("systemd").join(package.unit);
-        let text = read(&path)?;
+        let text = files::read_text(&path)?;
         let documents = format!("/usr/share/doc/{}/", package.name);
         let text = text
             .replace("/usr/local/bin/", "/usr/bin/")
@@ -137,61 +137,34 @@ impl Tree<'_> {
 
     /// A template of `deploy/debian` with its places filled in.
     fn filled(&self, from: &str, to: &str, mode: u32, values: &[(&str, &str)]) -> Result<()> {
-        let template = read(&self.deploy.join("debian").join(from))?;
+        let template = files::read_text(&self.deploy.join("debian").join(from))?;
         let text = values.iter().fold(template, |text, (place, value)| text.replace(place, value));
         self.write(to, text.as_bytes(), mode)
     }
 
     fn install(&self, from: &Path, to: &str, mode: u32) -> Result<()> {
-        let bytes = fs::read(from).with_context(|| format!("cannot read {}", from.display()))?;
+        let bytes = files::read(from)?;
         self.write(to, &bytes, mode)
     }
 
     fn write(&self, to: &str, bytes: &[u8], mode: u32) -> Result<()> {
         let path = self.root.join(to);
-        let write = || -> std::io::Result<()> {
-            fs::create_dir_all(path.parent().unwrap_or(self.root))?;
-            fs::write(&path, bytes)?;
-            fs::set_permissions(&path, fs::Permissions::from_mode(mode))
-        };
-        write().with_context(|| format!("cannot write {}", path.display()))
+        files::make_folder(path.parent().unwrap_or(self.root))?;
+        files::write(&path, bytes)?;
+        let set = fs::set_permissions(&path, fs::Permissions::from_mode(mode));
+        set.with_context(|| files::cannot("write", &path))
     }
 
     fn folder(&self, name: &str) -> Result<PathBuf> {
         let path = self.root.join(name);
-        fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
+        files::make_folder(&path)?;
         Ok(path)
     }
 }
 
 /// Without a name or time in it, so that the same input makes the same file.
 fn compress(from: &Path, to: &Path) -> Result<()> {
-    let bytes = fs::read(from).with_context(|| format!("cannot read {}", from.display()))?;
-    let write = || -> std::io::Result<()> {
-        let mut gzip = GzEncoder::new(File::create(to)?, Compression::best());
-        gzip.write_all(&bytes)?;
-        gzip.finish().map(drop)
-    };
-    write().with_context(|| format!("cannot write {}", to.display()))
-}
-
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
-}
-
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).and_then(|entries| {
-        entries.map(|entry| entry.map(|entry| entry.path())).collect::<std::io::Result<Vec<_>>>()
-    });
-    entries.with_context(|| format!("cannot read {}", folder.display()))
-}
-
-fn size_below(folder: &Path) -> Result<u64> {
-    let mut sum = 0;
-    for path in files(folder)? {
-        let about =
-            fs::metadata(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        sum += if about.is_dir() { size_below(&path)? } else { about.len() };
-    }
-    Ok(sum)
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
+    gzip.write_all(&files::read(from)?)?;
+    files::write(to, gzip.finish()?)
 }

@@ -8,11 +8,11 @@ mod fips;
 mod programs;
 mod wheel;
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
+use tributary_flights::files;
 
 use crate::demo::Profile;
 use crate::support::repo::Repo;
@@ -42,7 +42,7 @@ pub struct PackageArgs {
 pub fn run(repo: &Repo, args: &PackageArgs) -> Result<()> {
     let (wheel, deb) = (args.wheel || !(args.deb || args.fips), args.deb || !args.wheel);
     let out = repo.root().join(&args.out);
-    fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
+    files::make_folder(&out)?;
     ui::heading("Programs");
     let programs = programs::Programs::build(repo, args.profile, args.fips)?;
     let mut made = Vec::new();
@@ -58,12 +58,7 @@ pub fn run(repo: &Repo, args: &PackageArgs) -> Result<()> {
     }
     println!();
     for path in &made {
-        println!("{} ({:.1} MB)", path.display(), size(path)? as f64 / 1e6);
+        println!("{} ({:.1} MB)", path.display(), path.metadata()?.len() as f64 / 1e6);
     }
     Ok(())
-}
-
-fn size(path: &Path) -> Result<u64> {
-    let about = fs::metadata(path).with_context(|| format!("there is no {}", path.display()))?;
-    Ok(about.len())
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use tributary_flights::files;
 
 use super::fips;
 use crate::demo::Profile;
@@ -81,8 +82,7 @@ fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
 
 /// The newest version of glibc that a program asks for, as its table of symbols names it: `GLIBC_2.34`.
 pub fn glibc(program: &Path) -> Result<String> {
-    let bytes =
-        std::fs::read(program).with_context(|| format!("cannot read {}", program.display()))?;
+    let bytes = files::read(program)?;
     let newest = newest_glibc(&bytes);
     newest.map(|minor| format!("2.{minor}")).with_context(|| {
         format!("{} names no version of glibc: is it a program for Linux?", program.display())

@@ -1,15 +1,13 @@
 //! The Python wheel, through pip and the build backend in `deploy/python/build`.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
-use tributary_flights::python;
+use anyhow::{Context, Result};
+use tributary_flights::{files, python};
 
 use crate::demo::Profile;
-use crate::support::command::describe;
-use crate::support::interrupt;
+use crate::support::command::show;
 use crate::support::repo::Repo;
 
 /// Makes the wheel in `out`.
@@ -18,9 +16,7 @@ pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
         .map_err(|problem| anyhow::anyhow!("the wheel needs pip, but {problem}"))?;
     // A folder of its own: what is in it afterwards is the wheel.
     let work = out.join("wheel.partial");
-    if work.exists() {
-        fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
-    }
+    files::remove_folder(&work)?;
     let mut pip = Command::new(&python);
     pip.args(["-m", "pip", "wheel", "--no-deps", "--no-input", "--disable-pip-version-check"]);
     pip.arg("--wheel-dir").arg(&work).arg(repo.root()).current_dir(repo.root());
@@ -31,26 +27,14 @@ pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
         Profile::Release => "--compatibility pypi",
     };
     pip.env("MATURIN_PEP517_ARGS", arguments);
-    let status = pip.status().with_context(|| format!("cannot start `{}`", describe(&pip)))?;
-    interrupt::check()?;
-    ensure!(
-        status.success(),
-        "pip made no wheel; it needs a package index that has maturin (PIP_INDEX_URL names another one). \
-         To repeat it: {}",
-        describe(&pip)
-    );
-    for entry in fs::read_dir(&work).with_context(|| format!("cannot read {}", work.display()))? {
-        let made = entry.with_context(|| format!("cannot read {}", work.display()))?.path();
-        if let Some(name) =
-            made.file_name().filter(|_| made.extension().is_some_and(|e| e == "whl"))
-        {
-            let kept = out.join(name);
-            fs::rename(&made, &kept)
-                .with_context(|| format!("cannot create {}", kept.display()))?;
-            fs::remove_dir_all(&work)
-                .with_context(|| format!("cannot remove {}", work.display()))?;
-            return Ok(kept);
-        }
-    }
-    bail!("pip ended well but left no wheel in {}", work.display())
+    let advice = "pip made no wheel; it needs a package index that has maturin (PIP_INDEX_URL names another one)";
+    show(&mut pip).context(advice)?;
+    let is_wheel = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "whl");
+    let made = files::below(&work)?.into_iter().find(is_wheel);
+    let made =
+        made.with_context(|| format!("pip ended well but left no wheel in {}", work.display()))?;
+    let kept = out.join(made.file_name().unwrap_or_default());
+    files::rename(&made, &kept)?;
+    files::remove_folder(&work)?;
+    Ok(kept)
 }

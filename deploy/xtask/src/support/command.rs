@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use tributary_harness::command::tail;
 pub use tributary_harness::command::{describe, log_tail};
@@ -48,6 +48,15 @@ pub fn executable(messages: &str, name: &str) -> Result<PathBuf> {
         .find(|message| message.pointer("/target/name") == Some(&Value::from(name)))
         .and_then(|message| message.get("executable")?.as_str().map(PathBuf::from))
         .with_context(|| format!("the build made no program `{name}`"))
+}
+
+/// Runs a command on the terminal.
+pub fn show(command: &mut Command) -> Result<()> {
+    let status =
+        command.status().with_context(|| format!("cannot start `{}`", describe(command)))?;
+    interrupt::check()?;
+    ensure!(status.success(), "`{}` failed ({status})", describe(command));
+    Ok(())
 }
 
 /// Runs a command and returns what it wrote to standard output; on failure the error carries the

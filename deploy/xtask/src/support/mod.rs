@@ -3,5 +3,7 @@
 pub mod command;
 pub mod repo;
 pub mod ui;
+pub mod venv;
+pub mod watch;
 
 pub use tributary_harness::interrupt;

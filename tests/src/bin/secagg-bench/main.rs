@@ -32,7 +32,7 @@ enum Benchmark {
     /// One node's computation on one thread: quantise, mask, hash.
     Node(node_compute::NodeArgs),
     /// Rounds of real processes over mutual TLS on the loopback interface.
-    Round(round::RoundArgs),
+    Round(round::Plan),
     /// Rounds of many nodes inside this process, without a network.
     Virtual(virtual_round::VirtualArgs),
     /// A node of `round`; started by it.
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().benchmark {
         Benchmark::Kernel(args) => kernel::run(&args),
         Benchmark::Node(args) => node_compute::run(&args),
-        Benchmark::Round(args) => round::run(&args),
+        Benchmark::Round(args) => round::run(args),
         Benchmark::Virtual(args) => virtual_round::run(&args),
         Benchmark::NodeProcess(args) => round::node_process(&args),
         Benchmark::AggregatorProcess(args) => round::aggregator_process(&args),

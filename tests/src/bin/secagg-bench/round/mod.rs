@@ -13,7 +13,6 @@ mod session;
 mod vectors;
 mod watch;
 
-use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -24,35 +23,12 @@ use tokio::signal::unix::{SignalKind, signal};
 pub use aggregator::run as aggregator_process;
 pub use node::run as node_process;
 
-use crate::federation::Size;
 use crate::output;
 use children::Children;
-use plan::Plan;
+pub use plan::Plan;
 
 /// How often the processes are looked at.
 const POLL: Duration = Duration::from_millis(20);
-
-/// Options of `round`.
-#[derive(Args)]
-pub struct RoundArgs {
-    #[command(flatten)]
-    size: Size,
-    /// Timed rounds, after one that is not counted.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    rounds: u32,
-    /// Nodes that upload at a time.
-    #[arg(long, default_value = "4")]
-    uploads: NonZeroUsize,
-    /// Threads on which the aggregator's machine adds, unmasks and hashes.
-    #[arg(long, default_value = "1")]
-    threads: NonZeroUsize,
-    /// Share of the nodes that may be corrupt.
-    #[arg(long, default_value_t = 0.2)]
-    gamma: f64,
-    /// Share of the nodes that may be missing.
-    #[arg(long, default_value_t = 0.2)]
-    delta: f64,
-}
 
 /// Options of a node's process.
 #[derive(Args)]
@@ -78,7 +54,7 @@ pub struct AggregatorProcessArgs {
 /// # Errors
 /// Which process failed, with the end of what it said; or that the run was interrupted. No process
 /// is left behind.
-pub fn run(args: &RoundArgs) -> Result<()> {
+pub fn run(args: Plan) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
@@ -93,20 +69,12 @@ pub fn run(args: &RoundArgs) -> Result<()> {
     })
 }
 
-async fn measure(args: &RoundArgs) -> Result<String> {
+async fn measure(args: Plan) -> Result<String> {
     let folder = tempfile::Builder::new().prefix("secagg-bench-").tempdir()?;
     let dir = folder.path();
-    let plan = Plan {
-        size: args.size.clone(),
-        rounds: args.rounds,
-        uploads: args.uploads,
-        threads: args.threads,
-        gamma: args.gamma,
-        delta: args.delta,
-        seed: plan::random_seed()?,
-    };
-    let nodes = args.size.nodes;
-    eprintln!("round: {nodes} nodes, {} parameters; keys and certificates", args.size.dim);
+    let plan = Plan { seed: plan::random_seed()?, ..args };
+    let nodes = plan.size.nodes;
+    eprintln!("round: {nodes} nodes, {} parameters; keys and certificates", plan.size.dim);
     plan.prepare(dir).context("cannot prepare the run")?;
     let mut children = Children::new(dir)?;
     children.start("aggregator", &["aggregator-process".into()])?;

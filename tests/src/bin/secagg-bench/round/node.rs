@@ -11,9 +11,9 @@ use tonic::codegen::Bytes;
 use tributary_dp::SecretRng;
 use tributary_secagg::{Lanes, ServerMessage};
 use tributary_transport::{ClientOptions, NodeCredentials, connect, federation_client};
+use tributary_wire::PROTOCOL_VERSION;
 use tributary_wire::session::{FromNode, Hello, Secagg, ToNode};
 use tributary_wire::v1::NodeFrame;
-use tributary_wire::{PROTOCOL_VERSION, Text};
 
 use super::NodeProcessArgs;
 use super::plan::{self, Plan};
@@ -126,17 +126,6 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
 }
 
 fn hello() -> FromNode {
-    FromNode::Hello(Hello {
-        protocol_version: PROTOCOL_VERSION,
-        software_version: Text::clipped("secagg-bench"),
-        datasets: Vec::new(),
-        resume: None,
-        manifest_version: 0,
-        process: None,
-        waiting_jobs: Vec::new(),
-        training_jobs: 1,
-        other_jobs: Vec::new(),
-        withdrawals: Vec::new(),
-        book: None,
-    })
+    let hello = tributary_tests::session::hello(PROTOCOL_VERSION);
+    FromNode::Hello(Hello { datasets: Vec::new(), book: None, ..hello })
 }

@@ -23,22 +23,29 @@ const PLAN: &str = "plan.json";
 const AUTHORITY: &str = "ca.pem";
 const ENDPOINT: &str = "endpoint";
 
-/// A run.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// A run: the options of `round`, and a seed.
+#[derive(Debug, Clone, clap::Args, Serialize, Deserialize)]
 pub struct Plan {
     /// Nodes, parameters, bits.
+    #[command(flatten)]
     pub size: Size,
-    /// Timed rounds; one more goes before.
+    /// Timed rounds, after one that is not counted.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
-    /// Uploads at a time.
+    /// Nodes that upload at a time.
+    #[arg(long, default_value = "4")]
     pub uploads: NonZeroUsize,
-    /// Threads of the aggregator's machine.
+    /// Threads on which the aggregator's machine adds, unmasks and hashes.
+    #[arg(long, default_value = "1")]
     pub threads: NonZeroUsize,
-    /// Share of corrupt nodes.
+    /// Share of the nodes that may be corrupt.
+    #[arg(long, default_value_t = 0.2)]
     pub gamma: f64,
-    /// Share of missing nodes.
+    /// Share of the nodes that may be missing.
+    #[arg(long, default_value_t = 0.2)]
     pub delta: f64,
     /// What the signing keys come from, in hexadecimal.
+    #[arg(skip)]
     pub seed: String,
 }
 

@@ -2,18 +2,14 @@
 
 /// The plan: one node dies at about 40 % of the rounds and returns 15 % later.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Chaos {
-    victim: String,
-    kill_at: u32,
-    restart_at: u32,
-    stage: Stage,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Before,
-    Away,
-    Back,
+pub struct Mishap {
+    /// The agency whose node is killed.
+    pub victim: String,
+    /// Finished rounds when it is killed and when it is started again: as planned, and then as it happened.
+    pub kill_at: u32,
+    pub restart_at: u32,
+    /// What was done last.
+    pub done: Option<Action>,
 }
 
 /// What to do now.
@@ -25,7 +21,7 @@ pub enum Action {
     Restart,
 }
 
-impl Chaos {
+impl Mishap {
     /// A plan for these agencies (largest first) and rounds; none if a round could not survive
     /// the loss of one agency, or if there are too few rounds to see it leave and return.
     ///
@@ -38,32 +34,21 @@ impl Chaos {
         let victim = agencies.iter().rev().nth(1)?.clone();
         let kill_at = rounds * 2 / 5;
         let restart_at = kill_at + (rounds * 3 / 20).max(1);
-        Some(Self { victim, kill_at, restart_at, stage: Stage::Before })
-    }
-
-    /// The agency whose node is killed.
-    pub fn victim(&self) -> &str {
-        &self.victim
+        Some(Self { victim, kill_at, restart_at, done: None })
     }
 
     /// What is due after this many finished rounds; moves the plan on.
     pub fn due(&mut self, finished: u32) -> Option<Action> {
-        match self.stage {
-            Stage::Before if finished >= self.kill_at => {
-                self.stage = Stage::Away;
-                Some(Action::Kill)
-            }
-            Stage::Away if finished >= self.restart_at => {
-                self.stage = Stage::Back;
-                Some(Action::Restart)
-            }
-            _ => None,
+        let (action, at) = match self.done {
+            None => (Action::Kill, &mut self.kill_at),
+            Some(Action::Kill) => (Action::Restart, &mut self.restart_at),
+            Some(Action::Restart) => return None,
+        };
+        if finished < *at {
+            return None;
         }
-    }
-
-    /// Whether the victim has been killed and is back.
-    pub fn is_complete(&self) -> bool {
-        self.stage == Stage::Back
+        (*at, self.done) = (finished, Some(action));
+        self.done
     }
 }
 
@@ -77,29 +62,29 @@ mod tests {
 
     #[test]
     fn kills_once_and_restarts_once() {
-        let mut chaos = Chaos::plan(&agencies(10), 200).unwrap();
-        assert_eq!(chaos.victim(), "a8");
+        let mut mishap = Mishap::plan(&agencies(10), 200).unwrap();
+        assert_eq!(mishap.victim, "a8");
         let actions: Vec<_> =
-            (0..=200).filter_map(|round| Some((round, chaos.due(round)?))).collect();
+            (0..=200).filter_map(|round| Some((round, mishap.due(round)?))).collect();
         assert_eq!(actions, [(80, Action::Kill), (110, Action::Restart)]);
-        assert!(chaos.is_complete());
+        assert_eq!(mishap.done, Some(Action::Restart));
     }
 
     #[test]
     fn skipped_rounds_do_not_skip_actions() {
-        let mut chaos = Chaos::plan(&agencies(5), 20).unwrap();
-        assert_eq!(chaos.due(1), None);
-        assert_eq!(chaos.due(19), Some(Action::Kill));
-        assert!(!chaos.is_complete());
-        assert_eq!(chaos.due(19), Some(Action::Restart));
-        assert_eq!(chaos.due(20), None);
+        let mut mishap = Mishap::plan(&agencies(5), 20).unwrap();
+        assert_eq!(mishap.due(1), None);
+        assert_eq!(mishap.due(19), Some(Action::Kill));
+        assert_eq!((mishap.done, mishap.kill_at), (Some(Action::Kill), 19));
+        assert_eq!(mishap.due(19), Some(Action::Restart));
+        assert_eq!(mishap.due(20), None);
     }
 
     #[test]
-    fn too_few_agencies_or_rounds_mean_no_chaos() {
-        assert_eq!(Chaos::plan(&agencies(4), 200), None);
-        assert_eq!(Chaos::plan(&agencies(10), 7), None);
-        let plan = Chaos::plan(&agencies(10), 8).unwrap();
+    fn too_few_agencies_or_rounds_mean_no_mishap() {
+        assert_eq!(Mishap::plan(&agencies(4), 200), None);
+        assert_eq!(Mishap::plan(&agencies(10), 7), None);
+        let plan = Mishap::plan(&agencies(10), 8).unwrap();
         assert!(plan.kill_at < plan.restart_at && plan.restart_at < 8);
     }
 }

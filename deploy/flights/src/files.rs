@@ -1,0 +1,87 @@
+//! The file system, with errors that name the path.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+/// What is said when something cannot be done to a path.
+pub fn cannot(what: &str, path: &Path) -> String {
+    format!("cannot {what} {}", path.display())
+}
+
+/// Opens a file to read.
+pub fn open(path: &Path) -> Result<File> {
+    File::open(path).with_context(|| cannot("open", path))
+}
+
+/// Makes a file, or empties it.
+pub fn create(path: &Path) -> Result<File> {
+    File::create(path).with_context(|| cannot("write", path))
+}
+
+/// A file's bytes.
+pub fn read(path: &Path) -> Result<Vec<u8>> {
+    fs::read(path).with_context(|| cannot("read", path))
+}
+
+/// A file's text.
+pub fn read_text(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| cannot("read", path))
+}
+
+/// Writes a file whole.
+pub fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
+    fs::write(path, content).with_context(|| cannot("write", path))
+}
+
+/// Puts a file or folder in its place.
+pub fn rename(from: &Path, to: &Path) -> Result<()> {
+    fs::rename(from, to).with_context(|| cannot("create", to))
+}
+
+/// Makes a folder and those above it.
+pub fn make_folder(path: &Path) -> Result<()> {
+    fs::create_dir_all(path).with_context(|| cannot("create", path))
+}
+
+/// Removes a folder with all in it, if it is there.
+pub fn remove_folder(path: &Path) -> Result<()> {
+    if !path.exists() {
+        return Ok(());
+    }
+    fs::remove_dir_all(path).with_context(|| cannot("remove", path))
+}
+
+/// Every file in a folder and below it, in the order of their paths.
+pub fn below(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder).with_context(|| cannot("read", folder))? {
+        let entry = entry.with_context(|| cannot("read", folder))?;
+        // A link is not followed.
+        let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
+        found.extend(if is_folder { below(&entry.path())? } else { vec![entry.path()] });
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Bytes of all these; files that vanish meanwhile count as nothing.
+pub fn size_below(folder: &Path) -> Result<u64> {
+    Ok(below(folder)?.iter().map(|file| file.metadata().map_or(0, |about| about.len())).sum())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_add_up_over_folders() {
+        let dir = tempfile::tempdir().unwrap();
+        make_folder(&dir.path().join("sub")).unwrap();
+        write(&dir.path().join("a"), [0; 10]).unwrap();
+        write(&dir.path().join("sub/b"), [0; 7]).unwrap();
+        assert_eq!(size_below(dir.path()).unwrap(), 17);
+        assert!(size_below(&dir.path().join("absent")).unwrap_err().to_string().contains("absent"));
+    }
+}

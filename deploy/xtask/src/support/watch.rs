@@ -1,0 +1,61 @@
+//! Watching a job of a federation of real processes.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use tributary_harness::{Federation, JobStatus, State};
+
+/// Notices that no round has finished for too long.
+pub struct Watch<'a> {
+    job: &'a str,
+    patience: Duration,
+    round: u32,
+    since: Instant,
+}
+
+impl<'a> Watch<'a> {
+    /// From now on.
+    pub fn new(job: &'a str, patience: Duration) -> Self {
+        Self { job, patience, round: 0, since: Instant::now() }
+    }
+
+    /// Where the job stands. Fails if it is stuck, or a process has ended that nobody stopped.
+    pub fn status(&mut self, federation: &mut Federation) -> Result<JobStatus> {
+        federation.expect_running()?;
+        let status = federation.status(self.job)?;
+        let is_open = matches!(status.state, State::Waiting | State::Training);
+        if !(is_open && self.is_stuck(Instant::now(), status.round)) {
+            return Ok(status);
+        }
+        let JobStatus { round, waiting_for, missing, reason, .. } = status;
+        let (job, seconds) = (self.job, self.patience.as_secs());
+        let (waiting_for, missing) = (waiting_for.join(" "), missing.join(" "));
+        Err(federation.failure(&format!(
+            "has finished no round of {job} for {seconds} s after round {round} (waiting for: {waiting_for}; not connected: \
+             {missing}; {reason})"
+        )))
+    }
+
+    fn is_stuck(&mut self, now: Instant, round: u32) -> bool {
+        if round != self.round {
+            (self.round, self.since) = (round, now);
+        }
+        now.duration_since(self.since) >= self.patience
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_that_never_ends_is_noticed() {
+        let stall = Duration::from_secs(180);
+        let mut watch = Watch::new("job", stall);
+        let start = watch.since;
+        assert!(!watch.is_stuck(start + stall / 2, 0));
+        assert!(!watch.is_stuck(start + stall, 1));
+        assert!(!watch.is_stuck(start + stall * 3 / 2, 1));
+        assert!(watch.is_stuck(start + stall * 2, 1));
+    }
+}
