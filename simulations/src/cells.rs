@@ -17,8 +17,7 @@ use tributary_job::{ModelState, Plan};
 use tributary_round::RoundEntry;
 use tributary_training::provenance::sha256;
 
-use crate::error::{SimulationError, make_folder, replace_file};
-use crate::experiment::plan::Cell;
+use crate::error::{SimulationError, json, make_folder, replace_file};
 use crate::federation::{self, KeptRounds, Setup};
 use crate::replay::{Replay, replay};
 use crate::{parallel, personal};
@@ -70,33 +69,18 @@ impl ResultCache {
 
     /// Takes each cell that is kept under its key, and trains the others, `jobs` at once. Returns the results in the
     /// order of the cells and, as one that fails does not keep the others from being trained, how many did and why.
-    pub fn run<C: AsRef<Cell> + Sync, T: Serialize + DeserializeOwned + Send>(
+    /// `cells` has the name and the key of each, and `train` is told the place of one among them. `count` hears of every
+    /// cell that is done.
+    pub fn run<T: Serialize + DeserializeOwned + Send>(
         &self,
-        cells: &[C],
-        jobs: NonZeroUsize,
-        tell: ProgressCallback<'_>,
-        key: impl Fn(&C) -> Result<String, SimulationError>,
-        train: impl Fn(&C, String, ProgressCallback<'_>) -> Result<T, SimulationError> + Sync,
-    ) -> Result<(Vec<T>, Option<SimulationError>), SimulationError> {
-        self.run_watched(cells, jobs, (tell, &|_| ()), key, train)
-    }
-
-    /// As [`Self::run`]; the second to hear of it hears of every cell that is done.
-    pub fn run_watched<C: AsRef<Cell> + Sync, T: Serialize + DeserializeOwned + Send>(
-        &self,
-        cells: &[C],
+        cells: &[(&str, String)],
         jobs: NonZeroUsize,
         (tell, count): (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
-        key: impl Fn(&C) -> Result<String, SimulationError>,
-        train: impl Fn(&C, String, ProgressCallback<'_>) -> Result<T, SimulationError> + Sync,
-    ) -> Result<(Vec<T>, Option<SimulationError>), SimulationError> {
-        let (mut results, mut left) = (BTreeMap::new(), Vec::new());
-        for (at, (cell, (key, result))) in cells.iter().zip(self.kept(cells, key)?).enumerate() {
-            match result {
-                Some(result) => drop(results.insert(at, result)),
-                None => left.push((at, cell, key)),
-            }
-        }
+        train: impl Fn(usize, ProgressCallback<'_>) -> Result<T, SimulationError> + Sync,
+    ) -> (Vec<T>, Option<SimulationError>) {
+        let found = |(at, (name, key)): (usize, &(&str, String))| Some((at, self.find(name, key)?));
+        let mut results: BTreeMap<usize, T> = cells.iter().enumerate().filter_map(found).collect();
+        let left: Vec<usize> = (0..cells.len()).filter(|at| !results.contains_key(at)).collect();
         let (kept, to_train, started) = (results.len(), left.len(), Instant::now());
         let trained = AtomicUsize::new(0);
         let ready = |done: usize| {
@@ -105,8 +89,8 @@ impl ResultCache {
             count(CellsDone { done: kept + done, of: cells.len(), left });
         };
         ready(0);
-        let work = |(at, cell, key): (usize, &C, String)| {
-            let name = &cell.as_ref().name;
+        let work = |at: usize| {
+            let (name, key) = &cells[at];
             let say = |text: &str| {
                 let done = trained.load(Ordering::Relaxed);
                 tell(&format!("{text}{}", ahead(done, to_train, started)));
@@ -115,8 +99,7 @@ impl ResultCache {
             let failed = self.failed(name);
             // Of an earlier run.
             drop(fs::remove_file(&failed));
-            let result = train(cell, key.clone(), &say);
-            let result = result.and_then(|one| self.keep(name, &key, &one).map(|()| one));
+            let result = train(at, &say).and_then(|one| self.keep(name, key, &one).map(|()| one));
             if result.is_err() {
                 // Where this cannot be written either, others take it for a cell that is still to come.
                 drop(replace_file(&failed, key.as_bytes()));
@@ -132,25 +115,10 @@ impl ResultCache {
         }
         let failure = failed.first_key_value().map(|(at, error)| {
             let (failed, all) = (failed.len(), cells.len());
-            let first = &cells[*at].as_ref().name;
-            let text = format!("{failed} of {all} cells failed; {first}: {error}");
-            SimulationError::Settings(text)
+            let first = cells[*at].0;
+            SimulationError::Settings(format!("{failed} of {all} cells failed; {first}: {error}"))
         });
-        Ok((results.into_values().collect(), failure))
-    }
-
-    /// Each cell's key, and its result if one is kept under that.
-    pub fn kept<C: AsRef<Cell>, T: DeserializeOwned>(
-        &self,
-        cells: &[C],
-        key: impl Fn(&C) -> Result<String, SimulationError>,
-    ) -> Result<Vec<(String, Option<T>)>, SimulationError> {
-        let find = |cell: &C| {
-            let key = key(cell)?;
-            let found = self.find(&cell.as_ref().name, &key);
-            Ok((key, found))
-        };
-        cells.iter().map(find).collect()
+        (results.into_values().collect(), failure)
     }
 
     /// Whether a cell without a result was trained, by any process, and failed.
@@ -180,10 +148,12 @@ impl ResultCache {
     }
 
     /// The result of this name, if its `key` is still the same.
-    fn find<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
+    pub fn find<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
         let read = |path: PathBuf| fs::read(path).ok().filter(|text| key_of(text) == key);
         let text = read(self.path(name)).or_else(|| {
-            let text = read(self.earlier(key))?;
+            // Comparisons that train the job's own network have one key for all.
+            let is_own = |text: &Vec<u8>| field(text, "name").is_none_or(|own| own == name);
+            let text = read(self.earlier(key)).filter(is_own)?;
             self.put(name, key, &text).ok()?;
             Some(text)
         })?;
@@ -191,12 +161,13 @@ impl ResultCache {
     }
 
     /// Keeps a result, which has its `key` in a field of that name.
-    fn keep(&self, name: &str, key: &str, result: &impl Serialize) -> Result<(), SimulationError> {
-        let text = serde_json::to_string_pretty(result).map_err(|e| SimulationError::Results {
-            path: self.path(name),
-            problem: e.to_string(),
-        })?;
-        self.put(name, key, text.as_bytes())
+    pub fn keep(
+        &self,
+        name: &str,
+        key: &str,
+        result: &impl Serialize,
+    ) -> Result<(), SimulationError> {
+        self.put(name, key, &json(result)?)
     }
 
     /// Puts a result in its place. What another sweep has there, whose cells have the same names, is kept under its key.
@@ -253,11 +224,13 @@ impl ResultCache {
 
 /// The key of a result; of anything else the hash.
 fn key_of(text: &[u8]) -> String {
-    let value = serde_json::from_slice::<serde_json::Value>(text).unwrap_or_default();
-    let key = value.get("key").and_then(|key| key.as_str());
     // It becomes the name of a file.
-    let key = key.filter(|key| key.bytes().all(|byte| byte.is_ascii_hexdigit()));
-    key.map_or_else(|| sha256(text), str::to_owned)
+    let key = field(text, "key").filter(|key| key.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    key.unwrap_or_else(|| sha256(text))
+}
+
+fn field(text: &[u8], name: &str) -> Option<String> {
+    Some(serde_json::from_slice::<serde_json::Value>(text).ok()?.get(name)?.as_str()?.to_owned())
 }
 
 /// How long the others will take, by what the cells took that are done.
@@ -302,6 +275,17 @@ mod tests {
         cache.keep("toy-1", "aa", &result("aa")).unwrap();
         let notes = cache.earlier(&sha256(b"my notes"));
         assert_eq!(fs::read_to_string(notes).unwrap(), "my notes");
+    }
+
+    #[test]
+    fn a_result_is_not_taken_for_another_one_of_the_same_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let cache = ResultCache::new(dir.path()).unwrap();
+        for (key, name) in [("aa", "pooled"), ("aa", "alone"), ("bb", "pooled"), ("bb", "alone")] {
+            cache.keep(name, key, &json!({ "key": key, "name": name })).unwrap();
+        }
+        assert_eq!(cache.find::<Value>("pooled", "aa"), None);
+        assert!(cache.find::<Value>("alone", "aa").is_some());
     }
 
     #[test]

@@ -6,18 +6,18 @@ use std::path::PathBuf;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
-use tributary_job::spec::{MAX_RECORDS_PER_PERSON, MAX_VOCABULARY};
+use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_simulations::cluster::ClusterOptions;
 use tributary_simulations::conditions::Protocol;
 use tributary_simulations::query::FileSettings;
 use tributary_simulations::{
-    experiment, generate, inventory, language, new_job, prediction, utility,
+    experiment, generate, inventory, language, new_job, prediction, secagg, tokenizer, utility,
 };
 use tributary_training::TrainerKind;
-use tributary_training::byte_pairs::LEAST;
 use tributary_training::compute::{Compute, Device, Precision};
 
 use crate::progress::Form;
+use crate::whole::whole_size;
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -180,7 +180,7 @@ pub enum Command {
     /// A tokenizer trained on agencies' texts would reveal their words. This one comes from a model that
     /// they trained together, and costs no further privacy: a small decoder over bytes or characters is enough.
     /// Learns byte-level pairs (BPE), writes a tokenizer.json and prints the lines with which a job uses it.
-    Tokenizer(TokenizerArgs),
+    Tokenizer(tokenizer::Options),
     /// Print a completion script for a shell.
     Completions {
         /// The shell.
@@ -404,33 +404,8 @@ pub enum PrivacyAction {
 /// Arguments of `secagg`.
 #[derive(Debug, Args)]
 pub struct SecaggArgs {
-    /// Agencies on the roster.
-    #[arg(long, value_name = "N")]
-    pub nodes: u16,
-    /// Lanes (model parameters) of a vector; 1e6 is read as a million.
-    #[arg(long, value_name = "D", value_parser = whole)]
-    pub dim: u32,
-    /// Share of the agencies that may be missing from a round.
-    #[arg(long, value_name = "P", default_value_t = 0.1)]
-    pub dropout: f64,
-    /// Share of the agencies that may collude with the aggregator.
-    #[arg(long, value_name = "P", default_value_t = 0.1)]
-    pub corrupt: f64,
-    /// Fewest agencies in a sum, whatever else follows.
-    #[arg(long, value_name = "N", default_value_t = 5)]
-    pub min_survivors: u16,
-    /// Bits of a lane, 1 to 32.
-    #[arg(long, value_name = "B", default_value_t = 32)]
-    pub bits: u8,
-    /// Largest integer, positive or negative, in an agency's vector: is the sum sure to fit?
-    #[arg(long, value_name = "V")]
-    pub max_value: Option<u64>,
-    /// Shares needed to reconstruct a seed, instead of the smallest safe number.
-    #[arg(long, value_name = "T")]
-    pub shamir_t: Option<u16>,
-    /// Agencies that are invited to a round, instead of all.
-    #[arg(long, value_name = "N")]
-    pub cohort: Option<u16>,
+    #[command(flatten)]
+    pub settings: secagg::Settings,
     /// Threads of the round [default: as many as there are cores].
     #[arg(long, value_name = "N")]
     pub threads: Option<NonZeroUsize>,
@@ -508,43 +483,8 @@ pub struct SweepArgs {
     pub cluster: ClusterOptions,
 }
 
-/// Arguments of `tokenizer`.
-#[derive(Debug, Args)]
-pub struct TokenizerArgs {
-    /// The released decoder: model.safetensors, or the folder with it.
-    #[arg(long, value_name = "FILE|DIR")]
-    pub model: PathBuf,
-    /// Most tokens of the new tokenizer.
-    #[arg(long, value_name = "N", default_value_t = 1024,
-        value_parser = clap::value_parser!(u32).range(i64::from(LEAST)..=i64::from(MAX_VOCABULARY)))]
-    pub vocabulary: u32,
-    /// Tokens that the model generates: more of them cover rare pairs better.
-    #[arg(long, value_name = "N", default_value = "200000", value_parser = whole_size)]
-    pub sample: usize,
-    /// Seed of the generated texts.
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    pub seed: u64,
-    /// The tokenizer.json to write.
-    #[arg(long, value_name = "FILE")]
-    pub out: PathBuf,
-}
-
-fn whole_size(text: &str) -> Result<usize, String> {
-    whole(text).map(|n| n as usize)
-}
-
 fn compute(text: &str) -> Result<Compute, serde_json::Error> {
     serde_json::from_str(text)
-}
-
-/// A whole number, also as 1e6.
-fn whole(text: &str) -> Result<u32, String> {
-    let value = text.parse::<u32>().ok().or_else(|| {
-        let value = text.parse::<f64>().ok()?;
-        let whole = value.fract() == 0.0 && (0.0..=f64::from(u32::MAX)).contains(&value);
-        whole.then_some(value as u32)
-    });
-    value.ok_or_else(|| "a whole number is needed, such as 100000 or 1e5".to_owned())
 }
 
 /// Arguments of `run`.
@@ -630,6 +570,7 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
+    use crate::whole::whole;
 
     #[test]
     fn the_command_line_is_consistent() {
@@ -667,7 +608,10 @@ mod tests {
         assert!(!elsewhere(&["--trainer-program", "/p"]) && !elsewhere(&["--trainers", "8"]));
         let line = ["simulate", "secagg", "--nodes", "10", "--dim", "1e6"];
         let Command::Secagg(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
-        assert_eq!((args.nodes, args.dim, args.bits), (10, 1_000_000, 32));
+        assert_eq!(
+            (args.settings.nodes, args.settings.dim, args.settings.bits),
+            (10, 1_000_000, 32)
+        );
         assert!(Cli::try_parse_from(["simulate", "audit", "--quick", "--thorough"]).is_err());
         let verify =
             |rest: &[&str]| Cli::try_parse_from([&["simulate", "verify"][..], rest].concat());

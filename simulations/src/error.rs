@@ -77,6 +77,11 @@ impl SimulationError {
         Self::Settings(problem.to_string())
     }
 
+    /// What is wrong with a results file, or keeps it from being written.
+    pub(crate) fn results(path: impl Into<PathBuf>, problem: impl ToString) -> Self {
+        Self::Results { path: path.into(), problem: problem.to_string() }
+    }
+
     /// What stopped a federation.
     pub(crate) fn federation<E: ToString>(problem: E) -> Self {
         Self::Federation(problem.to_string())
@@ -128,6 +133,12 @@ pub(crate) fn some_of<S: Borrow<str>>(items: impl IntoIterator<Item = S>, betwee
 /// Reads a text file.
 pub(crate) fn read_text(path: &Path) -> Result<String, SimulationError> {
     std::fs::read_to_string(path).map_err(SimulationError::io(path))
+}
+
+/// A value as a file has it.
+pub(crate) fn json(value: &impl serde::Serialize) -> Result<Vec<u8>, SimulationError> {
+    let text = serde_json::to_string_pretty(value).map_err(SimulationError::settings)?;
+    Ok((text + "\n").into_bytes())
 }
 
 /// Writes a file whole.

@@ -3,7 +3,8 @@
 use toml::Table;
 
 /// What a scenario's file says about a sweep, and not about the scenario.
-pub const OF_SWEEPS: [&str; 5] = ["seeds", "same_start", "compare", "sites", "vary"];
+pub const OF_SWEEPS: [&str; 9] =
+    ["seeds", "same_start", "compare", "comparisons", "passes", "sites", "curve", "quick", "vary"];
 
 /// Settings that need not be in their section.
 pub const SHORT: [(&str, &[&str]); 2] = [

@@ -60,6 +60,7 @@ pub mod trainers;
 pub mod trend;
 pub mod utility;
 pub mod verify;
+mod whole;
 
 /// The commands call the library by the name that others know.
 extern crate self as tributary_simulations;

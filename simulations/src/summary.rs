@@ -13,7 +13,7 @@ use tributary_training::card::Fairness;
 
 use crate::canaries::Exposure;
 use crate::effects::Effects;
-use crate::error::{SimulationError, read_text, write_file};
+use crate::error::{SimulationError, json, read_text, write_file};
 use crate::own_tables::TableFormat;
 use crate::trend::Ending;
 
@@ -283,9 +283,8 @@ impl Summary {
     /// # Errors
     /// If it is missing or of another shape.
     pub fn read(path: &Path) -> Result<Self, SimulationError> {
-        serde_json::from_str(&read_text(path)?).map_err(|e| SimulationError::Results {
-            path: path.to_owned(),
-            problem: format!("not a summary that this version writes: {e}"),
+        serde_json::from_str(&read_text(path)?).map_err(|e| {
+            SimulationError::results(path, format!("not a summary that this version writes: {e}"))
         })
     }
 
@@ -294,13 +293,7 @@ impl Summary {
     /// # Errors
     /// From the file system.
     pub fn write(&self, path: &Path) -> Result<(), SimulationError> {
-        let problem = |e: serde_json::Error| SimulationError::Results {
-            path: path.to_owned(),
-            problem: e.to_string(),
-        };
-        let mut text = serde_json::to_string_pretty(self).map_err(problem)?;
-        text.push('\n');
-        write_file(path, text.as_bytes())
+        write_file(path, &json(self)?)
     }
 
     /// What the models are compared by: `AUC` if they are binary, `concordance` of times to an event,
@@ -315,6 +308,15 @@ impl Summary {
             (Some(_), _) => "AUC",
             (None, Some(_)) => "accuracy",
             (None, None) => SQUARED_ERROR,
+        }
+    }
+
+    /// What [`Self::test_log_loss`] is.
+    pub fn loss(&self) -> &'static str {
+        match &self.amounts {
+            Some(amounts) if amounts.counts => "mean Poisson deviance",
+            Some(_) => "mean squared error",
+            None => "log loss",
         }
     }
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
-use tributary_job::spec::{ModelSpec, TokenizerSpec, is_printable};
+use tributary_job::spec::{MAX_VOCABULARY, ModelSpec, TokenizerSpec, is_printable};
 use tributary_training::assets::file_sha256;
-use tributary_training::byte_pairs::{self, BytePairs};
+use tributary_training::byte_pairs::{self, BytePairs, LEAST};
 use tributary_training::export::read_described;
 use tributary_training::{Assets, Detokenizer, ModelDescription};
 
@@ -17,22 +17,29 @@ use crate::error::{SimulationError, write_file};
 use crate::generate::chosen;
 use crate::parallel;
 use crate::trainers;
+use crate::whole::whole_size;
 
 /// Texts that are written side by side.
 const TEXTS: usize = 32;
 
 /// What to do.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// `model.safetensors`, or the folder with it.
+    /// The released decoder: model.safetensors, or the folder with it.
+    #[arg(long, value_name = "FILE|DIR")]
     pub model: PathBuf,
-    /// Most tokens of the tokenizer.
+    /// Most tokens of the new tokenizer.
+    #[arg(long, value_name = "N", default_value_t = 1024,
+        value_parser = clap::value_parser!(u32).range(i64::from(LEAST)..=i64::from(MAX_VOCABULARY)))]
     pub vocabulary: u32,
-    /// Tokens that the model writes, at least.
+    /// Tokens that the model generates: more of them cover rare pairs better.
+    #[arg(long, value_name = "N", default_value = "200000", value_parser = whole_size)]
     pub sample: usize,
-    /// Seed of what it writes.
+    /// Seed of the generated texts.
+    #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// The file to write.
+    /// The tokenizer.json to write.
+    #[arg(long, value_name = "FILE")]
     pub out: PathBuf,
 }
 

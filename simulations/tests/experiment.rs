@@ -324,3 +324,32 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
     assert_eq!((rows(&uses), rows(&chosen)), (48, 48 - held_out.lines().count() * 3));
     assert!(held_out.lines().all(|line| chosen.values().all(|table| !table.contains(line))));
 }
+
+/// The key is that of version 0.1.0 for these plays. Nothing can be trained here: the trainer knows no language model.
+#[test]
+fn a_language_model_that_was_kept_is_not_trained_again() {
+    const KEY: &str = "ecfb567e99dd8a210dcb3365c861c8a586e3d8f2176ce309fdfa43400d4092a0";
+    let dir = tempfile::tempdir().unwrap();
+    let [data, out] = ["tinyshakespeare", "out"].map(|name| dir.path().join(name));
+    [&data, &out.join("cells")].iter().for_each(|path| std::fs::create_dir_all(path).unwrap());
+    let plays: String = (0..200).map(|i| format!("Speaker {}:\nline {i}\n\n", i % 7)).collect();
+    std::fs::write(data.join("input.txt"), plays).unwrap();
+    let kept = serde_json::json!({
+        "name": "federated", "seed": 0, "mode": "none", "epsilon": null, "delta": 1e-5, "bits": 2.125,
+        "accuracy": 0.5, "rounds": 1200, "parameters": 998_016, "curve": [[1200, 2.125]], "seconds": 9.0, "key": KEY,
+    });
+    std::fs::write(out.join("cells/federated-0.json"), kept.to_string()).unwrap();
+    let only = vec!["federated".to_owned()];
+    let options = language::Options { data, out: out.clone(), seeds: 1, only, quick: false };
+    let table = language::run(&options, TrainerKind::Reference, &|_| ()).map_err(|e| e.to_string());
+    if env!("CARGO_PKG_VERSION") != "0.1.0" || table.as_ref().is_err_and(|e| e.contains("Python")) {
+        println!("skipped: {table:?}");
+        return;
+    }
+    assert!(table.unwrap().contains("| federated | - | - | 50.0 | 2.125 | 1 |"));
+    let text = std::fs::read(out.join(language::JSON)).unwrap();
+    let document: Value = serde_json::from_slice(&text).unwrap();
+    for (name, value) in kept.as_object().unwrap().iter().filter(|(name, _)| *name != "key") {
+        assert_eq!(&document["cells"][0][name], value, "{name}");
+    }
+}

@@ -281,7 +281,7 @@ fn a_few_digits_are_told_apart_better_by_convolutions_than_by_softmax_regression
     let Some(dir) = public().filter(|_| trainers::program_is_built()) else { return };
     let out = tempfile::tempdir().unwrap();
     let data = utility::tables(Choice::Digits, &dir.join("mnist_by_writer"), out.path(), false);
-    let job = JobSpec::from_toml(include_str!("../src/utility/digits-job.toml")).unwrap();
+    let job = JobSpec::from_toml(include_str!("../scenarios/public/digits-job.toml")).unwrap();
     let tables = data.unwrap().load(&job.agencies[..2], &job.data).unwrap();
     let silos: Vec<_> = tables.silos.iter().map(|(_, data)| (data, all_rows(data))).collect();
     let sources: Vec<_> = silos.iter().map(|(dataset, rows)| Source { dataset, rows }).collect();

@@ -21,15 +21,12 @@ pub struct Bar<'a> {
 /// Bars below each other; empty without any. `id` must be unique on the page, and `figure` says what is shown.
 pub fn bars(id: &str, figure: &str, bars: &[Bar<'_>]) -> String {
     let mark = |bar: &Bar<'_>| Mark {
-        group: bar.name.to_owned(),
-        value: Some(bar.value),
         within: Some((bar.low, bar.high)),
-        shown: format!("{:.3}", bar.value),
         interval: format!("between {:.3} and {:.3}", bar.low, bar.high),
-        ..Mark::default()
+        ..Mark::new(bar.name, bar.value, 3)
     };
     let marks = bars.iter().map(mark).collect();
-    match (Chart { title: figure.to_owned(), marks, ..Chart::default() }).html(id) {
+    match (Chart { marks, ..Chart::new(figure, "") }).html(id) {
         none if none.is_empty() => none,
         drawn => format!("<p class=\"note\">{}</p>{drawn}", escape(figure)),
     }

@@ -8,6 +8,9 @@ use std::fmt::Write as _;
 /// Decimals of numbers beside an axis: nobody reads more.
 const MOST_DECIMALS: usize = 6;
 
+/// Around a drawing that is a file of its own.
+const MARGIN: f64 = 20.0;
+
 /// Maps values to coordinates, linearly.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Scale {
@@ -60,30 +63,18 @@ pub struct Svg {
     body: String,
     width: f64,
     height: f64,
-    /// Around a drawing that is a file of its own.
-    margin: f64,
 }
 
 impl Svg {
     /// An empty drawing of so many units.
     pub fn new(width: f64, height: f64) -> Self {
-        Self { body: String::new(), width, height, margin: 0.0 }
+        Self { body: String::new(), width, height }
     }
 
     /// The same, as high as it has turned out to be.
     #[must_use]
     pub fn with_height(self, height: f64) -> Self {
         Self { height, ..self }
-    }
-
-    /// The same on a sheet of the class `paper` with this margin, for a file of its own.
-    #[must_use]
-    pub fn on_paper(self, margin: f64) -> Self {
-        let mut sheet = Self { body: String::new(), margin, ..self };
-        let size = (self.width + 2.0 * margin, self.height + 2.0 * margin);
-        sheet.rect("paper", (-margin, -margin), size, 0.0, "");
-        sheet.body += &self.body;
-        sheet
     }
 
     /// A straight line.
@@ -127,17 +118,6 @@ impl Svg {
         let _ = write!(self.body, r#"<path class="{class}" d="{}"/>"#, path(points));
     }
 
-    /// The area between points and a base line.
-    pub fn area(&mut self, class: &str, points: &[(f64, f64)], base: f64) {
-        if let (Some(first), Some(last)) = (points.first(), points.last()) {
-            let (d, end, start) = (path(points), last.0, first.0);
-            let _ = write!(
-                self.body,
-                r#"<path class="{class}" d="{d}L{end:.1} {base:.1}L{start:.1} {base:.1}Z"/>"#
-            );
-        }
-    }
-
     /// Text; `anchor` is `start`, `middle` or `end`.
     pub fn text(&mut self, class: &str, at: (f64, f64), anchor: &str, text: &str) {
         let _ = write!(
@@ -149,14 +129,9 @@ impl Svg {
         );
     }
 
-    /// The drawing, with a title and a description that are read aloud. `id` must be unique on the
-    /// page.
-    pub fn finish(self, id: &str, title: &str, description: &str) -> String {
-        self.finish_as("chart", id, title, description)
-    }
-
-    /// The same in an element of another class.
-    pub fn finish_as(self, class: &str, id: &str, title: &str, description: &str) -> String {
+    /// The drawing in an element of this class, with a title and a description that are read aloud. `id` must be unique on
+    /// the page.
+    pub fn finish(self, class: &str, id: &str, title: &str, description: &str) -> String {
         format!(
             r#"<div class="{class}"><svg viewBox="0 0 {} {}" role="img" aria-labelledby="{id}-t {id}-d"><title id="{id}-t">{}</title><desc id="{id}-d">{}</desc>{}</svg></div>"#,
             self.width,
@@ -166,18 +141,15 @@ impl Svg {
             self.body
         )
     }
-}
 
-impl Svg {
-    /// The drawing as a file of its own, with its style sheet.
+    /// The drawing as a file of its own, on a sheet of the class `paper`, with its style sheet.
     pub fn standalone(self, title: &str, description: &str, style: &str) -> String {
-        let corner = 0.0 - self.margin;
-        let (width, height) = (self.width + 2.0 * self.margin, self.height + 2.0 * self.margin);
+        let (width, height) = (self.width + 2.0 * MARGIN, self.height + 2.0 * MARGIN);
         // A sheet has a size: else browsers shrink a long one until it fits their window.
-        let size = (self.margin > 0.0).then(|| format!(r#" width="{width}" height="{height}""#));
-        let size = size.unwrap_or_default();
+        let size = format!(r#"width="{width}" height="{height}""#);
         format!(
-            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="{corner} {corner} {width} {height}"{size} role="img"><title>{}</title><desc>{}</desc><style>{style}</style>{}</svg>
+            r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="-{MARGIN} -{MARGIN} {width} {height}" {size} role="img"><title>{}</title><desc>{}</desc><style>{style}</style><rect class="paper" x="-{MARGIN}" y="-{MARGIN}" {size}/>
+{}</svg>
 "#,
             escape(title),
             escape(description),
@@ -262,7 +234,7 @@ mod tests {
     fn text_cannot_leave_its_element() {
         let mut svg = Svg::new(10.0, 10.0);
         svg.text("a", (0.0, 0.0), "start", "<script>&\"'");
-        let out = svg.finish("x", "<t>", "d");
+        let out = svg.finish("chart", "x", "<t>", "d");
         assert!(out.contains("&lt;script&gt;&amp;&quot;&#39;") && !out.contains("<script>"));
         assert!(out.contains("<title id=\"x-t\">&lt;t&gt;</title>"));
     }

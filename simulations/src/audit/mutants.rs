@@ -297,36 +297,26 @@ impl Trainer for Faulty<'_> {
         batch: &Batch<'_>,
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
-        match self.fault {
-            Fault::NoClip => self.inner.clipped_gradient_sum(parameters, batch, 1e30),
-            Fault::Mean => {
-                let mut clipped = self.inner.clipped_gradient_sum(parameters, batch, clip_norm)?;
-                let factor = COMPANY as f64 / batch.len().max(1) as f64;
-                clipped.sum.iter_mut().for_each(|s| *s *= factor);
-                Ok(clipped)
-            }
-            Fault::Draw(size, seed) => {
-                let (features, labels) = drawn(batch, size, seed);
-                let rows = Rows::new(&features, batch.rows().width())?;
-                self.inner.clipped_gradient_sum(parameters, &Batch::new(rows, &labels)?, clip_norm)
-            }
-            Fault::Round(scale, round) => {
-                let mut clipped = self.inner.clipped_gradient_sum(parameters, batch, clip_norm)?;
-                clipped.sum.iter_mut().for_each(|s| *s = round(*s * scale) / scale);
-                Ok(clipped)
-            }
-            Fault::Stretch(factor) => {
-                let mut clipped = self.inner.clipped_gradient_sum(parameters, batch, clip_norm)?;
-                clipped.sum.iter_mut().for_each(|s| *s *= factor);
-                Ok(clipped)
-            }
-            Fault::Together(scale, rotation, draw) => {
-                let mut clipped = self.inner.clipped_gradient_sum(parameters, batch, clip_norm)?;
-                rotation.forward(&mut clipped.sum);
-                clipped.sum.iter_mut().for_each(|s| *s = (*s * scale + draw).floor() / scale);
-                Ok(clipped)
-            }
+        if let Fault::Draw(size, seed) = self.fault {
+            let (features, labels) = drawn(batch, size, seed);
+            let drawn = Batch::new(Rows::new(&features, batch.rows().width())?, &labels)?;
+            return self.inner.clipped_gradient_sum(parameters, &drawn, clip_norm);
         }
+        let clip_norm = if matches!(self.fault, Fault::NoClip) { 1e30 } else { clip_norm };
+        let mut clipped = self.inner.clipped_gradient_sum(parameters, batch, clip_norm)?;
+        if let Fault::Together(_, rotation, _) = self.fault {
+            rotation.forward(&mut clipped.sum);
+        }
+        for sum in &mut clipped.sum {
+            *sum = match self.fault {
+                Fault::NoClip | Fault::Draw(..) => *sum,
+                Fault::Mean => *sum * (COMPANY as f64 / batch.len().max(1) as f64),
+                Fault::Round(scale, round) => round(*sum * scale) / scale,
+                Fault::Stretch(factor) => *sum * factor,
+                Fault::Together(scale, _, draw) => (*sum * scale + draw).floor() / scale,
+            };
+        }
+        Ok(clipped)
     }
 
     fn gradient_sum(&mut self, p: &[f32], b: &Batch<'_>) -> Result<Vec<f64>, TrainerError> {

@@ -24,17 +24,19 @@ use crate::trainers::{self, TrainerKind};
 use aside::{places, split};
 use network::{Recipe, exact_normalisation, fit};
 
-pub use network::passes;
+pub use network::Passes;
 
 /// What takes the place of a model that only federations train.
 const USUAL_NETWORK: [u32; 1] = [32];
 
 /// What a comparison is trained with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Contest {
     /// The job's own network, in a few passes: for experiments about what the federation itself costs.
     SameNetwork,
     /// The better of that network, trained to the end, and of boosted trees.
+    #[default]
     Best,
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Its means and variances are exact. Knows which records are set aside, and not why.
 
+use std::num::{NonZeroU32, NonZeroUsize};
+
 use tributary_job::spec::{LocalSpec, OptimiserKind};
 use tributary_job::state::Noise;
 use tributary_job::{JobSpec, Normalisation, ParameterLayout};
@@ -44,36 +46,51 @@ const LANGUAGE: LocalSpec = LocalSpec {
     scaffold: false,
 };
 
-/// Trains on the records of some agencies in one place for so many passes, with Adam and without a word on when to
-/// stop. `settings` says the batch and the learning rate of a pass, `visit` sees what it came to.
-///
-/// # Errors
-/// If the trainer fails, or what `visit` returns.
-pub fn passes(
-    trainer: &mut dyn Trainer,
-    job: &JobSpec,
-    data: &[&Dataset],
-    count: u32,
-    settings: impl Fn(u32) -> (usize, f32),
-    mut visit: impl FnMut(&mut dyn Trainer, u32, &[f32]) -> Result<(), SimulationError>,
-) -> Result<Vec<f32>, SimulationError> {
-    let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
-    let layout = ParameterLayout::of(&job.model, inputs, outputs);
-    let mut parameters = layout.initial_parameters(job.training.seed);
-    let rows: Vec<Vec<u32>> = data.iter().map(|data| all_rows(data)).collect();
-    let sources = data.iter().zip(&rows).map(|(dataset, rows)| Source { dataset, rows });
-    let sources: Vec<_> = sources.collect();
-    for pass in 0..count {
-        let (batch_size, learning_rate) = settings(pass);
-        let optimiser = Optimiser::Adam { learning_rate };
-        let seed = job.training.seed << 32 | u64::from(pass);
-        let settings = LocalTraining { epochs: 1, batch_size, optimiser, seed, proximal: 0.0 };
-        let norm = Normalisation::identity(0);
-        let pass_over = || local::train(trainer, &sources, &norm, parameters, &settings);
-        parameters = trainers::with_all_cores(pass_over)?;
-        visit(trainer, pass + 1, &parameters)?;
+/// How a model of texts trains in one place: with Adam, and without a word on when to stop.
+#[derive(Debug, Clone, Copy, PartialEq, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Passes {
+    /// Passes over the records.
+    pub count: NonZeroU32,
+    batch_size: NonZeroUsize,
+    /// Of the first pass.
+    learning_rate: f32,
+    /// Factor of the rate from pass to pass; absent, the rate falls to zero in equal steps.
+    decay: Option<f32>,
+}
+
+impl Passes {
+    /// Trains on the records of some agencies. `visit` sees what each pass came to.
+    ///
+    /// # Errors
+    /// If the trainer fails, or what `visit` returns.
+    pub fn train(
+        &self,
+        trainer: &mut dyn Trainer,
+        job: &JobSpec,
+        data: &[&Dataset],
+        mut visit: impl FnMut(&mut dyn Trainer, u32, &[f32]) -> Result<(), SimulationError>,
+    ) -> Result<Vec<f32>, SimulationError> {
+        let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
+        let layout = ParameterLayout::of(&job.model, inputs, outputs);
+        let mut parameters = layout.initial_parameters(job.training.seed);
+        let rows: Vec<Vec<u32>> = data.iter().map(|data| all_rows(data)).collect();
+        let sources = data.iter().zip(&rows).map(|(dataset, rows)| Source { dataset, rows });
+        let sources: Vec<_> = sources.collect();
+        let (count, batch_size) = (self.count.get(), self.batch_size.get());
+        for pass in 0..count {
+            let left = 1.0 - pass as f32 / count as f32;
+            let factor = self.decay.map_or(left, |decay| decay.powi(pass as i32));
+            let optimiser = Optimiser::Adam { learning_rate: self.learning_rate * factor };
+            let seed = job.training.seed << 32 | u64::from(pass);
+            let settings = LocalTraining { epochs: 1, batch_size, optimiser, seed, proximal: 0.0 };
+            let norm = Normalisation::identity(0);
+            let pass_over = || local::train(trainer, &sources, &norm, parameters, &settings);
+            parameters = trainers::with_all_cores(pass_over)?;
+            visit(trainer, pass + 1, &parameters)?;
+        }
+        Ok(parameters)
     }
-    Ok(parameters)
 }
 
 /// How a baseline trains.

@@ -29,10 +29,7 @@ pub fn write(sweep: &Submission<'_>, path: &Path) -> Result<(), SimulationError>
     if path.exists() && !is_manifest(path) {
         let problem =
             "is no manifest of a sweep: move it away, or name another file with --kubernetes";
-        return Err(SimulationError::Results {
-            path: path.to_owned(),
-            problem: problem.to_owned(),
-        });
+        return Err(SimulationError::results(path, problem));
     }
     replace_file(path, manifest.as_bytes())
 }

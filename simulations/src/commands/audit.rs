@@ -4,8 +4,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use tributary_dp::PrivacyStatement;
-use tributary_simulations::SimulationError;
 use tributary_simulations::audit::{
     Broken, COMPACT, Effort, FilePipeline, Mechanism, Mutant, NodePipeline, Report, Subject,
     add_compact, add_planted, built_in_job, run, state,
@@ -13,6 +11,7 @@ use tributary_simulations::audit::{
 use tributary_simulations::plan_report::ASSUMED_RECORDS;
 use tributary_simulations::scenario::{Scenario, load_job};
 use tributary_simulations::trainers::TrainerKind;
+use tributary_simulations::{SimulationError, statement};
 
 use super::run::declared;
 use crate::progress;
@@ -152,13 +151,7 @@ fn subject(args: &AuditArgs) -> Result<Subject> {
 }
 
 fn into_statement(path: &Path, subject: &Subject, report: &Report) -> Result<PathBuf> {
-    let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
-    let statement: PrivacyStatement =
-        serde_json::from_str(&text).map_err(|e| SimulationError::Evidence {
-            what: path.display().to_string(),
-            problem: format!("not a privacy statement: {e}"),
-        })?;
-    let stated = state(&statement, subject, report)?;
+    let stated = state(&statement::read(path)?, subject, report)?;
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     let copy = path.with_file_name(format!("{name}-audited.json"));
     write(&copy, &(serde_json::to_string_pretty(&stated)? + "\n"))?;

@@ -3,21 +3,13 @@
 use anyhow::Result;
 use tributary_simulations::tokenizer::{self, Options, Written, lines};
 
-use crate::cli::TokenizerArgs;
 use crate::progress;
 
 /// Does it.
-pub fn run(args: &TokenizerArgs) -> Result<()> {
-    let options = Options {
-        model: args.model.clone(),
-        vocabulary: args.vocabulary,
-        sample: args.sample,
-        seed: args.seed,
-        out: args.out.clone(),
-    };
+pub fn run(args: &Options) -> Result<()> {
     let spinner = progress::steps();
     let said = |tokens| spinner.set_message(format!("{tokens} of {} tokens", args.sample));
-    let Written { spec, bytes, tokens, excerpt } = tokenizer::run(&options, &said)?;
+    let Written { spec, bytes, tokens, excerpt } = tokenizer::run(args, &said)?;
     spinner.finish_and_clear();
     println!("the model wrote {bytes} bytes, now {tokens} tokens; for example:\n\n  {excerpt}\n");
     println!("{}", lines(&spec, &args.out));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::frame::{Column, Frame};
 use super::plan::TrainingMethod;
-use super::results::{COLUMNS, Row, Run, rare_figures, settings};
+use super::results::{self, COLUMNS, FIGURES, Row, Run, settings};
 use super::vary::without;
 
 /// A line for each run, with its number and its name.
@@ -46,8 +46,12 @@ fn figures(runs: &[Run]) -> Frame {
         };
         frame.push(name, column);
     }
-    for (name, of) in rare_figures(runs) {
-        frame.push(name, Column::Real(runs.iter().map(of).collect()));
+    for (name, .., of) in FIGURES {
+        // A run's sites are more than a number.
+        let is_new = name != "sites" && COLUMNS.split(',').all(|column| column != name);
+        if is_new && runs.iter().any(|run| of(run).is_some()) {
+            frame.push(name, Column::Real(runs.iter().map(of).collect()));
+        }
     }
     for name in settings(runs) {
         frame.push(
@@ -93,7 +97,7 @@ pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     let real = |of: &dyn Fn(&Row) -> Option<f64>| Column::Real(rows.iter().map(of).collect());
     frame.push("problem", text(&|row| row.problem.clone()));
     frame.push("label", text(&Row::label));
-    frame.push("what", text(&|row| format!("{:?}", row.what).to_lowercase()));
+    frame.push("what", text(&|row| row.what.name()));
     frame.push("mode", text(&|row| without(&row.settings, &row.mode).to_owned()));
     frame.push("target", real(&|row| row.target));
     frame.push("epsilon", real(&|row| row.epsilon));
@@ -106,26 +110,14 @@ pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     }
     let seeds = rows.iter().map(|row| i64::try_from(row.seeds).ok());
     frame.push("seeds", Column::Whole(seeds.collect()));
-    type Measure = fn(&Row) -> Option<(f64, f64)>;
-    let measures: [(&str, Measure); 7] = [
-        ("accuracy", |row| row.accuracy),
-        ("sites", |row| row.sites),
-        ("auc", |row| row.auc),
-        ("bits", |row| row.bits),
-        ("explained", |row| row.explained),
-        ("squared_error", |row| row.squared_error),
-        ("backdoor_success", |row| row.backdoor_success),
-    ];
-    for (name, of) in measures {
-        if rows.iter().any(|row| of(row).is_some()) {
-            // A single value has no interval.
-            let end = |row: &Row, sign: f64| {
-                of(row).filter(|_| row.seeds > 1).map(|(mean, half)| mean + sign * half)
-            };
-            frame.push(name, real(&|row| of(row).map(|(mean, _)| mean)));
-            frame.push(&format!("{name}_low"), real(&|row| end(row, -1.0)));
-            frame.push(&format!("{name}_high"), real(&|row| end(row, 1.0)));
-        }
+    for (name, ..) in results::figures(rows) {
+        // A single value has no interval.
+        let end = |row: &Row, sign: f64| {
+            row.figure(name).filter(|_| row.seeds > 1).map(|(mean, half)| mean + sign * half)
+        };
+        frame.push(name, real(&|row| row.figure(name).map(|(mean, _)| mean)));
+        frame.push(&format!("{name}_low"), real(&|row| end(row, -1.0)));
+        frame.push(&format!("{name}_high"), real(&|row| end(row, 1.0)));
     }
     frame
 }
@@ -154,7 +146,7 @@ pub fn rounds(runs: &[Run]) -> Frame {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::experiment::{intervals, results};
+    use crate::experiment::intervals;
 
     fn some() -> Vec<Run> {
         let run = |seed: u32, accuracy: f64| Run {

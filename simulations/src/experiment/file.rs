@@ -10,7 +10,6 @@ use tributary_job::{JobSpec, settings};
 
 use super::plan::{Cell, Experiment};
 use super::sections::spelt_alike;
-use super::shorten;
 use super::tables::{Source, Sources, parse};
 use crate::conditions::Conditions;
 use crate::error::{SimulationError, read_text};
@@ -39,12 +38,6 @@ pub struct SweepCell {
     pub job: JobSpec,
     pub conditions: Conditions,
     pub source: Arc<Source>,
-}
-
-impl AsRef<Cell> for SweepCell {
-    fn as_ref(&self) -> &Cell {
-        &self.cell
-    }
 }
 
 impl Sweep {
@@ -95,8 +88,8 @@ impl Sweep {
         Ok(Self { name, experiment, scenario, path, job })
     }
 
-    /// Its cells in the order of their rows. `seeds` takes the place of what the file says, and a `quick` look has one
-    /// seed and a tenth of the rounds.
+    /// Its cells in the order of their rows. `seeds` takes the place of what the file says, and a `quick` look has
+    /// fewer rounds.
     ///
     /// # Errors
     /// The first setting that is wrong, in any of them.
@@ -105,11 +98,10 @@ impl Sweep {
         seeds: Option<u32>,
         quick: bool,
     ) -> Result<Vec<SweepCell>, SimulationError> {
-        let seeds = if quick { Some(1) } else { seeds };
-        let cells = self.experiment.cells(&self.name, &self.job, Some(&self.scenario), seeds);
+        let cells = self.experiment.cells(&self.name, &self.job, &self.scenario, seeds);
         let mut cells = cells.map_err(SimulationError::Settings)?;
-        if quick {
-            shorten(&mut cells);
+        for cell in cells.iter_mut().filter(|_| quick) {
+            self.experiment.shorten(cell).map_err(SimulationError::Settings)?;
         }
         // A person of one mode stays together in all of them, which are measured on the same records.
         let person = cells.iter().find_map(|cell| cell.job.data.person_column.clone());
@@ -314,6 +306,9 @@ mod tests {
                 "[[vary]]\npartitoin.alpha = 1.0",
                 "unknown setting `partitoin`, is `partition` meant?",
             ),
+            ("passes.alone = { count = 1, batch_size = 1, learning_rate = 1 }", "models of texts"),
+            ("passes.cyclic = { count = 1, batch_size = 1, learning_rate = 1 }", "or \"alone\""),
+            ("passes.alone = { count = 1, batch_size = 0, learning_rate = 1 }", "nonzero"),
             ("rounds = \"x\"", "rounds: a whole number"),
             ("[[vary]]\nepsilon = []", "a list is empty"),
             (

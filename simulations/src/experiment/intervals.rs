@@ -15,20 +15,14 @@ pub fn half_width(deviation: f64, count: usize) -> f64 {
 
 /// Rows whose pairs are means and halves of their intervals, from those with standard deviations.
 pub fn rows(rows: &[Row]) -> Vec<Row> {
-    let row = |row: &Row| {
-        let half = |(mean, deviation)| (mean, half_width(deviation, row.seeds));
-        Row {
-            accuracy: row.accuracy.map(half),
-            sites: row.sites.map(half),
-            auc: row.auc.map(half),
-            bits: row.bits.map(half),
-            squared_error: row.squared_error.map(half),
-            explained: row.explained.map(half),
-            backdoor_success: row.backdoor_success.map(half),
-            ..row.clone()
-        }
-    };
-    rows.iter().map(row).collect()
+    let mut rows = rows.to_vec();
+    for Row { figures, seeds, .. } in &mut rows {
+        figures
+            .values_mut()
+            .flatten()
+            .for_each(|(_, spread)| *spread = half_width(*spread, *seeds));
+    }
+    rows
 }
 
 /// The mean learning curve of runs, with half of the interval at each point that all of them have.

@@ -4,8 +4,9 @@
 //! Finished cells are kept: a run that was stopped goes on where it was, and several machines may share a results folder.
 //! `simulate utility`, `inventory` and `language` are sweeps whose files are inside the program.
 
+pub(crate) mod built_in;
 pub(crate) mod export;
-mod file;
+pub(crate) mod file;
 pub(crate) mod frame;
 mod impossible;
 mod intervals;
@@ -22,25 +23,18 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
-use crate::baselines::Contest;
-use crate::cells::{ProgressCallback, ResultCache};
+use crate::cells::ProgressCallback;
 use crate::error::SimulationError;
 use crate::results_folder::{Contents, Written};
 use crate::trainers::TrainerKind;
 use file::{Sweep, SweepCell};
-use plan::{Cell, TrainingMethod};
-use results::{Row, Run};
-use runner::{Runner, jobs};
+use results::Run;
+use runner::{Runner, write_jobs};
 
 pub use crate::cells::CellsDone;
 pub use impossible::Impossible;
 pub(crate) use tables::digest;
 pub use task::Task;
-
-/// Points of a learning curve, about.
-const CURVE: u32 = 10;
-/// A quick look has so many times fewer rounds.
-const QUICK: u32 = 10;
 
 /// Names of the tables and plots.
 const RESULTS: [&str; 9] = [
@@ -79,6 +73,12 @@ pub struct Options {
     pub quick: bool,
 }
 
+impl Options {
+    fn cells(&self, sweep: &Sweep) -> Result<Vec<SweepCell>, SimulationError> {
+        sweep.cells(if self.quick { Some(1) } else { self.seeds }, self.quick)
+    }
+}
+
 /// Does it. Returns the table of results, after writing it, every run and plots; `None` of a [`Task`] that leaves cells to
 /// others.
 ///
@@ -106,74 +106,53 @@ pub fn run_watched(
     (count, left_out): Listeners<'_>,
 ) -> Result<Option<String>, SimulationError> {
     let sweep = Sweep::load(&options.file)?.with_assets(assets)?;
-    let cells = sweep.cells(options.seeds, options.quick)?;
+    let cells = options.cells(&sweep)?;
     let (out, written) = (&options.out, Written::by("sweep", &options.out)?);
     written.check(&RESULTS.map(str::to_owned))?;
     tell("preparing the tables");
-    let cache = ResultCache::new(out)?;
-    let key = |one: &&SweepCell| {
-        let tables = one.source.digest(out)?;
-        // Comparisons have no name of their own, and would be taken for each other, or for those of earlier versions.
-        let name = format!("{} {:?} {:?}", sweep.name, one.cell.what, Contest::Best);
-        runner::key(&one.cell, &name, trainer, &one.conditions, &tables)
-    };
-    let is_trained = |one: &SweepCell| {
-        let found = cache.kept::<_, Run>(&[one], key);
-        found.is_ok_and(|found| found.iter().all(|(_, run)| run.is_some()))
-    };
+    let runner = Runner::new(&sweep, &written, trainer)?;
+    let is_trained = |one: &SweepCell| runner.kept(one).is_ok_and(|run| run.is_some());
     let (cells, impossible) = impossible::sort_out(cells, (out, trainer), is_trained)?;
     impossible.iter().for_each(left_out);
-    let federated = cells.iter().filter(|one| one.cell.what == TrainingMethod::Federated);
-    written.put(&jobs(federated.map(|one| (&one.cell, &one.job)))?)?;
-    let train = |one: &&SweepCell, key: String, tell: ProgressCallback<'_>| {
-        let runner = Runner {
-            name: &sweep.name,
-            agencies: &one.cell.job.agencies,
-            data: &one.source.data(out)?,
-            conditions: &one.conditions,
-            trainer,
-            contest: Contest::Best,
-            sites: sweep.experiment.sites,
-            curve: CURVE,
-            jobs: options.jobs,
-        };
-        let trained = runner.train(&cache, &one.cell, key, tell);
-        trained.map_err(|error| one.source.explained(error, &one.cell.job.data))
-    };
+    write_jobs(&written, &cells)?;
     let has = |at: usize| options.task.is_none_or(|task| task.has(at));
     let own = cells.iter().enumerate().filter(|(at, _)| has(*at)).map(|(_, one)| one);
-    let (all, own): (Vec<&SweepCell>, Vec<&SweepCell>) = (cells.iter().collect(), own.collect());
     let kept = || -> Result<Vec<Run>, SimulationError> {
-        Ok(cache.kept(&all, key)?.into_iter().filter_map(|(_, run)| run).collect())
+        cells.iter().filter_map(|one| runner.kept(one).transpose()).collect()
     };
     if options.task.is_none() {
         // For whoever waits for the rest, or runs out of time before it is trained.
         let mut runs = kept()?;
-        if !runs.is_empty() && runs.len() < all.len() {
+        if !runs.is_empty() && runs.len() < cells.len() {
             write(&written, &mut runs, &cells, &impossible)?;
         }
     }
+    let own: Vec<&SweepCell> = own.collect();
     let (mut runs, mut failure) =
-        cache.run_watched(&own, options.jobs, (tell, count), key, train)?;
+        runner.run(&own, options.jobs, (tell, count), |one, run, tell| {
+            runner.train(one, run, tell)
+        })?;
     if options.task.is_some() {
-        let found: Vec<(String, Option<Run>)> = cache.kept(&all, key)?;
-        let mut pairs = all.iter().zip(&found);
-        // Nobody waits for cells that have failed.
-        if pairs.any(|(one, (key, run))| run.is_none() && !cache.has_failed(&one.cell.name, key)) {
-            return failure.map_or(Ok(None), Err);
+        runs = Vec::new();
+        for one in &cells {
+            match runner.kept(one)? {
+                Some(run) => runs.push(run),
+                // Nobody waits for cells that have failed.
+                None if runner.cache.has_failed(&one.cell.name, &runner.key(one)?) => {}
+                None => return failure.map_or(Ok(None), Err),
+            }
         }
-        runs = found.into_iter().filter_map(|(_, run)| run).collect();
-        let (failed, of) = (all.len() - runs.len(), all.len());
+        let (failed, of) = (cells.len() - runs.len(), cells.len());
         if failure.is_none() && failed > 0 {
             let text = format!("{failed} of {of} cells failed in other tasks, which say why");
             failure = Some(SimulationError::Settings(text));
         }
     }
     let table = write(&written, &mut runs, &cells, &impossible);
-    if table.is_ok() && runs.len() == all.len() {
-        cache.tidy(&all.iter().map(|one| one.cell.name.as_str()).collect::<Vec<_>>());
+    if table.is_ok() && runs.len() == cells.len() {
+        runner.cache.tidy(&cells.iter().map(|one| one.cell.name.as_str()).collect::<Vec<_>>());
     }
-    results::ended(failure, table.map(Some))
+    ended(failure, table.map(Some))
 }
 
 /// Number of cells that a file has.
@@ -181,13 +160,21 @@ pub fn run_watched(
 /// # Errors
 /// What is wrong with the file.
 pub fn count_cells(options: &Options) -> Result<usize, SimulationError> {
-    Ok(Sweep::load(&options.file)?.cells(options.seeds, options.quick)?.len())
+    Ok(options.cells(&Sweep::load(&options.file)?)?.len())
 }
 
-/// A tenth of the rounds.
-pub(crate) fn shorten(cells: &mut [Cell]) {
-    for cell in cells.iter_mut().filter(|cell| cell.what == TrainingMethod::Federated) {
-        cell.job.choose_rounds((cell.job.training.rounds / QUICK).max(2));
+/// How a command ends that has `written` its results, or could not. Cells may have failed before: on a full disk it is
+/// often both, and both are told.
+fn ended<T>(
+    failure: Option<SimulationError>,
+    written: Result<T, SimulationError>,
+) -> Result<T, SimulationError> {
+    match (failure, written) {
+        (None, written) => written,
+        (Some(failure), Ok(_)) => Err(failure),
+        (Some(failure), Err(error)) => {
+            Err(SimulationError::Settings(format!("{failure}; nor can tables be written: {error}")))
+        }
     }
 }
 
@@ -222,44 +209,20 @@ fn write(
         ("results.jsonl", lines.join("\n") + "\n"),
         ("means.csv", export::means(&rows, runs).csv()),
     ];
-    files.extend(plots(&rows, runs));
+    let plots = [
+        ("comparison.svg", plot::comparison(&rows, &[], "95 % interval")),
+        ("learning.svg", plot::learning(&rows, runs)),
+        ("against-epsilon.svg", plot::against_epsilon(&rows)),
+    ];
+    files.extend(plots.into_iter().filter_map(|(name, svg)| Some((name, svg?))));
     let files = files.into_iter().map(|(name, text)| (name.to_owned(), text.into_bytes()));
     let mut files: Contents = files.collect();
     for (name, frame) in
         [("results.parquet", export::runs(&told)), ("rounds.parquet", export::rounds(runs))]
     {
-        let wrong = |e: frame::Error| SimulationError::Results {
-            path: name.into(),
-            problem: e.to_string(),
-        };
-        files.insert(name.to_owned(), frame.parquet().map_err(wrong)?);
+        let bytes = frame.parquet().map_err(|e| SimulationError::results(name, e))?;
+        files.insert(name.to_owned(), bytes);
     }
     written.put(&files)?;
     Ok(table)
-}
-
-/// Each plot with the name of its file.
-fn plots(rows: &[Row], runs: &[Run]) -> Vec<(&'static str, String)> {
-    let named = |row: &Row| match row.target {
-        Some(epsilon) => format!("{}, epsilon {epsilon}", row.label()),
-        None => row.label(),
-    };
-    let Some(first) = rows.first() else { return Vec::new() };
-    let title = format!("{}: {}", first.problem, first.quality().1);
-    let values: Vec<_> = rows.iter().map(|row| (named(row), vec![row.quality().0])).collect();
-    let measure = "mean and 95 % interval over the seeds";
-    let mut plots = vec![("comparison.svg", plot::dots((&title, measure), &[measure], &values))];
-    let curve = |row: &Row| {
-        let runs: Vec<&Run> = runs.iter().filter(|run| row.has(run)).collect();
-        let curve = intervals::curve(&runs);
-        (!curve.is_empty()).then(|| (row.mode.clone(), named(row), curve))
-    };
-    let curves: Vec<_> = rows.iter().filter_map(curve).collect();
-    if !curves.is_empty() {
-        let description = "Mean quality on held-out records as training went on, with the 95 % \
-                           interval over the seeds.";
-        plots.push(("learning.svg", plot::learning_on_average(&title, description, &curves)));
-    }
-    plots.extend(plot::against_epsilon(rows).map(|svg| ("against-epsilon.svg", svg)));
-    plots
 }

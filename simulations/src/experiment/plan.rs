@@ -3,6 +3,7 @@
 //! Runs nothing and knows no results.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use tributary_job::{JobSpec, settings};
 
 use super::sections;
 use super::vary::{combined, variants};
-use crate::error::SimulationError;
+use crate::baselines::{Contest, Passes};
 
 /// What a file says.
 #[derive(Debug, Default, Deserialize)]
@@ -24,6 +25,14 @@ pub struct Experiment {
     same_start: bool,
     /// What is trained without federation and without privacy.
     compare: Vec<TrainingMethod>,
+    /// With what. The job's own network is trained once, and not with every seed.
+    pub comparisons: Contest,
+    /// How they train in the place of that, where the model reads texts.
+    passes: BTreeMap<TrainingMethod, Passes>,
+    /// Points of a learning curve, about; 0 for none.
+    pub curve: Option<u32>,
+    /// What a quick look changes in every job, in the place of a tenth of the rounds.
+    quick: Option<Table>,
     /// Whether each agency has held-out records of its own, in `AGENCY/test.csv`.
     pub sites: bool,
     /// Pieces of the job. A list stands for a cell with each of its values, several for all combinations.
@@ -51,6 +60,9 @@ impl Default for Seeds {
 /// Most runs of a cell: all are in memory before the first begins.
 const MOST: u32 = 10_000;
 
+/// A quick look has so many times fewer rounds.
+const QUICK: u32 = 10;
+
 /// So many seeds.
 fn first(count: u32) -> Result<Vec<u32>, String> {
     match count <= MOST {
@@ -60,7 +72,7 @@ fn first(count: u32) -> Result<Vec<u32>, String> {
 }
 
 /// What is trained.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TrainingMethod {
     /// One model on all records pooled, without privacy.
@@ -72,6 +84,13 @@ pub enum TrainingMethod {
     /// The federation.
     #[default]
     Federated,
+}
+
+impl TrainingMethod {
+    /// As files call it.
+    pub fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
 }
 
 /// One training.
@@ -89,14 +108,10 @@ pub struct Cell {
     pub settings: BTreeMap<String, String>,
     /// Every value that its list gives, also where no other cell of the list has another one.
     pub given: BTreeMap<String, String>,
-    /// The scenario that it runs in, without job and seed. Empty where the program brings tables of its own.
+    /// The scenario that it runs in, without job and seed.
     pub scenario: Table,
-}
-
-impl AsRef<Self> for Cell {
-    fn as_ref(&self) -> &Self {
-        self
-    }
+    /// How a comparison trains, where the file says so.
+    pub passes: Option<Passes>,
 }
 
 impl Cell {
@@ -122,30 +137,33 @@ impl Experiment {
     }
 
     fn checked(self) -> Result<Self, String> {
-        match self.compare.contains(&TrainingMethod::Federated) {
-            true => Err("compare: \"pooled\", \"alone\" or \"cyclic\"".into()),
+        if self.compare.contains(&TrainingMethod::Federated) {
+            return Err("compare: \"pooled\", \"alone\" or \"cyclic\"".into());
+        }
+        match self.passes.keys().any(|what| *what > TrainingMethod::Alone) {
+            true => Err("passes: \"pooled\" or \"alone\"".into()),
             false => Ok(self),
         }
     }
 
-    /// The cells of a file inside the program that go by label and seed, in the order of seeds.
-    pub fn by_seed(text: &str, job: &JobSpec, seeds: u32) -> Result<Vec<Cell>, SimulationError> {
-        let cells = Self::parse(text).and_then(|one| one.cells("", job, None, Some(seeds)));
-        let mut cells = cells.map_err(SimulationError::Settings)?;
-        cells.sort_by_key(|cell| cell.seed);
-        for cell in &mut cells {
-            cell.name = format!("{}-{}", cell.label, cell.seed);
+    /// Makes a cell that of a quick look.
+    pub fn shorten(&self, cell: &mut Cell) -> Result<(), String> {
+        if let Some(piece) = &self.quick {
+            cell.job = combined(&as_table(&cell.job)?, piece.clone())?;
+        } else if cell.what == TrainingMethod::Federated {
+            cell.job.choose_rounds((cell.job.training.rounds / QUICK).max(2));
         }
-        Ok(cells)
+        cell.passes.iter_mut().for_each(|passes| passes.count = NonZeroU32::MIN);
+        Ok(())
     }
 
     /// The cells in the order of their rows: comparisons, then by label, epsilon and seed. `scenario`: what they run in,
-    /// without job and seed, where lists may be about that, too. `seeds` takes the place of what the file says.
+    /// without job and seed. `seeds` takes the place of what the file says.
     pub fn cells(
         &self,
         name: &str,
         job: &JobSpec,
-        scenario: Option<&Table>,
+        scenario: &Table,
         seeds: Option<u32>,
     ) -> Result<Vec<Cell>, String> {
         let seeds: Vec<u32> = match (seeds, &self.seeds) {
@@ -157,9 +175,11 @@ impl Experiment {
                 seeds.iter().copied().filter(|seed| seen.insert(*seed)).collect()
             }
         };
-        let text = job.to_toml().map_err(|e| e.to_string())?;
-        let read = |text: &str| toml::from_str::<Table>(text).map_err(|e| e.to_string());
-        let (mut base, plain) = (read(&text)?, read("privacy.mode = \"none\"")?);
+        if !self.passes.is_empty() && job.data.text.is_none() {
+            return Err("passes: are for models of texts; others train until nothing helps".into());
+        }
+        let (mut base, mut plain) = (as_table(job)?, Table::new());
+        plain.insert("privacy".into(), Table::from_iter([("mode".into(), "none".into())]).into());
         if let Some(Value::Table(privacy)) = base.get_mut("privacy") {
             privacy.retain(|name, _| !self.not_given.contains(&name));
         }
@@ -195,21 +215,28 @@ impl Experiment {
             seeds.iter().map(with).collect()
         };
         let mut cells = Vec::new();
-        for what in &self.compare {
+        for &what in &self.compare {
             let (job, label) = (combined(&base, plain.clone())?, "none".to_owned());
-            let name = format!("{name}-{}", format!("{what:?}").to_lowercase());
-            let (settings, own) = (of_tables.clone(), undisturbed.clone());
-            let given = BTreeMap::new();
-            let cell =
-                Cell { name, label, what: *what, job, seed: 0, settings, given, scenario: own };
-            // Those of the program's own tables are trained once.
-            cells.extend(if scenario.is_some() { seeded(&cell) } else { vec![cell] });
+            let (name, passes) =
+                (format!("{name}-{}", what.name()), self.passes.get(&what).copied());
+            let (settings, given, scenario) =
+                (of_tables.clone(), BTreeMap::new(), undisturbed.clone());
+            let cell = Cell { name, label, what, job, seed: 0, settings, given, scenario, passes };
+            cells.extend(if self.comparisons == Contest::Best {
+                seeded(&cell)
+            } else {
+                vec![cell]
+            });
         }
         for row in rows {
             cells.extend(seeded(&Cell { name: format!("{name}-{}", row.name), ..row }));
         }
         if seeds.is_empty() { Err("seeds: at least one".into()) } else { Ok(cells) }
     }
+}
+
+fn as_table(job: &JobSpec) -> Result<Table, String> {
+    toml::from_str(&job.to_toml().map_err(|e| e.to_string())?).map_err(|e| e.to_string())
 }
 
 #[cfg(test)]
@@ -225,7 +252,7 @@ mod tests {
         let label = |alphas: &str| {
             let lists = format!("partition.alpha = {alphas}\nrounds = [3, 4]");
             let text = format!("compare = [\"alone\"]\n[[vary]]\nmode = \"none\"\n{lists}");
-            let cells = Experiment::parse(&text).unwrap().cells("toy", &job, Some(&scenario), None);
+            let cells = Experiment::parse(&text).unwrap().cells("toy", &job, &scenario, None);
             let Cell { what, settings, .. } = cells.unwrap().swap_remove(0);
             Row { what, settings, ..Row::default() }.label()
         };

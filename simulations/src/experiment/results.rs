@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::SQUARED_ERROR;
 
-use super::plan::TrainingMethod;
+use super::plan::{Cell, TrainingMethod};
 use super::vary::{self, without};
-use crate::error::SimulationError;
-use crate::results_folder::Written;
 
 /// Fields of a run that are columns of the table for programs.
 pub const COLUMNS: &str = "problem,what,mode,target,seed,accuracy,auc,bits,epsilon,delta,\
@@ -24,6 +22,19 @@ pub struct Site {
     pub accuracy: f64,
     /// Area under the ROC curve, of binary labels of both kinds.
     pub auc: Option<f64>,
+}
+
+/// How good the probabilities are that agencies have for their own held-out records.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Quality {
+    /// Area under the ROC curve over all of these records.
+    pub auc: f64,
+    /// Share of them that are right at one half.
+    pub accuracy: f64,
+    /// Mean of the areas within each agency that can train by itself and has held-out records of both kinds.
+    pub own_auc: f64,
+    /// Mean of the shares that are right, of the same agencies.
+    pub own_accuracy: f64,
 }
 
 /// One training and its measurements on the held-out records.
@@ -74,6 +85,11 @@ pub struct Run {
     /// Share of the records with a backdoor's trigger that the model takes for what the attackers want.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backdoor_success: Option<f64>,
+    /// Where agencies may add an offset of their own to a model's logits: without it, and with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quality: Option<Quality>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub with_offsets: Option<Quality>,
     /// Bits, share explained, squared error, AUC or accuracy after so many rounds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub curve: Vec<(u32, f64)>,
@@ -89,6 +105,30 @@ pub struct Run {
 }
 
 impl Run {
+    /// Of a cell, before anything is measured. `problem` is the name of its sweep.
+    pub fn of(problem: &str, cell: &Cell, key: &str) -> Self {
+        Self {
+            problem: problem.to_owned(),
+            name: cell.name.clone(),
+            what: cell.what,
+            mode: cell.label.clone(),
+            settings: cell.settings.clone(),
+            seed: cell.seed,
+            target: cell.job.privacy.epsilon,
+            delta: cell.job.privacy.delta,
+            rounds: cell.passes.map_or(0, |passes| passes.count.get()),
+            sampling_rate: 1.0,
+            key: key.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// Mean over the agencies of the accuracy on their own held-out records.
+    fn mean_of_sites(&self) -> Option<f64> {
+        let accuracies: Vec<f64> = self.sites.values().map(|site| site.accuracy).collect();
+        (!accuracies.is_empty()).then(|| moments(&accuracies).0)
+    }
+
     /// As programs read it: with mode or algorithm alone, as the settings have columns of their own.
     pub fn for_programs(&self) -> Self {
         Self { mode: without(&self.settings, &self.mode).to_owned(), ..self.clone() }
@@ -105,21 +145,12 @@ pub struct Row {
     pub delta: f64,
     /// Number of runs.
     pub seeds: usize,
-    pub accuracy: Option<(f64, f64)>,
-    /// Mean over the agencies of the accuracy on their own held-out records.
-    pub sites: Option<(f64, f64)>,
-    pub auc: Option<(f64, f64)>,
+    /// By the names of [`FIGURES`].
+    #[serde(flatten)]
+    pub figures: BTreeMap<&'static str, Option<(f64, f64)>>,
     /// The largest epsilon of a plan.
     pub epsilon: Option<f64>,
     pub round_millis: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub bits: Option<(f64, f64)>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub squared_error: Option<(f64, f64)>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub explained: Option<(f64, f64)>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub backdoor_success: Option<(f64, f64)>,
     /// Those of its runs.
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
@@ -130,13 +161,20 @@ impl Row {
     /// number or a count, the squared error where numbers are
     /// learned, the mean accuracy of the sites where they measure, else the AUC or the accuracy.
     pub fn quality(&self) -> ((f64, f64), &'static str) {
-        let sites = self.sites.map(|sites| (sites, "mean accuracy of the sites"));
-        let auc = self.auc.map(|auc| (auc, "AUC"));
-        let bits = self.bits.map(|bits| (bits, "bits per token"));
-        let error = self.squared_error.map(|error| (error, SQUARED_ERROR));
-        let accuracy = (self.accuracy.unwrap_or_default(), "accuracy");
-        let explained = self.explained.map(|explained| (explained, EXPLAINED));
-        bits.or(explained).or(error).or(sites).or(auc).unwrap_or(accuracy)
+        let order = [
+            ("bits", "bits per token"),
+            ("explained", EXPLAINED),
+            ("squared_error", SQUARED_ERROR),
+            ("sites", "mean accuracy of the sites"),
+            ("auc", "AUC"),
+        ];
+        let first = order.into_iter().find_map(|(name, words)| Some((self.figure(name)?, words)));
+        first.unwrap_or((self.figure("accuracy").unwrap_or_default(), "accuracy"))
+    }
+
+    /// One of [`FIGURES`], if all of its runs have it.
+    pub fn figure(&self, name: &str) -> Option<(f64, f64)> {
+        *self.figures.get(name)?
     }
 
     /// What was trained, in a few words; of comparisons also on which tables, where there are several.
@@ -178,16 +216,10 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
             let values: Option<Vec<f64>> = group.iter().map(|run| value(run)).collect();
             values.map(|values| moments(&values))
         };
-        let site = |run: &Run| {
-            let accuracies: Vec<f64> = run.sites.values().map(|site| site.accuracy).collect();
-            (!accuracies.is_empty()).then(|| moments(&accuracies).0)
-        };
         row.seeds = group.len();
-        (row.accuracy, row.squared_error) =
-            (all(&|run| run.accuracy), all(&|run| run.squared_error));
-        (row.sites, row.auc, row.bits) = (all(&site), all(&|run| run.auc), all(&|run| run.bits));
-        row.explained = all(&|run| run.explained);
-        row.backdoor_success = all(&|run| run.backdoor_success);
+        row.figures = FIGURES.iter().map(|(name, .., of)| (*name, all(of))).collect();
+        row.figures
+            .retain(|name, mean| mean.is_some() || ["accuracy", "sites", "auc"].contains(name));
         row.epsilon = group.iter().filter_map(|run| run.epsilon).reduce(f64::max);
         row.round_millis = all(&|run| run.round_millis).map(|(mean, _)| mean);
         rows.push(row);
@@ -195,27 +227,36 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
     rows
 }
 
-/// A column of the table for people: its name, a factor, digits after the point, and the figure.
-type Figure = (&'static str, f64, usize, fn(&Row) -> Option<(f64, f64)>);
+/// What runs are measured by: its name for programs and for people, a factor and digits after the point for these, and
+/// where a run has it.
+pub type Figure = (&'static str, &'static str, f64, usize, fn(&Run) -> Option<f64>);
 
-/// Each is shown where a row has it.
-const FIGURES: [Figure; 7] = [
-    ("accuracy, %", 100.0, 1, |row| row.accuracy),
-    (EXPLAINED, 1.0, 3, |row| row.explained),
-    (SQUARED_ERROR, 1.0, 3, |row| row.squared_error),
-    ("mean of the sites, %", 100.0, 1, |row| row.sites),
-    ("AUC", 1.0, 3, |row| row.auc),
-    ("bits per token", 1.0, 3, |row| row.bits),
-    ("backdoor works, %", 100.0, 1, |row| row.backdoor_success),
+/// Each is a column where a run has it.
+pub const FIGURES: [Figure; 10] = [
+    ("accuracy", "accuracy, %", 100.0, 1, |run| run.accuracy),
+    ("explained", EXPLAINED, 1.0, 3, |run| run.explained),
+    ("squared_error", SQUARED_ERROR, 1.0, 3, |run| run.squared_error),
+    ("sites", "mean of the sites, %", 100.0, 1, Run::mean_of_sites),
+    ("auc", "AUC", 1.0, 3, |run| run.auc),
+    ("bits", "bits per token", 1.0, 3, |run| run.bits),
+    ("backdoor_success", "backdoor works, %", 100.0, 1, |run| run.backdoor_success),
+    ("offset_auc", "AUC, own offsets", 1.0, 3, |run| Some(run.with_offsets?.auc)),
+    ("offset_accuracy", "accuracy, own offsets, %", 100.0, 1, |r| Some(r.with_offsets?.accuracy)),
+    ("own_auc", "AUC within an agency", 1.0, 3, |run| Some(run.quality?.own_auc)),
 ];
+
+/// Those that any of these rows has.
+pub fn figures(rows: &[Row]) -> Vec<Figure> {
+    let has = |(name, ..): &Figure| rows.iter().any(|row| row.figure(name).is_some());
+    FIGURES.into_iter().filter(has).collect()
+}
 
 /// A table for each experiment, and one by agency where these have held-out records of their own.
 pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
     let mut out = String::new();
     for rows in rows.chunk_by(|a, b| a.problem == b.problem) {
-        let has = |(.., of): &&Figure| rows.iter().any(|row| of(row).is_some());
-        let figures: Vec<&Figure> = FIGURES.iter().filter(has).collect();
-        let names = figures.iter().map(|(name, ..)| *name);
+        let figures = figures(rows);
+        let names = figures.iter().map(|(_, heading, ..)| *heading);
         let header: Vec<_> =
             ["what", "epsilon", "delta"].into_iter().chain(names).chain(["seeds"]).collect();
         let line = |row: &Row| {
@@ -225,18 +266,20 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
                 private(row.target.unwrap_or_default().to_string()),
                 private(format!("{:e}", row.delta)),
             ];
-            for (_, factor, digits, of) in &figures {
-                let shown = |(mean, spread): (f64, f64)| {
-                    in_words((mean * factor, spread * factor), row.seeds, *digits)
-                };
-                line.push(of(row).map_or("-".into(), shown));
+            for &(name, _, factor, digits, _) in &figures {
+                line.push(match row.figure(name).map(|(a, b)| (a * factor, b * factor)) {
+                    None => "-".into(),
+                    // A single value has no deviation.
+                    Some((mean, _)) if row.seeds < 2 => format!("{mean:.digits$}"),
+                    Some((mean, spread)) => format!("{mean:.digits$} ± {spread:.digits$}"),
+                });
             }
             line.push(row.seeds.to_string());
             line
         };
         let lines: Vec<_> = rows.iter().map(line).collect();
         out += &format!("### {}\n\n{}\n", rows[0].problem, table(&header, &lines));
-        if rows.iter().any(|row| row.sites.is_some()) {
+        if rows.iter().any(|row| row.figure("sites").is_some()) {
             out += &by_site(rows, runs);
         }
     }
@@ -283,52 +326,8 @@ pub fn settings(runs: &[Run]) -> BTreeSet<&str> {
     names.filter(|name| COLUMNS.split(',').all(|column| column != *name)).collect()
 }
 
-/// Figures of runs that few experiments have, which are columns only there.
-type RareFigure = (&'static str, fn(&Run) -> Option<f64>);
-
-/// Those that any run has.
-pub fn rare_figures(runs: &[Run]) -> Vec<RareFigure> {
-    let all: [RareFigure; 3] = [
-        ("explained", |run| run.explained),
-        ("squared_error", |run| run.squared_error),
-        ("backdoor_success", |run| run.backdoor_success),
-    ];
-    all.into_iter().filter(|(_, of)| runs.iter().any(|run| of(run).is_some())).collect()
-}
-
-/// Writes a document for programs and texts for people into a results folder, each by its name.
-///
-/// # Errors
-/// If one of them would replace somebody's own file, or from the file system.
-pub fn write(
-    written: &Written,
-    (name, document): (&str, &impl Serialize),
-    texts: &[(&str, &str)],
-) -> Result<(), SimulationError> {
-    let json = serde_json::to_string_pretty(document);
-    let json = json.map_err(SimulationError::settings)? + "\n";
-    let files = [(name, json.as_str())].into_iter().chain(texts.iter().copied());
-    written.put(&files.map(|(name, text)| (name.to_owned(), text.into())).collect())
-}
-
-/// How a command ends that has `written` its results, or could not. Cells may have failed before: on a full disk it is
-/// often both, and both are told.
-pub fn ended<T>(
-    failure: Option<SimulationError>,
-    written: Result<T, SimulationError>,
-) -> Result<T, SimulationError> {
-    match (failure, written) {
-        (None, written) => written,
-        (Some(failure), Ok(_)) => Err(failure),
-        (Some(failure), Err(error)) => {
-            let both = format!("{failure}; nor can tables be written: {error}");
-            Err(SimulationError::Settings(both))
-        }
-    }
-}
-
 /// A table in Markdown.
-pub fn table(header: &[&str], lines: &[Vec<String>]) -> String {
+fn table(header: &[&str], lines: &[Vec<String>]) -> String {
     let mut out = format!("| {} |\n|{}\n", header.join(" | "), "---|".repeat(header.len()));
     lines.iter().for_each(|line| out += &format!("| {} |\n", line.join(" | ")));
     out
@@ -340,37 +339,4 @@ pub fn moments(values: &[f64]) -> (f64, f64) {
     let mean = values.iter().sum::<f64>() / n;
     let squares: f64 = values.iter().map(|v| (v - mean).powi(2)).sum();
     (mean, if values.len() < 2 { 0.0 } else { (squares / (n - 1.0)).sqrt() })
-}
-
-/// The same in words; a single value has no deviation.
-pub fn in_words((mean, deviation): (f64, f64), seeds: usize, digits: usize) -> String {
-    if seeds < 2 {
-        return format!("{mean:.digits$}");
-    }
-    format!("{mean:.digits$} ± {deviation:.digits$}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cells_that_failed_and_results_that_are_not_written_are_both_told() {
-        let dir = tempfile::tempdir().unwrap();
-        // A folder is in the way of the file.
-        std::fs::create_dir(dir.path().join("x.json")).unwrap();
-        let out = Written::by("utility", dir.path()).unwrap();
-        let end = |failure: Option<&str>, name| {
-            let failure = failure.map(|text| SimulationError::Settings(text.to_owned()));
-            ended(failure, write(&out, (name, &"x"), &[])).map_err(|error| error.to_string())
-        };
-        assert_eq!(end(None, "y.json"), Ok(()));
-        assert_eq!(end(Some("1 of 4 cells failed"), "y.json"), Err("1 of 4 cells failed".into()));
-        assert!(end(None, "x.json").unwrap_err().contains("x.json"));
-        let both = end(Some("1 of 4 cells failed"), "x.json").unwrap_err();
-        assert!(
-            both.starts_with("1 of 4 cells failed; nor can") && both.contains("x.json"),
-            "{both}"
-        );
-    }
 }

@@ -7,110 +7,145 @@ use std::time::Instant;
 
 use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
 use tributary_round::RoundEntry;
-use tributary_training::{Dataset, Evaluation, evaluate};
+use tributary_training::{Dataset, Evaluation, Trainer, evaluate};
 
+use super::file::{Sweep, SweepCell};
 use super::plan::{Cell, TrainingMethod};
 use super::results::{Run, Site};
-use super::tables::digest;
-use crate::baselines::{self, Contest};
-use crate::cells::{ProgressCallback, ResultCache};
+use crate::baselines::{self, Contest, Passes};
+use crate::cells::{CellsDone, ProgressCallback, ResultCache, Trained};
 use crate::charges::epsilon_by_round;
 use crate::conditions::Conditions;
-use crate::data::{DataDir, Tables, all_rows};
+use crate::data::{Tables, all_rows};
 use crate::error::SimulationError;
 use crate::federation::Setup;
 use crate::personal::together;
 use crate::result_key;
 use crate::results_folder::{Contents, Written};
 use crate::summary::RoundMillis;
-use crate::trainers::{self, TrainerKind};
+use crate::trainers::{self, TrainerKind, with_all_cores};
 
-/// What the cells of one experiment share.
+/// Points of a learning curve, about, where the sweep does not say.
+const CURVE: u32 = 10;
+
+/// The runs that have a result, and how many failed and why.
+pub type Finished = (Vec<Run>, Option<SimulationError>);
+
+/// What the cells of one sweep share.
 #[derive(Debug)]
 pub struct Runner<'a> {
-    pub name: &'a str,
-    /// All agencies that have tables.
-    pub agencies: &'a [String],
-    pub data: &'a DataDir,
-    /// What happens to the agencies besides training.
-    pub conditions: &'a Conditions,
+    pub sweep: &'a Sweep,
+    /// The results folder.
+    written: &'a Written,
+    pub cache: ResultCache,
     pub trainer: TrainerKind,
-    /// What those that only compare are trained with.
-    pub contest: Contest,
-    /// Whether each agency has held-out records of its own.
-    pub sites: bool,
-    /// Points of a learning curve, about; 0 for none.
-    pub curve: u32,
-    /// Cells that are trained at once.
-    pub jobs: NonZeroUsize,
 }
 
-impl Runner<'_> {
-    /// Trains the cells that are not kept in a results folder, and writes the job of every row into its folder `data`.
+impl<'a> Runner<'a> {
+    /// With what is kept in a results folder.
+    pub fn new(
+        sweep: &'a Sweep,
+        written: &'a Written,
+        trainer: TrainerKind,
+    ) -> Result<Self, SimulationError> {
+        Ok(Self { sweep, written, cache: ResultCache::new(written.root())?, trainer })
+    }
+
+    /// Hash of all that the result of a cell depends on.
+    pub fn key(&self, one: &SweepCell) -> Result<String, SimulationError> {
+        let (SweepCell { cell, conditions, .. }, sweep) = (one, &self.sweep.name);
+        let name = match (cell.what, cell.passes, self.sweep.experiment.comparisons) {
+            (TrainingMethod::Federated, ..) => cell.name.clone(),
+            (what, Some(passes), _) => format!("{sweep} {what:?} {passes:?}"),
+            (_, None, Contest::SameNetwork) => sweep.clone(),
+            (what, None, contest) => format!("{sweep} {what:?} {contest:?}"),
+        };
+        let tables = one.source.digest(self.written.root())?;
+        let mut parts =
+            vec![tables.as_str(), &name, self.trainer.name(), env!("CARGO_PKG_VERSION")];
+        // Whether sums are masked changes no bit of them.
+        let mut usual = conditions.clone();
+        (usual.participation, usual.defence) = Default::default();
+        usual.attacks.clear();
+        let faults = (!usual.faults.is_empty()).then(|| format!("{:?}", usual.faults));
+        let others = (usual != *conditions).then(|| format!("{conditions:?}"));
+        // The result has them, too. Names of federated cells tell them apart already.
+        let is_told = cell.what != TrainingMethod::Federated && !cell.settings.is_empty();
+        let settings = is_told.then(|| format!("{:?}", cell.settings));
+        parts.extend([&faults, &others, &settings].into_iter().filter_map(|part| part.as_deref()));
+        let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
+        result_key::key("tributary/utility/v1", &cell.job, &parts)
+    }
+
+    /// The result of a cell, if one is kept.
+    pub fn kept(&self, one: &SweepCell) -> Result<Option<Run>, SimulationError> {
+        Ok(self.cache.find(&one.cell.name, &self.key(one)?))
+    }
+
+    /// Lets `train` fill in the runs of those cells that are not kept, `jobs` at once.
     pub fn run(
         &self,
-        cells: &[Cell],
-        written: &Written,
-        tell: ProgressCallback<'_>,
-    ) -> Result<(Vec<Run>, Option<SimulationError>), SimulationError> {
-        let federated = cells.iter().filter(|cell| cell.what == TrainingMethod::Federated);
-        written.put(&jobs(federated.map(|cell| (cell, &cell.job)))?)?;
-        let cache = ResultCache::new(written.root())?;
-        let tables = digest(self.data, self.agencies)?;
-        let key = |cell: &Cell| key(cell, self.name, self.trainer, self.conditions, &tables);
-        cache
-            .run(cells, self.jobs, tell, key, |cell, key, tell| self.train(&cache, cell, key, tell))
+        cells: &[&SweepCell],
+        jobs: NonZeroUsize,
+        listeners: (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
+        train: impl Fn(&SweepCell, &mut Run, ProgressCallback<'_>) -> Result<(), SimulationError> + Sync,
+    ) -> Result<Finished, SimulationError> {
+        let keys = cells.iter().map(|one| self.key(one).map(|key| (one.cell.name.as_str(), key)));
+        let keys = keys.collect::<Result<Vec<_>, _>>()?;
+        Ok(self.cache.run(&keys, jobs, listeners, |at, tell| {
+            let (one, started) = (cells[at], Instant::now());
+            let mut run = Run::of(&self.sweep.name, &one.cell, &keys[at].1);
+            let trained = train(one, &mut run, tell);
+            trained.map_err(|error| one.source.explained(error, &one.cell.job.data))?;
+            Ok(Run { seconds: started.elapsed().as_secs_f64(), ..run })
+        }))
     }
 
     /// Trains and measures one cell.
     pub fn train(
         &self,
-        cache: &ResultCache,
-        cell: &Cell,
-        key: String,
+        one: &SweepCell,
+        run: &mut Run,
         tell: ProgressCallback<'_>,
-    ) -> Result<Run, SimulationError> {
-        let started = Instant::now();
-        let tables = self.data.load(&cell.job.agencies, &cell.job.data)?;
-        let mut cell = cell.clone();
+    ) -> Result<(), SimulationError> {
+        let (data, mut cell) = (one.source.data(self.written.root())?, one.cell.clone());
+        let tables = data.load(&cell.job.agencies, &cell.job.data)?;
         let declared = tables.declared(cell.job.privacy.mode);
-        self.conditions.settle(&mut cell.job, &declared);
+        one.conditions.settle(&mut cell.job, &declared);
         let (cell, job) = (&cell, &cell.job);
-        tables.check(job, self.data)?;
+        tables.check(job, &data)?;
         let own = |agency: &String| {
-            let path = self.data.train(agency).with_file_name("test.csv");
+            let path = data.train(agency).with_file_name("test.csv");
             Dataset::load_csv(&path, &job.data, &tables.assets)
         };
-        let sites = job.agencies.iter().filter(|_| self.sites).map(own);
+        let sites = job.agencies.iter().filter(|_| self.sweep.experiment.sites).map(own);
         let sites = sites.collect::<Result<Vec<_>, _>>()?;
         let tests: Vec<&Dataset> = [&tables.test].into_iter().chain(&sites).collect();
-        let mut run = Run {
-            problem: self.name.to_owned(),
-            name: cell.name.clone(),
-            what: cell.what,
-            mode: cell.label.clone(),
-            settings: cell.settings.clone(),
-            seed: cell.seed,
-            delta: job.privacy.delta,
-            sampling_rate: 1.0,
-            key,
-            ..Run::default()
-        };
         let all: Vec<usize> = (0..tables.silos.len()).collect();
+        let mut compare = |groups: &[Vec<usize>]| match &cell.passes {
+            Some(passes) => {
+                let one = |group: &Vec<usize>| {
+                    self.in_passes((job, passes), (&tables, &tests), group, run, tell)
+                };
+                groups.iter().map(one).collect()
+            }
+            None => baselines::train(
+                job,
+                &tables,
+                groups,
+                &tests,
+                (self.trainer, self.sweep.experiment.comparisons),
+            ),
+        };
         // On the common table first, then on each agency's own.
         let measured = match cell.what {
             TrainingMethod::Federated => {
-                self.federated(cache, cell, (&tables, &tests), &mut run, tell)?
+                self.federated((cell, &one.conditions), (&tables, &tests), run, tell)?
             }
-            TrainingMethod::Pooled => {
-                baselines::train(job, &tables, &[all], &tests, (self.trainer, self.contest))?
-                    .concat()
-            }
+            TrainingMethod::Pooled => compare(&[all])?.concat(),
             TrainingMethod::Cyclic => baselines::cyclic(job, &tables, &tests, self.trainer)?,
             TrainingMethod::Alone => {
-                let each: Vec<_> = all.iter().map(|at| vec![*at]).collect();
-                let each =
-                    baselines::train(job, &tables, &each, &tests, (self.trainer, self.contest))?;
+                let each = compare(&all.iter().map(|at| vec![*at]).collect::<Vec<_>>())?;
                 let common: Vec<_> = each.iter().filter_map(|one| one.first().copied()).collect();
                 let own = each.iter().enumerate().filter_map(|(at, one)| one.get(at + 1).copied());
                 [together(&common)].into_iter().chain(own).collect()
@@ -139,19 +174,70 @@ impl Runner<'_> {
                 }
             }
         }
-        run.seconds = started.elapsed().as_secs_f64();
-        Ok(run)
+        Ok(())
+    }
+
+    /// Trains on the texts of a group of agencies in one place. The model of all of them has a learning curve.
+    fn in_passes(
+        &self,
+        (job, passes): (&JobSpec, &Passes),
+        (tables, tests): (&Tables, &[&Dataset]),
+        group: &[usize],
+        run: &mut Run,
+        tell: ProgressCallback<'_>,
+    ) -> Result<Vec<Evaluation>, SimulationError> {
+        let mut trainer = trainers::make(self.trainer, (&job.model, &job.data), &tables.assets)?;
+        let silos: Vec<&Dataset> = group.iter().map(|at| &tables.silos[*at].1).collect();
+        let norm = Normalisation::identity(0);
+        let measure = |trainer: &mut dyn Trainer, model: &[f32], table: &Dataset| {
+            with_all_cores(|| evaluate(trainer, model, table, &all_rows(table), &norm))
+        };
+        let model = passes.train(trainer.as_mut(), job, &silos, |trainer, pass, model| {
+            tell(&format!("{}: pass {pass} of {}", run.name, passes.count));
+            if run.what == TrainingMethod::Pooled {
+                run.curve.push((pass, quality(job, &measure(trainer, model, &tables.test)?)?));
+            }
+            Ok(())
+        })?;
+        tests.iter().map(|table| Ok(measure(trainer.as_mut(), &model, table)?)).collect()
+    }
+
+    /// Runs the federation of a cell, and notes with what. `visit` sees each state as it is replayed.
+    pub fn federate(
+        &self,
+        (cell, conditions): (&Cell, &Conditions),
+        tables: &Tables,
+        (run, tell): (&mut Run, ProgressCallback<'_>),
+        visit: impl FnMut(&Plan, &ModelState) -> Result<(), SimulationError>,
+    ) -> Result<Trained, SimulationError> {
+        let (job, privacy, training) = (&cell.job, &cell.job.privacy, &cell.job.training);
+        let mut observe = |entry: &RoundEntry| {
+            let round = entry.round + 1;
+            tell(&format!("{}: round {round} of {}", cell.name, training.rounds.max(round)));
+        };
+        let (declared, seed) = (&tables.declared(privacy.mode), u64::from(cell.seed));
+        let (data, trainer) = (&tables.data, self.trainer);
+        let setup = Setup { job, data, declared, trainer, seed, conditions };
+        let trained = self.cache.train(&cell.name, &setup, &mut observe, visit)?;
+        let release = trained.replay.job.plan().main().release();
+        run.noise_multiplier = release.map(|release| release.parameters.noise_multiplier);
+        (run.epsilon, run.rounds, run.momentum) =
+            (trained.epsilon, training.rounds, training.momentum);
+        (run.sampling_rate, run.clip_norm) = (privacy.sampling_rate, privacy.clip_norm);
+        let last = training.final_learning_rate.unwrap_or(training.learning_rate);
+        run.learning_rate = (training.learning_rate, last);
+        run.round_millis = Some(RoundMillis::of(trained.round_millis.clone()).median);
+        Ok(trained)
     }
 
     fn federated(
         &self,
-        cache: &ResultCache,
-        cell: &Cell,
+        (cell, conditions): (&Cell, &Conditions),
         (tables, tests): (&Tables, &[&Dataset]),
         run: &mut Run,
         tell: ProgressCallback<'_>,
     ) -> Result<Vec<Evaluation>, SimulationError> {
-        let (job, privacy, training) = (&cell.job, &cell.job.privacy, &cell.job.training);
+        let (job, points) = (&cell.job, self.sweep.experiment.curve.unwrap_or(CURVE));
         let model = (&job.model, &job.data);
         let mut trainer = trainers::make(self.trainer, model, &tables.assets)?;
         let mut measure = |parameters: &[f32], norm: &Normalisation, table: &Dataset| {
@@ -159,37 +245,18 @@ impl Runner<'_> {
         };
         let mut curve = Vec::new();
         let visit = |plan: &Plan, state: &ModelState| -> Result<(), SimulationError> {
-            let (round, every) = (state.completed, plan.rounds.div_ceil(self.curve.max(1)));
+            let (round, every) = (state.completed, plan.rounds.div_ceil(points.max(1)));
             tell(&format!("{}: checking round {round} of {}", cell.name, plan.rounds));
             let due = round > 0 && (round.is_multiple_of(every) || round == plan.rounds);
             // Of tensors that stay at the agencies only the last are known.
-            if due && self.curve > 0 && plan.personal.is_none() {
+            if due && points > 0 && plan.personal.is_none() {
                 let measured = measure(&state.parameters, &state.normalisation, &tables.test)?;
-                let error = measured.log_loss.filter(|_| job.data.learns_numbers());
-                let explained = measured.errors.and_then(|errors| errors.explained);
-                let quality = bits(job, &measured)
-                    .or(explained)
-                    .or(error)
-                    .or(measured.auc)
-                    .or(measured.accuracy);
-                curve.push((round, defined(quality)?));
+                curve.push((round, quality(job, &measured)?));
             }
             Ok(())
         };
-        let mut observe = |entry: &RoundEntry| {
-            let round = entry.round + 1;
-            tell(&format!("{}: round {round} of {}", cell.name, training.rounds.max(round)));
-        };
-        let declared = tables.declared(privacy.mode);
-        let setup = Setup {
-            job,
-            data: self.data,
-            declared: &declared,
-            trainer: self.trainer,
-            seed: u64::from(cell.seed),
-            conditions: self.conditions,
-        };
-        let trained = cache.train(&cell.name, &setup, &mut observe, visit)?;
+        let trained = self.federate((cell, conditions), tables, (&mut *run, tell), visit)?;
+        run.curve = curve;
         let (state, own) = (&trained.replay.state, &trained.own);
         let mut on = |agency: Option<&String>, table: &Dataset| {
             let own = agency.and_then(|agency| own.get(agency));
@@ -208,71 +275,45 @@ impl Runner<'_> {
             }
         };
         let plan = trained.replay.job.plan();
-        if self.curve > 0 {
+        if points > 0 {
             let spent = epsilon_by_round(&trained.replay.record, plan);
             run.epsilon_by_round = spent.map_err(SimulationError::federation)?;
         }
         if own.is_empty()
-            && let Some(triggered) = self.data.load_triggered(&job.data)?
+            && let Some(triggered) = tables.data.load_triggered(&job.data)?
         {
             run.backdoor_success =
                 measure(state.released(), &state.normalisation, &triggered)?.accuracy;
         }
-        let release = plan.main().release();
-        (run.target, run.epsilon, run.curve) = (privacy.epsilon, trained.epsilon, curve);
-        run.noise_multiplier = release.map(|release| release.parameters.noise_multiplier);
-        (run.rounds, run.momentum) = (training.rounds, training.momentum);
-        (run.sampling_rate, run.clip_norm) = (privacy.sampling_rate, privacy.clip_norm);
-        let last = training.final_learning_rate.unwrap_or(training.learning_rate);
-        run.learning_rate = (training.learning_rate, last);
-        run.round_millis = Some(RoundMillis::of(trained.round_millis).median);
         Ok([whole].into_iter().chain(sites).collect())
     }
 }
 
-/// Hash of all that the result of a cell depends on. `name` is that of the experiment, and `tables` stands for these.
-pub fn key(
-    cell: &Cell,
-    name: &str,
-    trainer: TrainerKind,
-    conditions: &Conditions,
-    tables: &str,
-) -> Result<String, SimulationError> {
-    let name = if cell.what == TrainingMethod::Federated { cell.name.as_str() } else { name };
-    let mut parts = vec![tables, name, trainer.name(), env!("CARGO_PKG_VERSION")];
-    // Whether sums are masked changes no bit of them.
-    let mut usual = conditions.clone();
-    (usual.participation, usual.defence) = Default::default();
-    usual.attacks.clear();
-    let faults = (!usual.faults.is_empty()).then(|| format!("{:?}", usual.faults));
-    let others = (usual != *conditions).then(|| format!("{conditions:?}"));
-    // The result has them, too. Names of federated cells tell them apart already.
-    let is_told = cell.what != TrainingMethod::Federated && !cell.settings.is_empty();
-    let settings = is_told.then(|| format!("{:?}", cell.settings));
-    parts.extend([&faults, &others, &settings].into_iter().filter_map(|part| part.as_deref()));
-    let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
-    result_key::key("tributary/utility/v1", &cell.job, &parts)
+/// Writes the job of every row into the folder `data` of the results.
+pub fn write_jobs(written: &Written, cells: &[SweepCell]) -> Result<(), SimulationError> {
+    let mut files = Contents::new();
+    for one in cells.iter().filter(|one| one.cell.what == TrainingMethod::Federated) {
+        let text = one.job.to_toml().map_err(SimulationError::settings)?;
+        files.insert(format!("data/{}.toml", one.cell.row()), text.into_bytes());
+    }
+    written.put(&files)
 }
 
-/// The job of every row, as files of a results folder.
-pub fn jobs<'a>(
-    cells: impl Iterator<Item = (&'a Cell, &'a JobSpec)>,
-) -> Result<Contents, SimulationError> {
-    let file = |(cell, job): (&Cell, &JobSpec)| match job.to_toml() {
-        Ok(text) => Ok((format!("data/{}.toml", cell.row()), text.into_bytes())),
-        Err(error) => Err(SimulationError::Settings(error.to_string())),
-    };
-    cells.map(file).collect()
+/// What a learning curve shows.
+fn quality(job: &JobSpec, measured: &Evaluation) -> Result<f64, SimulationError> {
+    let error = measured.log_loss.filter(|_| job.data.learns_numbers());
+    let explained = measured.errors.and_then(|errors| errors.explained);
+    defined(bits(job, measured).or(explained).or(error).or(measured.auc).or(measured.accuracy))
 }
 
 /// Bits per token, of a language model.
-pub fn bits(job: &JobSpec, measured: &Evaluation) -> Option<f64> {
+fn bits(job: &JobSpec, measured: &Evaluation) -> Option<f64> {
     let nats = measured.log_loss.filter(|_| job.data.is_language_model());
     nats.map(|nats| nats / std::f64::consts::LN_2)
 }
 
 /// A quality that is there.
-pub fn defined(quality: Option<f64>) -> Result<f64, SimulationError> {
+fn defined(quality: Option<f64>) -> Result<f64, SimulationError> {
     quality.filter(|value| value.is_finite()).ok_or_else(|| {
         let problem = "the quality on the held-out records is not defined: the model has diverged, or \
                        there are no records";

@@ -38,9 +38,9 @@ pub fn listed(piece: &Table) -> Vec<String> {
     lists.map(|(name, _)| name.clone()).collect()
 }
 
-/// What a combination says about these parts of the scenario, and the rest of it, which is about the job.
-pub fn split(combination: Table, sections: &[&str]) -> (Table, Table) {
-    combination.into_iter().partition(|(name, _)| sections.contains(&name.as_str()))
+/// What a combination says about the scenario, and the rest of it, which is about the job.
+pub fn split(combination: Table) -> (Table, Table) {
+    combination.into_iter().partition(|(name, _)| SECTIONS.contains(&name.as_str()))
 }
 
 /// A scenario with what a combination says in place of its own. Parts of which whole alternatives are `listed` are
@@ -71,11 +71,11 @@ pub fn changed(mut scenario: Table, own: Table, listed: &[String]) -> Table {
 }
 
 /// The scenario of a cell for those that only compare: with all agencies that the `base` has, and nobody who disturbs.
-pub fn undisturbed(mut scenario: Table, base: Option<&Table>) -> Table {
+pub fn undisturbed(mut scenario: Table, base: &Table) -> Table {
     for name in ["agencies", "participation", "attacks", "defence", "protocol"] {
         scenario.remove(name);
     }
-    let agencies = base.and_then(|base| base.get("agencies")).cloned();
+    let agencies = base.get("agencies").cloned();
     scenario.extend(agencies.map(|count| ("agencies".to_owned(), count)));
     scenario
 }
@@ -99,7 +99,7 @@ mod tests {
     fn with(scenario: &str, piece: &str) -> Table {
         let piece = table(piece);
         let last = combinations(&piece).pop().unwrap();
-        let (own, rest) = split(last, &SECTIONS);
+        let (own, rest) = split(last);
         assert!(rest.keys().all(|name| name == "privacy"), "{rest:?}");
         changed(table(scenario), own, &listed(&piece))
     }

@@ -27,12 +27,8 @@ const LONGEST: usize = 180;
 /// How much noise there is, and what shapes it.
 const NOISE: [&str; 4] = ["epsilon", "noise_multiplier", "adaptive_clip", "compact"];
 
-/// A cell for each combination, without its seed. Where there is a `scenario`, a piece may have settings of its sections.
-pub fn variants(
-    piece: &Table,
-    base: &Table,
-    scenario: Option<&Table>,
-) -> Result<Vec<Cell>, String> {
+/// A cell for each combination, without its seed. A piece may have settings of the `scenario`, too.
+pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cell>, String> {
     let mut piece = piece.clone();
     sections::spelt_alike(&mut piece);
     for (section, names) in SHORT {
@@ -43,14 +39,13 @@ pub fn variants(
             }
         }
     }
-    let allowed = if scenario.is_some() { &sections::SECTIONS[..] } else { &[] };
-    let others = || OTHERS.split(' ').chain(allowed.iter().copied());
+    let others = || OTHERS.split(' ').chain(sections::SECTIONS);
     if let Some(name) = piece.keys().find(|name| others().all(|other| other != *name)) {
         if matches!(name.as_str(), "seed" | "seeds") {
             return Err(format!("vary: {name}: stands before all sections, as in seeds = [1, 2]"));
         }
         // Without its section a setting is not known, and often the section is all that is missing.
-        let mut parts = base.iter().chain(scenario.into_iter().flatten());
+        let mut parts = base.iter().chain(scenario);
         if let Some((part, _)) = parts.find(|(_, part)| part.get(name.as_str()).is_some()) {
             return Err(format!("vary: unknown setting `{name}`, is `{part}.{name}` meant?"));
         }
@@ -67,8 +62,8 @@ pub fn variants(
     }
     let values: Vec<_> = pieces.iter().map(leaves).collect();
     let cell = |(piece, own): (&Table, &BTreeMap<String, String>)| {
-        let (changes, piece) = sections::split(piece.clone(), allowed);
-        let scenario = sections::changed(scenario.cloned().unwrap_or_default(), changes, &whole);
+        let (changes, piece) = sections::split(piece.clone());
+        let scenario = sections::changed(scenario.clone(), changes, &whole);
         let job = combined(base, piece)?;
         let kind = own.get("name").or(own.get("algorithm").filter(|name| *name != "fedsgd"));
         let mut label = kind.map_or(job.privacy.mode.name(), String::as_str).to_owned();
@@ -83,7 +78,17 @@ pub fn variants(
             name += &format!("-{epsilon}");
         }
         let what = TrainingMethod::Federated;
-        Ok(Cell { name: short(name), label, what, job, seed: 0, settings, given, scenario })
+        Ok(Cell {
+            name: short(name),
+            label,
+            what,
+            job,
+            seed: 0,
+            settings,
+            given,
+            scenario,
+            passes: None,
+        })
     };
     pieces.iter().zip(&values).map(cell).collect()
 }

@@ -11,7 +11,7 @@ mod tester;
 mod tree_comparison;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::mpsc;
 use std::time::Instant;
 
@@ -26,7 +26,7 @@ use tributary_training::{Evaluation, ModelDescription};
 use crate::baselines::{self, Baselines};
 use crate::card;
 use crate::data::{DataDir, Tables};
-use crate::error::{SimulationError, make_folder, write_file};
+use crate::error::{SimulationError, json, make_folder, write_file};
 use crate::evidence::{RECORD, RunDir};
 use crate::replay::{Replay, replay};
 use crate::scenario::Scenario;
@@ -190,10 +190,7 @@ fn conclude(
     summary.canaries = canaries;
     write_released_model(&task.out.join(MODEL), &replayed)?;
     let card = card::build(&replayed)?;
-    card.write(&task.out.join(MODEL)).map_err(|e| SimulationError::Results {
-        path: task.out.to_owned(),
-        problem: e.to_string(),
-    })?;
+    card.write(&task.out.join(MODEL)).map_err(|e| SimulationError::results(task.out, e))?;
     write_statement(task.out, &replayed)?;
     copy_record(&task.run.record(), &task.out.join(RECORD))?;
     Ok(summary)
@@ -255,10 +252,7 @@ fn defined(what: &str, value: Option<f64>) -> Result<f64, SimulationError> {
 }
 
 fn write_released_model(path: &Path, replayed: &Replay) -> Result<(), SimulationError> {
-    let refuse = |e: &dyn std::fmt::Display| SimulationError::Results {
-        path: path.to_owned(),
-        problem: e.to_string(),
-    };
+    let refuse = |e: &dyn std::fmt::Display| SimulationError::results(path, e);
     let (job, spec, plan) = (&replayed.job, replayed.job.spec(), replayed.job.plan());
     let description = ModelDescription {
         job: Some(job.hash().to_string()),
@@ -279,17 +273,9 @@ fn write_released_model(path: &Path, replayed: &Replay) -> Result<(), Simulation
 }
 
 fn write_statement(out: &Path, replayed: &Replay) -> Result<(), SimulationError> {
-    let path: PathBuf = out.join(statement::FILE);
-    let statement = statement::build(replayed)?
-        .with_estimates()
-        .map_err(|e| SimulationError::evidence("privacy statement", e))?;
-    let problem = |e: serde_json::Error| SimulationError::Results {
-        path: path.clone(),
-        problem: e.to_string(),
-    };
-    let mut text = serde_json::to_string_pretty(&statement).map_err(problem)?;
-    text.push('\n');
-    write_file(&path, text.as_bytes())
+    let statement = statement::build(replayed)?.with_estimates();
+    let statement = statement.map_err(|e| SimulationError::evidence("privacy statement", e))?;
+    write_file(&out.join(statement::FILE), &json(&statement)?)
 }
 
 fn copy_record(from: &Path, to: &Path) -> Result<(), SimulationError> {

@@ -2,6 +2,9 @@
 //!
 //! Arithmetic on what is already verified and measured; reads and writes nothing.
 
+use std::collections::BTreeMap;
+use std::f64::consts::LN_2;
+
 use tributary_training::card::Fairness;
 use tributary_training::{Evaluation, trainers};
 
@@ -43,12 +46,10 @@ pub(super) fn summarise(
     let best = |all: &Compared| all.first().and_then(|best| best.measured.first()).copied();
     let silos = baselines.silos.iter();
     let silos: Vec<_> = silos.filter_map(|(name, all)| Some((name.clone(), best(all)?))).collect();
-    let aucs = silos.iter().map(|(name, e)| Ok((name.clone(), auc(data, e)?)));
-    let aucs = aucs.collect::<Result<Vec<_>, SimulationError>>()?;
-    let rights = silos.iter().map(|(name, e)| Ok((name.clone(), accuracy(data, e)?)));
-    let rights = rights.collect::<Result<Vec<_>, SimulationError>>()?;
     let pooled = best(&baselines.pooled);
     let others = (pooled, &silos[..]);
+    let (pooled_test_auc, silo_test_auc) = of_others(others, |e| auc(data, e))?;
+    let (pooled_test_accuracy, silo_test_accuracy) = of_others(others, |e| accuracy(data, e))?;
     let alone = baselines.silos.iter();
     let alone = alone.filter_map(|(name, all)| Some((name.clone(), models(all)?)));
     let millis = entries().map(|r| r.millis as f64).collect();
@@ -81,34 +82,19 @@ pub(super) fn summarise(
         released: released(replayed),
         fairness: Fairness::of(job, &replayed.state),
         effects: None,
-        pooled_test_auc: match pooled {
-            Some(pooled) => auc(data, &pooled)?,
-            None => None,
-        },
-        silo_test_auc: aucs.into_iter().filter_map(|(name, v)| Some((name, v?))).collect(),
-        pooled_test_accuracy: match pooled {
-            Some(pooled) => accuracy(data, &pooled)?,
-            None => None,
-        },
-        silo_test_accuracy: rights.into_iter().filter_map(|(name, v)| Some((name, v?))).collect(),
+        pooled_test_auc,
+        silo_test_auc,
+        pooled_test_accuracy,
+        silo_test_accuracy,
         trees: None,
         pooled_models: models(&baselines.pooled),
         silo_models: alone.collect(),
         backdoor_success: None,
         canaries: Vec::new(),
         // Nats are bits over ln 2.
-        bits_per_token: match spec.data.is_language_model() {
-            true => Some(losses(last, others, std::f64::consts::LN_2)?),
-            false => None,
-        },
-        squared_error: match data.learns_numbers() {
-            true => Some(losses(last, others, 1.0)?),
-            false => None,
-        },
-        amounts: match data.label.is_number() {
-            true => Some(amounts(data, last, others)?),
-            false => None,
-        },
+        bits_per_token: data.is_language_model().then(|| losses(last, others, LN_2)).transpose()?,
+        squared_error: data.learns_numbers().then(|| losses(last, others, 1.0)).transpose()?,
+        amounts: data.label.is_number().then(|| amounts(data, last, others)).transpose()?,
         mode: spec.privacy.mode.name().into(),
         epsilon: claims.map(|c| c.epsilon),
         delta: spec.privacy.delta,
@@ -245,15 +231,23 @@ fn losses(last: &Evaluation, others: Others<'_>, unit: f64) -> Result<Losses, Si
 /// A figure of all models.
 fn of_all(
     last: &Evaluation,
-    (pooled, silos): Others<'_>,
+    others: Others<'_>,
     of: impl Fn(&Evaluation) -> Result<f64, SimulationError>,
 ) -> Result<Losses, SimulationError> {
-    let silos = silos.iter().map(|(name, e)| Ok((name.clone(), of(e)?)));
-    Ok(Losses {
-        federated: of(last)?,
-        pooled: pooled.as_ref().map(&of).transpose()?,
-        silos: silos.collect::<Result<_, SimulationError>>()?,
-    })
+    let (pooled, silos) = of_others(others, |e| of(e).map(Some))?;
+    Ok(Losses { federated: of(last)?, pooled, silos })
+}
+
+/// A figure of the pooled model and of each agency's, where they have it.
+fn of_others(
+    (pooled, silos): Others<'_>,
+    of: impl Fn(&Evaluation) -> Result<Option<f64>, SimulationError>,
+) -> Result<(Option<f64>, BTreeMap<String, f64>), SimulationError> {
+    let mut each = BTreeMap::new();
+    for (name, measured) in silos {
+        each.extend(of(measured)?.map(|figure| (name.clone(), figure)));
+    }
+    Ok((pooled.as_ref().map_or(Ok(None), of)?, each))
 }
 
 /// Training rounds of the record: number of survivors and bytes up.

@@ -4,13 +4,12 @@
 //! Agencies differ in how often what they describe affects rights or safety, from never to mostly. Who trains
 //! alone learns that for nothing; with an offset a shared model knows it too.
 
-use serde::{Deserialize, Serialize};
 use tributary_job::Normalisation;
 use tributary_training::{Dataset, Rows, Trainer, metrics};
 
 use crate::data::all_rows;
 use crate::error::SimulationError;
-use crate::experiment::results::moments;
+use crate::experiment::results::{Quality, moments};
 use crate::trainers::with_all_cores;
 
 /// How strongly an offset is drawn to zero: the precision of a normal prior. It keeps the offset of an agency
@@ -19,20 +18,6 @@ const PRIOR: f64 = 0.3;
 
 /// Newton steps, which are more than enough for one number.
 const STEPS: u32 = 50;
-
-/// How good probabilities are.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct Quality {
-    /// Area under the ROC curve over all held-out descriptions.
-    pub auc: f64,
-    /// Share of them that are right at one half.
-    pub accuracy: f64,
-    /// Mean of the areas within each agency that can train by itself and has held-out descriptions of
-    /// both kinds.
-    pub own_auc: f64,
-    /// Mean of the shares that are right, of the same agencies.
-    pub own_accuracy: f64,
-}
 
 /// Probabilities and labels of an agency's descriptions.
 pub type Answer = (Vec<f32>, Vec<f32>);

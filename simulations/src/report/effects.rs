@@ -1,24 +1,13 @@
 //! The section on what matters to the model: the importance of its columns, and how its answers follow their values.
 
-mod curves;
+use maud::{Markup, PreEscaped, html};
+use tributary_pages::Table;
+use tributary_pages::chart::{Chart, Mark, Place};
 
-use std::fmt::Write as _;
-
-use self::curves::{Range, effect, legend};
-use super::charts::shortened;
+use super::charts::ends;
 use super::sentences::thousands;
-use super::svg::{Scale, Svg, escape};
-use crate::effects::Effects;
+use crate::effects::{Curve, Effects, Importance, Point, Value};
 use crate::summary::Summary;
-
-const WIDTH: f64 = 960.0;
-const LEFT: f64 = 210.0;
-const RIGHT: f64 = 880.0;
-const TOP: f64 = 8.0;
-/// Height of a bar, or of a category.
-const ROW: f64 = 22.0;
-/// Letters that fit into the left margin.
-const LETTERS: usize = 26;
 
 /// Columns that are named in words.
 const NAMED: usize = 5;
@@ -28,52 +17,76 @@ const BARS: usize = 15;
 const OPEN: usize = 4;
 
 /// The section; empty of models that read no columns.
-pub fn section(s: &Summary) -> String {
+pub fn section(s: &Summary) -> Markup {
     let Some(effects) = s.effects.as_ref().filter(|effects| !effects.importance.is_empty()) else {
-        return String::new();
+        return Markup::default();
     };
-    let loss = loss(s);
-    let range = Range::of(effects);
-    let curves = effects.curves.iter().enumerate();
-    let curves: Vec<String> =
-        curves.map(|(i, curve)| effect(i, curve, &effects.answers, &range)).collect();
+    let (loss, all) = (s.loss(), &effects.importance);
+    let bar = |each: &Importance| mark(&each.column, each.loss_rise);
+    let marks = all.iter().take(BARS).map(bar).collect();
+    let bars = Chart { marks, ..Chart::new(format!("Rise of the {loss} without each column"), "") };
+    let rows = all.iter().map(|each| [each.column.clone(), figure(each.loss_rise)]);
+    let table = Table::of_numbers("Importance", ["column", &format!("rise of the {loss}")]);
+    let drawn = |(number, curve): (usize, &Curve)| {
+        let chart = effect(effects, curve).html(&format!("effect-{number}"));
+        html! { h3 { (curve.column) } (PreEscaped(chart)) }
+    };
+    let curves: Vec<Markup> = effects.curves.iter().enumerate().map(drawn).collect();
     let (open, others) = curves.split_at(curves.len().min(OPEN));
-    let others = match others.len() {
-        0 => String::new(),
-        1 => format!("<details><summary>One more column</summary>{}</details>", others.concat()),
-        n => format!("<details><summary>{n} more columns</summary>{}</details>", others.concat()),
-    };
-    let about_curves = match effects.curves.is_empty() {
-        true => String::new(),
-        false => format!(
-            "<h3>How its answers follow them</h3><p class=\"note\">The mean answer if all of these rows had one value in the \
-             column and kept their other cells (partial dependence). Dots are quantiles of the column, or all its values \
-             if they are few. All columns have the same scale of answers.</p>{}",
-            legend(&effects.answers)
-        ),
-    };
-    format!(
-        "<section id=\"effects\"><h2>What matters to the model</h2><p>{}</p>\
-         <p class=\"note\">By how much the {loss} on {} rows of the test table, which is {}, rises when a column's cells are \
-         shuffled among them. Columns that say the same share their importance. This is about the model: it does not say \
-         what causes what. It needs a test table in one place, as simulations have it; a real federation has none, and \
-         would not show these figures.</p>{}{}{about_curves}{}{others}</section>",
-        escape(&in_words(effects)),
-        thousands(effects.rows),
-        figure(effects.loss),
-        bars(effects, loss),
-        table(effects, loss),
-        open.concat()
-    )
+    html! {
+        section id="effects" {
+            h2 { "What matters to the model" }
+            p { (in_words(effects)) }
+            p.note {
+                "By how much the " (loss) " on " (thousands(effects.rows)) " rows of the test table, which is "
+                (figure(effects.loss)) ", rises when a column's cells are shuffled among them. Columns that say the same \
+                 share their importance. This is about the model: it does not say what causes what. It needs a test table \
+                 in one place, as simulations have it; a real federation has none, and would not show these figures."
+            }
+            (PreEscaped(bars.html("importance")))
+            @if all.len() > BARS {
+                details { summary { "All " (all.len()) " columns" } (table.rows(rows)) }
+            }
+            @if !curves.is_empty() {
+                h3 { "How its answers follow them" }
+                p.note {
+                    "The mean " (effects.answers.join(", ")) " if all of these rows had one value in the column and kept \
+                     their other cells (partial dependence). Dots are quantiles of the column, or all its values if they are \
+                     few. All columns have the same scale of answers."
+                }
+            }
+            @for curve in open { (curve) }
+            @if !others.is_empty() {
+                details {
+                    summary { @if others.len() == 1 { "One more column" } @else { (others.len()) " more columns" } }
+                    @for curve in others { (curve) }
+                }
+            }
+        }
+    }
 }
 
-/// What the loss is.
-fn loss(s: &Summary) -> &'static str {
-    match &s.amounts {
-        Some(amounts) if amounts.counts => "mean Poisson deviance",
-        Some(_) => "mean squared error",
-        None => "log loss",
+/// How the answers follow a column: a line over numbers, a dot for each category.
+fn effect(effects: &Effects, Curve { column, points }: &Curve) -> Chart {
+    let all = effects.curves.iter().flat_map(|curve| &curve.points);
+    let range = Some(ends(all.flat_map(|point| point.means.iter().copied())));
+    let title = format!("Mean {} by {column}", effects.answers.join(", "));
+    let mut chart = Chart { range, is_numbered: true, ..Chart::new(title, column) };
+    for (rank, Point { value, means }) in points.iter().enumerate() {
+        let (group, place) = match value {
+            Value::Number(at) => (at.to_string(), Some(Place { rank, at: *at })),
+            Value::Category(name) => (name.clone(), None),
+        };
+        for (answer, mean) in effects.answers.iter().zip(means) {
+            let series = if means.len() > 1 { answer.clone() } else { String::new() };
+            chart.marks.push(Mark { series, place, ..mark(&group, *mean) });
+        }
     }
+    chart
+}
+
+fn mark(group: &str, value: f64) -> Mark {
+    Mark { shown: figure(value), ..Mark::new(group, value, 0) }
 }
 
 /// The most important columns.
@@ -95,45 +108,9 @@ fn figure(value: f64) -> String {
     format!("{value:.*}", (4.0 - before).clamp(0.0, 9.0) as usize)
 }
 
-/// The importance of the first columns.
-fn bars(effects: &Effects, loss: &str) -> String {
-    let shown = effects.importance.get(..BARS).unwrap_or(&effects.importance);
-    let highest = shown.first().map_or(0.0, |each| each.loss_rise).max(f64::MIN_POSITIVE);
-    let x = Scale::new((0.0, highest), (LEFT, RIGHT - 20.0));
-    let mut svg = Svg::new(WIDTH, TOP + ROW * shown.len() as f64 + 4.0);
-    for (i, each) in shown.iter().enumerate() {
-        let (y, rise) = (TOP + ROW * i as f64, figure(each.loss_rise));
-        svg.text("strong", (LEFT - 12.0, y + 15.0), "end", &shortened(&each.column, LETTERS));
-        let (end, tip) = (x.at(each.loss_rise), format!("{}: {rise}", each.column));
-        svg.rect("f-fed", (LEFT, y + 3.0), ((end - LEFT).max(1.5), ROW - 7.0), 3.0, &tip);
-        svg.text("", (end + 8.0, y + 15.0), "start", &rise);
-    }
-    let each = shown.iter().map(|each| format!("{} {}", each.column, figure(each.loss_rise)));
-    let description = format!("{}.", each.collect::<Vec<_>>().join(", "));
-    svg.finish("importance", &format!("Rise of the {loss} without each column"), &description)
-}
-
-/// All columns, where not all have a bar.
-fn table(effects: &Effects, loss: &str) -> String {
-    if effects.importance.len() <= BARS {
-        return String::new();
-    }
-    let rows = effects.importance.iter().fold(String::new(), |mut rows, each| {
-        let (column, rise) = (escape(&each.column), figure(each.loss_rise));
-        let _ = write!(rows, "<tr><td>{column}</td><td class=\"n\">{rise}</td></tr>");
-        rows
-    });
-    format!(
-        "<details><summary>All {} columns</summary><div class=\"scroll\"><table><tr><th>column</th>\
-         <th class=\"n\">rise of the {loss}</th></tr>{rows}</table></div></details>",
-        effects.importance.len()
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::effects::{Curve, Importance, Point, Value};
     use crate::report::tests::example;
 
     fn effects() -> Effects {
@@ -164,8 +141,8 @@ mod tests {
 
     #[test]
     fn the_section_names_columns_and_draws_their_effects() {
-        assert_eq!(section(&example()), "");
-        let page = section(&Summary { effects: Some(effects()), ..example() });
+        assert_eq!(section(&example()).into_string(), "");
+        let page = section(&Summary { effects: Some(effects()), ..example() }).into_string();
         for part in [
             "goes by these columns most: &lt;age&gt; and city.",
             "log loss on 2,000 rows of the test table, which is 0.5000",
@@ -178,7 +155,7 @@ mod tests {
             assert!(page.contains(part), "{part}: {page}");
         }
         assert!(!page.contains("<age>") && !page.contains("NaN") && !page.contains("<details"));
-        assert_eq!((page.matches("role=\"img\"").count(), page.matches("<desc").count()), (3, 3));
+        assert_eq!((page.matches("role=\"img\"").count(), page.matches("<desc").count()), (6, 6));
     }
 
     #[test]
@@ -187,7 +164,7 @@ mod tests {
         same.importance.iter_mut().for_each(|each| each.loss_rise = 0.0);
         let points = same.curves.iter_mut().flat_map(|curve| &mut curve.points);
         points.for_each(|point| point.means = vec![0.3]);
-        let page = section(&Summary { effects: Some(same), ..example() });
+        let page = section(&Summary { effects: Some(same), ..example() }).into_string();
         assert!(page.contains("no worse without any one of its columns") && !page.contains("NaN"));
     }
 

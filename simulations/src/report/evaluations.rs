@@ -50,7 +50,7 @@ pub fn section(s: &Summary) -> Markup {
             h2 { "What the agencies' held-out records said" }
             p.note {
                 "Measured under secure aggregation on records that no round of this job trains on; each evaluation is charged \
-                 like a round. Bars are 95 % intervals of each evaluation alone: records and noise. " (outcome(s))
+                 like a round. The band has 95 % intervals of each evaluation alone: records and noise. " (outcome(s))
             }
             (PreEscaped(chart(s)))
             details { summary { "The same as a table" } (table("Evaluations", &columns, &rows)) }
@@ -93,7 +93,7 @@ fn chart(s: &Summary) -> String {
         Some(Reading { round: p.round + 1, value, low, high, released: chosen == Some(p.round) })
     };
     let readings: Vec<Reading> = s.evaluations.iter().filter_map(reading).collect();
-    held_out(&readings, s.measure(), s.rounds)
+    held_out(&readings, s.measure()).html("held-out")
 }
 
 fn bits(nats: &Interval) -> Interval {
@@ -139,7 +139,7 @@ mod tests {
         });
         let page = section(&s).into_string();
         for part in [
-            "0.6400 \u{b1} 0.0200, released",
+            "0.640, 95 % interval 0.620 to 0.660, released",
             "drowned in noise",
             "best evaluation by log_loss, after 4 training rounds",
             "The job ended early",
@@ -147,7 +147,11 @@ mod tests {
         ] {
             assert!(page.contains(part), "{part}: {page}");
         }
-        assert_eq!(page.matches("released</title>").count(), 1);
+        assert_eq!(
+            page.matches("released</title>").count(),
+            2,
+            "for wide windows and for narrow ones"
+        );
         let mut off = of_numbers();
         off.evaluations = [point(2, 0.0), point(4, 0.0)].to_vec();
         let page = section(&off).into_string();

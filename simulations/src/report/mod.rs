@@ -3,7 +3,6 @@
 //!
 //! Drawn from `summary.json` and `rounds.jsonl` alone.
 
-mod bars;
 mod charts;
 mod effects;
 mod evaluations;
@@ -15,10 +14,10 @@ mod strip;
 
 use std::path::Path;
 
+pub(crate) use charts::ends;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 pub use statement::{about_statement, statement_page};
 use tributary_pages::SITE_STYLE;
-pub(crate) use tributary_pages::svg;
 use tributary_training::card::Fairness;
 
 use crate::error::{SimulationError, write_file};
@@ -53,7 +52,7 @@ pub fn page(s: &Summary, record: &Record) -> String {
             (sections::remarks(s))
             (sections::learning(s))
             (evaluations::section(s))
-            (PreEscaped(effects::section(s)))
+            (effects::section(s))
             @for part in s.fairness.iter().flat_map(Fairness::sections) { (part) }
             (sections::comparison(s))
             (sections::who_took_part(s, record))

@@ -3,9 +3,8 @@
 use maud::{Markup, PreEscaped, html};
 use tributary_dp::Adversary;
 use tributary_pages::Column::{Number, Words};
-use tributary_pages::table;
+use tributary_pages::{rounds, table};
 
-use super::charts;
 use super::sentences::odds;
 use crate::summary::Summary;
 
@@ -33,7 +32,7 @@ pub fn spent(s: &Summary) -> Markup {
                 "Every agency keeps a budget book and pays before a vector leaves. The curve is what the record shows, per \
                  record after each round; the dashed line is what the approved plan allowed at most."
             }
-            (PreEscaped(charts::privacy_spent(s)))
+            (PreEscaped(rounds::spent(&s.epsilon_by_round, plan).html("privacy")))
             p {
                 (format!(
                     "The record shows {} attempts, {shown:.2} of the {plan:.2} that the agencies reserved and that the \

@@ -6,7 +6,7 @@ use tributary_pages::{facts, table};
 
 use super::sentences::{gained, headline, result, thousands};
 use super::strip::{Presence, presence_spans};
-use super::{bars, charts, strip};
+use super::{charts, strip};
 use crate::record::Record;
 use crate::summary::Summary;
 
@@ -78,15 +78,10 @@ pub fn remarks(s: &Summary) -> Markup {
 
 /// Learning curve.
 pub fn learning(s: &Summary) -> Markup {
-    // A squared error is the loss itself.
-    let loss = match &s.amounts {
-        Some(amounts) if amounts.counts => Some("mean Poisson deviance"),
-        Some(_) => Some("mean squared error"),
-        None => (!s.less_is_better()).then_some("log-loss"),
-    };
     let measure = format!("test {}", s.measure());
     let mut columns = vec![Number("round"), Number(&measure)];
-    columns.extend(loss.filter(|_| !s.less_is_better()).map(Number));
+    // A squared error is the loss itself.
+    columns.extend((!s.less_is_better()).then_some(Number(s.loss())));
     let rows: Vec<Vec<Markup>> = s
         .learning_curve
         .iter()
@@ -102,7 +97,7 @@ pub fn learning(s: &Summary) -> Markup {
             p.note {
                 "Quality on records that nobody trained on, after so many secure rounds. " (explained(s))
             }
-            (PreEscaped(charts::learning_curve(s)))
+            (PreEscaped(charts::learning_curve(s).html("learning")))
             details {
                 summary { "The same as a table" }
                 (table("Quality by round", &columns, &rows))
@@ -140,9 +135,8 @@ fn explained(s: &Summary) -> &'static str {
 
 /// Alone, together, pooled.
 pub fn comparison(s: &Summary) -> Markup {
-    if s.pooled_quality().is_none() {
-        return Markup::default();
-    }
+    let Some(pooled) = s.pooled_quality() else { return Markup::default() };
+    let chart = charts::comparison(s, pooled);
     html! {
         section id="comparison" {
             h2 { "Alone, together, or all in one place" }
@@ -151,7 +145,8 @@ pub fn comparison(s: &Summary) -> Markup {
                  until nothing helps any more. A tenth of their own training records, which is set aside, says when, and \
                  which kind of model counts." (pooled_models(s)) (with_trees(s))
             }
-            (PreEscaped(bars::comparison(s)))
+            (PreEscaped(chart.html("comparison")))
+            p.note { (chart.title) }
         }
     }
 }
@@ -291,23 +286,12 @@ pub fn agencies(s: &Summary) -> Markup {
 
 /// Phases, rounds, bytes.
 pub fn time(s: &Summary) -> Markup {
-    let row = |(i, (name, seconds)): (usize, &(&str, f64))| {
-        let mark = html! {
-            svg width="13" height="13" aria-hidden="true" {
-                rect class=(format!("p{}", i % 6)) width="13" height="13" rx="3" {}
-            }
-            " " (name)
-        };
-        vec![mark, html! { (bars::seconds_in_words(*seconds)) }]
-    };
-    let mut rows: Vec<Vec<Markup>> = bars::phases(s).iter().enumerate().map(row).collect();
     let total = s.seconds.get("total").copied().unwrap_or(0.0);
-    rows.push(vec![html! { b { "total" } }, html! { b { (bars::seconds_in_words(total)) } }]);
     html! {
         section id="time" {
             h2 { "Where the time went" }
-            (PreEscaped(bars::time(s)))
-            (table("Where the time went", &[Words("phase"), Number("time")], &rows))
+            p { (charts::seconds_in_words(total)) " in all." }
+            (PreEscaped(charts::time(s).html("time")))
             p.note {
                 (format!(
                     "A secure round took {:.0} ms at the median and {:.0} ms at the 95th percentile. An agency sent {:.2} \

@@ -1,6 +1,7 @@
 //! Agencies by rounds: who was in which sum.
 
-use super::svg::{Scale, Svg};
+use tributary_pages::svg::{Scale, Svg};
+
 use crate::summary::Summary;
 
 const WIDTH: f64 = 960.0;
@@ -70,7 +71,7 @@ pub fn strip(s: &Summary) -> String {
         "{full} of {} rounds went on with every agency; incidents are listed below.",
         s.rounds
     );
-    svg.finish("strip", "Agencies in each round's sum", &description)
+    svg.finish("chart", "strip", "Agencies in each round's sum", &description)
 }
 
 /// An agency's rounds, neighbouring equal ones joined.

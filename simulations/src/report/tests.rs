@@ -157,7 +157,7 @@ fn every_section_is_there_and_tells_what_happened() {
         "all data in one place: boosted trees (0.750; logistic regression 0.730).",
         ">logistic regression</td>",
         "train together, with the same privacy, reach 0.745, and this model 0.740.",
-        "the same with trees: AUC 0.7450",
+        "the same with trees: 0.745",
     ] {
         assert!(page.contains(text), "{text}");
     }
@@ -190,7 +190,7 @@ fn the_page_is_self_contained_and_safe() {
     }
     // Every chart has words for those who cannot see it.
     let charts = page.matches("role=\"img\"").count();
-    assert_eq!((charts, page.matches("<desc").count()), (5, 5));
+    assert_eq!((charts, page.matches("<desc").count()), (9, 9), "all but one for two widths");
 }
 
 #[test]

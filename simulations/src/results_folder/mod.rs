@@ -52,10 +52,7 @@ impl RunFolder {
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             let problem =
                 "another run is writing into this folder: wait for its end, or name another --out";
-            return Err(SimulationError::Results {
-                path: root.to_owned(),
-                problem: problem.to_owned(),
-            });
+            return Err(SimulationError::results(root, problem));
         }
         if lock.metadata().is_ok_and(|list| list.len() == 0) {
             written.add(&hashes(root, &earlier::names(root)?)?)?;

@@ -80,14 +80,11 @@ impl Written {
     pub fn check_files(&self, there: Hashes) -> Result<(), SimulationError> {
         // Read after the files: whoever writes one has listed it.
         let listed = self.listed()?;
-        match there.into_iter().find(|file| !listed.contains(file)) {
-            None => Ok(()),
-            Some((name, _)) => Err(SimulationError::Results {
-                path: self.root.join(name),
-                problem: "is your own file, or was changed since it was written: move it away, or name another --out"
-                    .to_owned(),
-            }),
-        }
+        let problem = "is your own file, or was changed since it was written: move it away, or name another --out";
+        let other = there.into_iter().find(|file| !listed.contains(file));
+        other.map_or(Ok(()), |(name, _)| {
+            Err(SimulationError::results(self.root.join(name), problem))
+        })
     }
 
     /// The files that are still as they were written.

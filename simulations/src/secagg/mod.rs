@@ -13,29 +13,39 @@ use serde::Serialize;
 use tributary_secagg::{LaneBits, Thresholds};
 
 use crate::SimulationError;
+use crate::whole::whole;
 use traffic::Shape;
 pub use traffic::{Rates, Times, Traffic};
 
 /// What is asked.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, clap::Args)]
 pub struct Settings {
-    /// N, agencies on the roster.
+    /// Agencies on the roster.
+    #[arg(long, value_name = "N")]
     pub nodes: u16,
-    /// Lanes of a vector.
+    /// Lanes (model parameters) of a vector; 1e6 is read as a million.
+    #[arg(long, value_name = "D", value_parser = whole)]
     pub dim: u32,
-    /// Share of the agencies that may be missing, `[0, 1)`.
+    /// Share of the agencies that may be missing from a round.
+    #[arg(long, value_name = "P", default_value_t = 0.1)]
     pub dropout: f64,
-    /// Share of the agencies that may work for the aggregator, `[0, 1)`.
+    /// Share of the agencies that may collude with the aggregator.
+    #[arg(long, value_name = "P", default_value_t = 0.1)]
     pub corrupt: f64,
-    /// Least survivors by policy.
+    /// Fewest agencies in a sum, whatever else follows.
+    #[arg(long, value_name = "N", default_value_t = 5)]
     pub min_survivors: u16,
-    /// Bits of a lane.
+    /// Bits of a lane, 1 to 32.
+    #[arg(long, value_name = "B", default_value_t = 32)]
     pub bits: u8,
-    /// Largest integer, positive or negative, in any agency's vector; the lanes' limit if absent.
+    /// Largest integer, positive or negative, in an agency's vector: is the sum sure to fit?
+    #[arg(long, value_name = "V")]
     pub max_value: Option<u64>,
-    /// Shares that open a seed; the least safe number if absent.
+    /// Shares needed to reconstruct a seed, instead of the smallest safe number.
+    #[arg(long, value_name = "T")]
     pub shamir_t: Option<u16>,
-    /// Agencies that are invited to a round; all of them if absent.
+    /// Agencies that are invited to a round, instead of all.
+    #[arg(long, value_name = "N")]
     pub cohort: Option<u16>,
 }
 

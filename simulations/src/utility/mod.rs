@@ -1,6 +1,6 @@
 //! Utility on real data: accuracy against epsilon in every mode, as a command that anyone repeats.
 //!
-//! Prepares tables from public files, runs the experiments beside this file on them, and holds the results against
+//! Prepares tables from public files, runs the sweeps of `scenarios/public` on them, and holds the results against
 //! what was promised.
 
 mod digits;
@@ -13,17 +13,13 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use tributary_job::JobSpec;
 
-use crate::baselines::Contest;
 use crate::cells::ProgressCallback;
-use crate::conditions::Conditions;
 use crate::data::{DataDir, absent, raw_files};
 use crate::error::SimulationError;
-use crate::experiment::plan::Experiment;
 use crate::experiment::results::{self, Row, Run};
 use crate::experiment::runner::Runner;
-use crate::experiment::{export, plot, shorten};
+use crate::experiment::{built_in, export, plot};
 use crate::results_folder::Written;
 use crate::trainers::TrainerKind;
 use tables::Tables;
@@ -111,7 +107,7 @@ struct Problem {
     choice: Choice,
     /// Folder of the raw files.
     folder: &'static str,
-    /// The experiment and its job.
+    /// The sweep and its job.
     texts: [&'static str; 2],
     /// Makes tables of the raw files; absent where they are tables already.
     read: Option<Read>,
@@ -121,25 +117,37 @@ static PROBLEMS: [Problem; 4] = [
     Problem {
         choice: Choice::Heart,
         folder: "heart_disease",
-        texts: [include_str!("heart.toml"), include_str!("heart-job.toml")],
+        texts: [
+            include_str!("../../scenarios/public/heart.toml"),
+            include_str!("../../scenarios/public/heart-job.toml"),
+        ],
         read: Some(heart::read),
     },
     Problem {
         choice: Choice::Digits,
         folder: "mnist_by_writer",
-        texts: [include_str!("digits.toml"), include_str!("digits-job.toml")],
+        texts: [
+            include_str!("../../scenarios/public/digits.toml"),
+            include_str!("../../scenarios/public/digits-job.toml"),
+        ],
         read: Some(digits::read),
     },
     Problem {
         choice: Choice::Flights,
         folder: "flights-v1",
-        texts: [include_str!("flights.toml"), include_str!("../../../deploy/demo/flights.toml")],
+        texts: [
+            include_str!("../../scenarios/public/flights.toml"),
+            include_str!("../../../deploy/demo/flights.toml"),
+        ],
         read: None,
     },
     Problem {
         choice: Choice::Income,
         folder: "acs_income_states",
-        texts: [include_str!("income.toml"), include_str!("income-job.toml")],
+        texts: [
+            include_str!("../../scenarios/public/income.toml"),
+            include_str!("../../scenarios/public/income-job.toml"),
+        ],
         read: Some(income::read),
     },
 ];
@@ -176,47 +184,34 @@ pub fn run(
             continue;
         };
         tell(&format!("preparing {folder}"));
-        let (name, wrong) = (format!("{choice:?}").to_lowercase(), SimulationError::Settings);
-        let job = JobSpec::from_toml(texts[1]).map_err(|e| wrong(e.to_string()))?;
-        let experiment = Experiment::parse(texts[0]).map_err(wrong)?;
-        let seeds = if options.quick { 1 } else { options.seeds };
-        let mut cells = experiment.cells(&name, &job, None, Some(seeds)).map_err(wrong)?;
-        if options.quick {
-            cells.retain(|cell| cell.job.privacy.epsilon.is_none_or(|epsilon| epsilon == 1.0));
-            shorten(&mut cells);
-        }
+        let name = format!("{choice:?}").to_lowercase();
         let make = |root: &Path| tables(*choice, &raw, root, options.validation);
         let data = match read {
             Some(_) => written.put_tables(&format!("data/{name}"), make)?.0,
             None => DataDir::new(&raw),
         };
-        ready.push((name, experiment.sites, job.agencies, data, cells));
+        let seeds = if options.quick { 1 } else { options.seeds };
+        ready.push(built_in::load(&written, (&name, &data), *texts, (seeds, options.quick))?);
     }
     if ready.is_empty() {
         let folders: Vec<&str> = wanted().map(|problem| problem.folder).collect();
         return Err(absent(&options.data, &folders.join(" or "), "reference/accuracy.md"));
     }
     let (mut runs, mut failure) = (Vec::new(), None);
-    for (name, sites, agencies, data, cells) in &ready {
-        let (sites, jobs) = (*sites, options.jobs);
-        let conditions = &Conditions::default();
-        let runner = Runner {
-            name,
-            agencies,
-            data,
-            conditions,
-            trainer,
-            contest: Contest::SameNetwork,
-            sites,
-            curve: 0,
-            jobs,
-        };
-        let (finished, failed) = runner.run(cells, &written, tell)?;
+    for (sweep, cells) in &ready {
+        let is_wanted = |epsilon: f64| !options.quick || epsilon == 1.0;
+        let cells: Vec<_> =
+            cells.iter().filter(|one| one.job.privacy.epsilon.is_none_or(is_wanted)).collect();
+        let runner = Runner::new(sweep, &written, trainer)?;
+        let (finished, failed) =
+            runner.run(&cells, options.jobs, (tell, &|_| ()), |one, run, tell| {
+                runner.train(one, run, tell)
+            })?;
         runs.extend(finished);
         failure = failure.or(failed);
     }
     let rows = results::rows(&runs);
-    let (table, targets) = (results::markdown(&rows, &runs), targets::check(&rows));
+    let (table, targets) = (results::markdown(&rows, &runs), targets::check(&rows, &runs)?);
     let document = Document {
         software_version: env!("CARGO_PKG_VERSION"),
         trainer: trainer.name(),
@@ -226,13 +221,10 @@ pub fn run(
         targets: &targets,
         runs: &runs,
     };
-    let plots = rows.chunk_by(|a, b| a.problem == b.problem).filter_map(|rows| {
-        let svg = plot::against_epsilon(rows)?;
-        Some((format!("utility-{}.svg", rows[0].problem), svg))
-    });
-    let (plots, csv): (Vec<_>, _) = (plots.collect(), export::csv(&runs));
-    let plots = plots.iter().map(|(name, svg)| (name.as_str(), svg.as_str()));
-    let texts = [(TABLE, table.as_str()), ("utility.csv", csv.as_str())].into_iter().chain(plots);
-    let written = results::write(&written, (JSON, &document), &texts.collect::<Vec<_>>());
-    results::ended(failure, written.map(|()| (table, targets)))
+    let plots = rows.chunk_by(|a, b| a.problem == b.problem);
+    let plots =
+        plots.map(|rows| (format!("utility-{}.svg", rows[0].problem), plot::against_epsilon(rows)));
+    let texts = [(TABLE, table.clone()), ("utility.csv", export::csv(&runs))];
+    let texts = texts.into_iter().map(|(name, text)| (name.to_owned(), Some(text))).chain(plots);
+    built_in::write(&written, (JSON, &document), texts, failure).map(|()| (table, targets))
 }

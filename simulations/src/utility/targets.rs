@@ -1,9 +1,9 @@
 //! What the runs are to show, checked against the rows.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::experiment::plan::TrainingMethod;
-use crate::experiment::results::Row;
+use crate::error::SimulationError;
+use crate::experiment::results::{Row, Run};
 
 /// A promise about utility.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -23,46 +23,33 @@ impl Target {
     }
 }
 
-/// Most that federated heart disease may be below pooled: one held-out record of 254.
-const ONE_HEART: f64 = 1.0 / 254.0;
+/// `targets.toml`, which explains the fields.
+#[derive(Debug, Deserialize)]
+struct Rules {
+    targets: Vec<Rule>,
+}
 
-/// Accuracy of distributed noise over local noise at 10 silos by epsilon, in points.
-const OVER_LOCAL: [(f64, f64); 3] = [(1.0, 4.5), (3.0, 2.3), (8.0, 1.4)];
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Rule {
+    text: String,
+    figure: String,
+    of: String,
+    above: Option<String>,
+    margin: f64,
+}
 
 /// Every target whose rows are there.
-pub fn check(rows: &[Row]) -> Vec<Target> {
-    let find = |problem: &str, what, mode: &str, epsilon: Option<f64>| {
-        let wanted = (problem, what, mode, epsilon);
-        rows.iter()
-            .find(|row| (row.problem.as_str(), row.what, row.mode.as_str(), row.target) == wanted)
+pub fn check(rows: &[Row], runs: &[Run]) -> Result<Vec<Target>, SimulationError> {
+    let rules = toml::from_str::<Rules>(include_str!("../../scenarios/public/targets.toml"));
+    let target = |Rule { text, figure, of, above, margin }| {
+        let mean = |name: String| {
+            let is_of_it =
+                |run: &&Run| run.name == name || run.name == format!("{name}-{}", run.seed);
+            let run = runs.iter().find(is_of_it)?;
+            Some(rows.iter().find(|row| row.has(run))?.figure(&figure)?.0)
+        };
+        Some(Target { text, reached: mean(of)?, least: above.map_or(Some(0.0), mean)? + margin })
     };
-    let federated =
-        |problem, mode, epsilon| find(problem, TrainingMethod::Federated, mode, epsilon);
-    let mut out = Vec::new();
-    let mut target = |text: String, reached, least| out.push(Target { text, reached, least });
-    let right = |row: &Row| row.accuracy.unwrap_or_default().0;
-    let plain =
-        federated("heart", "none", None).zip(find("heart", TrainingMethod::Pooled, "none", None));
-    if let Some((plain, pooled)) = plain {
-        let text = "heart: federated without privacy as good as pooled, up to one record";
-        target(text.into(), right(plain), right(pooled) - ONE_HEART);
-        target("heart: above FLamby's published FedAvg".into(), right(plain), 0.748);
-    }
-    if let Some(sites) = federated("heart", "record", Some(1.0)).and_then(|row| row.sites) {
-        target("heart: mean accuracy of the sites at epsilon 1".into(), sites.0, 0.70);
-    }
-    for (epsilon, margin) in OVER_LOCAL {
-        let at = |mode| federated("digits", mode, Some(epsilon)).map(right);
-        let Some(record) = at("record") else { continue };
-        if let Some(central) = at("central") {
-            let text = format!("digits: distributed within a point of central, epsilon {epsilon}");
-            target(text, record, central - 0.01);
-        }
-        if let Some(local) = at("record-local") {
-            let text =
-                format!("digits: distributed {margin} points above local, epsilon {epsilon}");
-            target(text, record, local + margin / 100.0);
-        }
-    }
-    out
+    Ok(rules.map_err(SimulationError::settings)?.targets.into_iter().filter_map(target).collect())
 }

@@ -103,7 +103,7 @@ mod tests {
     }
     #[test]
     fn an_older_job_over_texts_protects_windows() {
-        let text = include_str!("../../../../simulations/src/language/shakespeare-job.toml");
+        let text = include_str!("../../../../simulations/scenarios/public/shakespeare-job.toml");
         let mut job = JobSpec::from_toml(text).unwrap();
         job.data.person_column = None;
         job.privacy.mode = PrivacyMode::Record;

@@ -36,7 +36,7 @@ pub fn of(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let chart = |(at, name): (usize, &String)| {
         let marks = groups.iter().zip(figures(at)).map(|(group, figure)| mark(group, figure));
         let axis = axis.as_ref().map(|(grouping, _)| grouping.name.to_owned()).unwrap_or_default();
-        (at, Chart { title: format!("{name}{by}"), axis, marks: marks.collect() })
+        (at, Chart { marks: marks.collect(), ..Chart::new(format!("{name}{by}"), &axis) })
     };
     let columns = answer.columns.iter().enumerate();
     let charts = columns.filter(|(at, _)| !is_noisy || has_interval(*at)).map(chart);

@@ -1,10 +1,10 @@
-//! Bars below each other, each from zero, with a whisker for its interval and its figure at the right edge.
+//! Bars below each other, each from one origin, or dots: with a whisker for its interval and its figure at the right edge.
 
 use super::words::{fitted, ticks, width};
-use super::{COLOURS, Canvas, LINE, Mark, WIDE, numbered, range};
+use super::{COLOURS, Canvas, Chart, LINE, Mark, WIDE, numbered, padded, range};
 use crate::svg::{Scale, Svg};
 
-/// Most bars: whoever wants more reads the table.
+/// Most bars: whoever wants more reads the table. Dots are all drawn.
 pub(super) const MOST: usize = 40;
 
 /// Height of a bar, and of the space that it has.
@@ -12,27 +12,28 @@ const BAR: f64 = 16.0;
 const ROW: f64 = 28.0;
 
 /// Most room for names, where they stand beside their bars, and for figures.
-const NAMES: f64 = 250.0;
+const NAMES: f64 = 290.0;
 const FIGURES: f64 = 170.0;
 
 /// Between a text and what it stands beside.
 const GAP: f64 = 12.0;
 
-pub(super) fn draw(canvas: &mut Canvas, all: &[Mark]) {
-    let marks = all.get(..MOST).unwrap_or(all);
+pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
+    let (all, origin) = (&chart.marks[..], chart.range.is_none().then_some(chart.origin));
+    let marks = all.get(..MOST).filter(|_| origin.is_some()).unwrap_or(all);
     let series = numbered(marks.iter());
-    let widest = |text: fn(&Mark) -> &str, most: f64| {
-        marks.iter().map(|mark| width(text(mark))).fold(0.0, f64::max).min(most)
-    };
-    let (names, figures) = (widest(name, NAMES), widest(|mark| &mark.shown, FIGURES));
-    // In a narrow drawing name and figure stand above their bar.
-    let is_beside = canvas.width >= WIDE;
+    let widest =
+        |text: fn(&Mark) -> &str| marks.iter().map(|mark| width(text(mark))).fold(0.0, f64::max);
+    let (names, figures) = (widest(name), widest(|mark| &mark.shown).min(FIGURES));
+    // In a narrow drawing, and where names are long, name and figure stand above their bar.
+    let is_beside = canvas.width >= WIDE && names <= NAMES;
     let (left, right) = match is_beside {
         true => (names + GAP, canvas.width - figures - GAP),
         false => (1.0, canvas.width - 1.0),
     };
     let (low, high) = range(marks.iter()).unwrap_or_default();
-    let x = Scale::new((low.min(0.0), high.max(0.0)), (left, right));
+    let values = chart.range.map_or((low.min(chart.origin), high.max(chart.origin)), padded);
+    let x = Scale::new(values, (left, right));
     let ticks = ticks(&x, if is_beside { 6 } else { 5 });
 
     let mut heading = None;
@@ -62,10 +63,13 @@ pub(super) fn draw(canvas: &mut Canvas, all: &[Mark]) {
         for (tick, _) in &ticks {
             canvas.svg.line("grid", (x.at(*tick), top + 2.0), (x.at(*tick), bottom - 2.0));
         }
-        canvas.svg.line("zero", (x.at(0.0), top + 2.0), (x.at(0.0), bottom - 2.0));
+        if let Some(at) = origin.map(|origin| x.at(origin)) {
+            canvas.svg.line("zero", (at, top + 2.0), (at, bottom - 2.0));
+        }
         // More series than colours would give one colour two meanings.
         let colour = series.get(mark.series.as_str()).filter(|_| series.len() <= COLOURS);
-        bar(&mut canvas.svg, &x, top + ROW / 2.0, mark, colour.copied().unwrap_or(0));
+        let colour = if mark.stands_out { 1 } else { colour.copied().unwrap_or(0) };
+        bar(&mut canvas.svg, (&x, origin), top + ROW / 2.0, mark, colour);
         canvas.top = bottom;
     }
     canvas.axis(ticks.iter().map(|(tick, text)| (x.at(*tick), text.as_str())));
@@ -79,14 +83,22 @@ fn name(mark: &Mark) -> &str {
     if mark.series.is_empty() { &mark.group } else { &mark.series }
 }
 
-fn bar(svg: &mut Svg, x: &Scale, middle: f64, mark: &Mark, colour: usize) {
+/// Without an origin it is a dot.
+fn bar(svg: &mut Svg, (x, origin): (&Scale, Option<f64>), middle: f64, mark: &Mark, colour: usize) {
     let mut between = |class: &str, (low, high): (f64, f64)| {
         let size = ((x.at(high) - x.at(low)).max(1.5), BAR);
         svg.rect(class, (x.at(low), middle - BAR / 2.0), size, 3.0, &mark.in_words());
     };
     match (mark.number(), mark.ends()) {
         (Some(value), ends) => {
-            between(&format!("bar c{colour}"), (value.min(0.0), value.max(0.0)));
+            match origin {
+                Some(from) => {
+                    between(&format!("bar c{colour}"), (value.min(from), value.max(from)))
+                }
+                None => {
+                    svg.dot(&format!("dot c{colour}"), (x.at(value), middle), 5.0, &mark.in_words())
+                }
+            }
             let Some((low, high)) = ends else { return };
             svg.line("reach", (x.at(low), middle), (x.at(high), middle));
             for end in [low, high] {

@@ -1,11 +1,9 @@
 //! Lines along an axis of groups, each in a band for its intervals. Where a group is missing the line breaks: nothing is
 //! drawn that nobody has said.
 
-use std::collections::BTreeMap;
-
 use super::words::{fitted, ticks, width};
-use super::{COLOURS, Canvas, LINE, Mark, Place, WIDE, numbered, range};
-use crate::svg::{Scale, Svg};
+use super::{COLOURS, Canvas, Chart, LINE, Mark, Place, WIDE, numbered, padded, range};
+use crate::svg::{Scale, Svg, spread};
 
 /// Most panels below each other, each with as many series as there are colours.
 const PANELS: usize = 4;
@@ -19,6 +17,9 @@ const BESIDE: usize = 3;
 /// Length of a line's sample in the legend.
 const SAMPLE: f64 = 26.0;
 
+/// Most room for the name of a level.
+const LEVEL: f64 = 280.0;
+
 /// A mark on a line.
 struct Point<'a> {
     place: Place,
@@ -26,8 +27,11 @@ struct Point<'a> {
     mark: &'a Mark,
 }
 
-pub(super) fn draw(canvas: &mut Canvas, marks: &[Mark], axis: &str) {
-    let (on, beside): (Vec<&Mark>, Vec<&Mark>) = marks.iter().partition(|m| m.point().is_some());
+pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
+    let is_in_sight =
+        |value: f64| chart.range.is_none_or(|(low, high)| (low..=high).contains(&value));
+    let is_on = |mark: &&Mark| mark.point().is_some_and(|(_, value)| is_in_sight(value));
+    let (on, beside): (Vec<&Mark>, Vec<&Mark>) = chart.marks.iter().partition(is_on);
     let numbers = numbered(on.iter().copied());
     let mut series: Vec<Vec<Point<'_>>> = numbers.iter().map(|_| Vec::new()).collect();
     for mark in on {
@@ -39,19 +43,25 @@ pub(super) fn draw(canvas: &mut Canvas, marks: &[Mark], axis: &str) {
     series.truncate(PANELS * COLOURS);
     series.iter_mut().for_each(|own| own.sort_by_key(|point| point.place.rank));
     let points = || series.iter().flatten();
-    let places: BTreeMap<usize, (f64, &str)> =
-        points().map(|point| (point.place.rank, (point.place.at, &*point.mark.group))).collect();
-    let places: Vec<(f64, &str)> = places.into_values().collect();
+    let mut places: Vec<(f64, &str)> =
+        points().map(|point| (point.place.at, &*point.mark.group)).collect();
+    places.sort_by(|a, b| a.0.total_cmp(&b.0));
+    places.dedup_by_key(|(at, _)| *at);
     // All panels have one scale.
-    let values = padded(range(points().map(|point| point.mark)).unwrap_or_default());
+    let all = range(points().map(|point| point.mark).chain(&chart.levels));
+    let values = padded(chart.range.or(all).unwrap_or_default());
     let panels = series.len().div_ceil(COLOURS).max(1);
     for panel in series.chunks(series.len().div_ceil(panels).max(1)) {
         legend(canvas, panel);
-        plot(canvas, panel, &places, values);
+        plot(canvas, chart, panel, &places, values);
         canvas.top += LINE;
         let at = (canvas.width / 2.0, canvas.top - 6.0);
-        canvas.svg.text("", at, "middle", &fitted(axis, canvas.width));
+        canvas.svg.text("", at, "middle", &fitted(&chart.axis, canvas.width));
         canvas.top += 6.0;
+    }
+    if canvas.width < WIDE && !chart.levels.is_empty() {
+        let levels: Vec<String> = chart.levels.iter().map(Mark::in_words).collect();
+        canvas.say("", &format!("Dashed: {}.", levels.join("; ")));
     }
     if numbers.len() > series.len() {
         let (drawn, all) = (series.len(), numbers.len());
@@ -64,13 +74,6 @@ pub(super) fn draw(canvas: &mut Canvas, marks: &[Mark], axis: &str) {
     }
 }
 
-/// With some room above and below, and from zero where that is near.
-fn padded((low, high): (f64, f64)) -> (f64, f64) {
-    let pad = if high > low { (high - low) * 0.06 } else { high.abs().max(1.0) * 0.06 };
-    let is_near = low >= 0.0 && low <= high / 2.0;
-    (if is_near { 0.0 } else { low - pad }, high + pad)
-}
-
 /// The names of these series, each after a sample of its line.
 fn legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
     let mut left = canvas.width;
@@ -79,7 +82,7 @@ fn legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
         if name.is_empty() {
             continue;
         }
-        let name = fitted(name, canvas.width.min(WIDE / 3.0) - SAMPLE - 6.0);
+        let name = fitted(name, canvas.width - SAMPLE - 6.0);
         let length = SAMPLE + 6.0 + width(&name);
         if left + length > canvas.width {
             (left, canvas.top) = (0.0, canvas.top + LINE + 2.0);
@@ -92,20 +95,27 @@ fn legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
 }
 
 /// One panel with its axes. `places` are those of all panels, in order, each with its name.
-fn plot(canvas: &mut Canvas, panel: &[Vec<Point<'_>>], places: &[(f64, &str)], values: (f64, f64)) {
+fn plot(
+    canvas: &mut Canvas,
+    chart: &Chart,
+    panel: &[Vec<Point<'_>>],
+    places: &[(f64, &str)],
+    values: (f64, f64),
+) {
     let top = canvas.top + 10.0;
     let bottom = top + if canvas.width >= WIDE { 250.0 } else { 190.0 };
     let y = Scale::new(values, (bottom, top));
-    let ticks = ticks(&y, 5);
-    let left = ticks.iter().map(|(_, text)| width(text)).fold(0.0, f64::max) + 8.0;
-    for (tick, text) in &ticks {
+    let heights = ticks(&y, 5);
+    let left = heights.iter().map(|(_, text)| width(text)).fold(0.0, f64::max) + 8.0;
+    let right = levels(canvas, &chart.levels, &y, left);
+    for (tick, text) in &heights {
         let (class, at) = (if *tick == 0.0 { "zero" } else { "grid" }, y.at(*tick));
-        canvas.svg.line(class, (left, at), (canvas.width, at));
+        canvas.svg.line(class, (left, at), (right, at));
         canvas.svg.text("", (left - 8.0, at + 4.5), "end", text);
     }
-    let ends = places.iter().map(|(at, _)| (*at, *at)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
-    let x = Scale::new(ends.unwrap_or_default(), (left + 12.0, canvas.width - 12.0));
-    let apart = (canvas.width - left - 24.0) / places.len().saturating_sub(1).max(1) as f64;
+    let ends = places.first().zip(places.last()).map(|(first, last)| (first.0, last.0));
+    let x = Scale::new(ends.unwrap_or_default(), (left + 12.0, right - 12.0));
+    let apart = (right - left - 24.0) / places.len().saturating_sub(1).max(1) as f64;
     let runs = panel.iter().enumerate().flat_map(|(colour, own)| {
         own.chunk_by(|a, b| a.place.rank + 1 == b.place.rank).map(move |run| (colour, run))
     });
@@ -115,19 +125,45 @@ fn plot(canvas: &mut Canvas, panel: &[Vec<Point<'_>>], places: &[(f64, &str)], v
     for (colour, run) in runs {
         let at = |point: &Point<'_>| (x.at(point.place.at), y.at(point.value));
         canvas.svg.curve(&format!("line c{colour}"), &run.iter().map(at).collect::<Vec<_>>());
-        for point in run.iter().filter(|_| apart >= DOTS || run.len() == 1) {
-            canvas.svg.dot(&format!("dot c{colour}"), at(point), 3.0, &point.mark.in_words());
+        for point in run {
+            let (colour, radius) = if point.mark.stands_out { (1, 5.5) } else { (colour, 3.0) };
+            if apart >= DOTS || run.len() == 1 || point.mark.stands_out {
+                canvas.svg.dot(
+                    &format!("dot c{colour}"),
+                    at(point),
+                    radius,
+                    &point.mark.in_words(),
+                );
+            }
         }
     }
     canvas.top = bottom;
     let widest = places.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
     // Names at the edges move inwards, by up to half their width.
     let every = ((1.5 * widest + 6.0) / apart).ceil().max(1.0) as usize;
-    for (at, _) in places.iter().step_by(every) {
+    let named: Vec<(f64, String)> = match chart.is_numbered {
+        true => ticks(&x, if canvas.width >= WIDE { 10 } else { 5 }),
+        false => places.iter().step_by(every).map(|(at, name)| (*at, (*name).into())).collect(),
+    };
+    for (at, _) in &named {
         canvas.svg.line("zero", (x.at(*at), bottom), (x.at(*at), bottom + 4.0));
     }
-    canvas.svg.line("axis", (left, bottom), (canvas.width, bottom));
-    canvas.axis(places.iter().step_by(every).map(|(at, name)| (x.at(*at), *name)));
+    canvas.svg.line("axis", (left, bottom), (right, bottom));
+    canvas.axis(named.iter().map(|(at, name)| (x.at(*at), name.as_str())));
+}
+
+/// Dashed lines, in a wide drawing with their names in its right margin. Returns where that begins.
+fn levels(canvas: &mut Canvas, levels: &[Mark], y: &Scale, left: f64) -> f64 {
+    let named = levels.iter().filter(|_| canvas.width >= WIDE);
+    let names: Vec<String> =
+        named.map(|level| fitted(&format!("{} {}", level.shown, level.group), LEVEL)).collect();
+    let right = canvas.width - names.iter().map(|name| width(name) + 8.0).fold(0.0, f64::max);
+    let heights: Vec<f64> = levels.iter().map(|one| y.at(one.number().unwrap_or(0.0))).collect();
+    heights.iter().for_each(|at| canvas.svg.line("bound", (left, *at), (right, *at)));
+    for (name, at) in names.iter().zip(spread(&heights, LINE)) {
+        canvas.svg.text("", (right + 8.0, at + 4.5), "start", name);
+    }
+    right
 }
 
 /// The intervals of neighbours as a band, that of a point alone as a whisker.

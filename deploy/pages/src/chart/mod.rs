@@ -42,6 +42,14 @@ pub struct Chart {
     pub axis: String,
     /// The figures, in the order in which they are drawn as bars. Lines are drawn if any has a [`Place`].
     pub marks: Vec<Mark>,
+    /// Figures that lines are compared with, each drawn across all of them.
+    pub levels: Vec<Mark>,
+    /// Whether the axis of groups has round numbers in the place of their names.
+    pub is_numbered: bool,
+    /// The values that are in sight, if not all. Bars would begin outside, and become dots.
+    pub range: Option<(f64, f64)>,
+    /// Where bars begin.
+    pub origin: f64,
 }
 
 /// The figure of one group.
@@ -61,6 +69,8 @@ pub struct Mark {
     pub shown: String,
     /// Its interval as people read it; may be empty.
     pub interval: String,
+    /// Whether it has another colour than its series.
+    pub stands_out: bool,
 }
 
 /// A place along the axis of groups.
@@ -81,6 +91,21 @@ struct Canvas {
 }
 
 impl Chart {
+    /// An empty one.
+    pub fn new(title: impl Into<String>, axis: &str) -> Self {
+        Self { title: title.into(), axis: axis.to_owned(), ..Self::default() }
+    }
+
+    /// Adds a line through these marks, each at its place along the axis.
+    pub fn line(&mut self, series: &str, points: impl IntoIterator<Item = (f64, Mark)>) {
+        let placed = |(rank, (at, mark)): (usize, (f64, Mark))| Mark {
+            series: series.to_owned(),
+            place: Some(Place { rank, at }),
+            ..mark
+        };
+        self.marks.extend(points.into_iter().enumerate().map(placed));
+    }
+
     /// For a page; empty if there is nothing to draw. `id` must be unique on the page.
     pub fn html(&self, id: &str) -> String {
         if self.is_empty() {
@@ -91,7 +116,7 @@ impl Chart {
             let mut canvas = Canvas::new(width);
             self.draw(&mut canvas);
             let (class, id) = (format!("fit {class}"), format!("{id}-{class}"));
-            canvas.finish().finish_as(&class, &id, &title, &description)
+            canvas.finish().finish(&class, &id, &title, &description)
         };
         [("wide", WIDE), ("narrow", NARROW)].map(drawn).concat()
     }
@@ -105,11 +130,7 @@ impl Chart {
             self.draw(&mut canvas);
         }
         below.iter().for_each(|text| canvas.say("", text));
-        canvas.finish().on_paper(20.0).standalone(
-            &clean(&self.title),
-            &self.description(),
-            PICTURE_STYLE,
-        )
+        canvas.finish().standalone(&clean(&self.title), &self.description(), PICTURE_STYLE)
     }
 
     /// Whether no mark has a number.
@@ -119,8 +140,8 @@ impl Chart {
 
     fn draw(&self, canvas: &mut Canvas) {
         match self.marks.iter().any(|mark| mark.point().is_some()) {
-            true => lines::draw(canvas, &self.marks, &self.axis),
-            false => bars::draw(canvas, &self.marks),
+            true => lines::draw(canvas, self),
+            false => bars::draw(canvas, self),
         }
     }
 
@@ -143,6 +164,19 @@ impl Chart {
 }
 
 impl Mark {
+    /// A group's figure, shown with so many decimals.
+    pub fn new(group: impl Into<String>, value: f64, decimals: usize) -> Self {
+        let shown = format!("{value:.decimals$}");
+        Self { group: group.into(), value: Some(value), shown, ..Self::default() }
+    }
+
+    /// The same with an interval, after the words that introduce it.
+    #[must_use]
+    pub fn within(self, words: &str, (low, high): (f64, f64)) -> Self {
+        let interval = format!("{words} {low:.3} to {high:.3}");
+        Self { within: Some((low, high)), interval, ..self }
+    }
+
     /// Its value, if that can be drawn.
     fn number(&self) -> Option<f64> {
         self.value.filter(|value| value.abs() < LARGEST)
@@ -205,6 +239,13 @@ fn range<'a>(marks: impl Iterator<Item = &'a Mark>) -> Option<(f64, f64)> {
         mark.number().into_iter().chain(mark.ends().into_iter().flat_map(<[f64; 2]>::from))
     });
     numbers.map(|number| (number, number)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+}
+
+/// With some room above and below, and from zero where that is near.
+fn padded((low, high): (f64, f64)) -> (f64, f64) {
+    let pad = if high > low { (high - low) * 0.06 } else { high.abs().max(1.0) * 0.06 };
+    let is_near = low >= 0.0 && low <= high / 2.0;
+    (if is_near { 0.0 } else { low - pad }, high + pad)
 }
 
 /// The number of each series, in the order in which they come first.

@@ -19,7 +19,7 @@ fn on(rank: usize, series: &str, value: f64) -> Mark {
 }
 
 fn chart(marks: impl IntoIterator<Item = Mark>) -> Chart {
-    Chart { title: "n by day".into(), axis: "day".into(), marks: marks.into_iter().collect() }
+    Chart { marks: marks.into_iter().collect(), ..Chart::new("n by day", "day") }
 }
 
 /// An attribute of every element that begins so.
@@ -95,6 +95,31 @@ fn a_line_breaks_where_a_group_is_missing() {
 }
 
 #[test]
+fn bars_begin_at_their_origin_and_are_dots_where_that_is_out_of_sight() {
+    let marks = || [Mark::new("a", 0.7, 1), Mark { stands_out: true, ..Mark::new("b", 0.4, 1) }];
+    let svg = Chart { origin: 0.5, ..chart(marks()) }.picture(&[]);
+    let long = numbers(&svg, "<rect class=\"bar", "width");
+    assert!((long[0] / long[1] - 2.0).abs() < 0.01 && svg.contains("bar c1"), "{svg}");
+    let many = marks().into_iter().cycle().take(50);
+    let svg = Chart { range: Some((0.3, 0.8)), ..chart(many) }.picture(&[]);
+    assert_eq!(["class=\"bar", "class=\"dot"].map(|part| svg.matches(part).count()), [0, 50]);
+}
+
+#[test]
+fn levels_are_named_and_what_is_out_of_sight_is_told() {
+    let levels = vec![Mark::new("best", 0.8, 2)];
+    let mut chart = Chart { levels, is_numbered: true, range: Some((0.6, 0.8)), ..chart([]) };
+    let point = |(at, value): (f64, f64)| (at, Mark::new(format!("day {at}"), value, 1));
+    chart.line("", [(0.0, 0.1), (3.0, 0.7), (47.0, 0.8)].map(point));
+    let page = chart.html("a");
+    let (wide, narrow) = page.split_once("fit narrow").unwrap();
+    assert!(wide.contains(">0.80 best</text>") && narrow.contains("Dashed: best: 0.80."), "{page}");
+    assert!(wide.contains("Not drawn: day 0: 0.1.") && wide.contains(">20</text>"), "{wide}");
+    let (level, dots) = (numbers(wide, "class=\"bound", "y1"), numbers(wide, "<circle", "cy"));
+    assert!(dots.len() == 2 && dots[1] == level[0] && dots[0] > level[0], "{dots:?}, {level:?}");
+}
+
+#[test]
 fn years_of_days_have_a_few_names_and_no_dots() {
     let page = chart((0..3650).map(|day| on(day, "", day as f64))).html("a");
     assert!(!page.contains("<circle") && page.matches(">day ").count() < 16, "{page}");
@@ -108,7 +133,8 @@ fn any_words_and_numbers_stay_inside_the_drawing() {
             let (series, shown) = (evil.clone(), evil.clone());
             let odd = Mark { series, shown, place, within: None, ..mark(&evil, value) };
             let marks = vec![odd, Mark { place, ..mark("plain", 0.0) }];
-            let chart = Chart { title: evil.clone(), axis: evil.clone(), marks };
+            let levels = vec![Mark { shown: evil.clone(), ..mark(&evil, value) }];
+            let chart = Chart { marks, levels, ..Chart::new(&evil, &evil) };
             let page = chart.html("a");
             let (wide, narrow) = page.split_once("fit narrow").unwrap();
             let file = chart.picture(std::slice::from_ref(&evil));

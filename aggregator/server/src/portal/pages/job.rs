@@ -13,7 +13,7 @@ use tributary_pages::{Section, Table};
 use tributary_store::JobState;
 
 use super::cancel::may_cancel;
-use super::{Here, curves, progress};
+use super::{Here, progress};
 use crate::operations::OperationError;
 use crate::portal::figures::Figures;
 use crate::portal::gate::Visitor;
@@ -104,7 +104,7 @@ fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Section {
     let (most, delta) = (reserved.epsilon, reserved.delta);
     let spent = figures.spent.last().map(|spent| format!("{spent:.3} of it, by the record"));
     let drawing =
-        (figures.spent.len() > 1).then(|| curves::spent(&figures.spent, most).html("spent"));
+        (figures.spent.len() > 1).then(|| rounds::spent(&figures.spent, most).html("spent"));
     section
         .say(format!("It {promise}."))
         .facts([
@@ -151,7 +151,7 @@ fn quality(figures: &Figures) -> Markup {
                     p.note { "On records that the agencies hold out, with 95 % intervals: records and noise." }
                 }
                 @if readings.len() > 1 {
-                    @let chart = curves::quality(&readings, measure);
+                    @let chart = rounds::held_out(&readings, measure);
                     h3 { (chart.title) }
                     (PreEscaped(chart.html("quality")))
                     details { summary { "The same as a table" } (table) }

@@ -5,7 +5,6 @@ pub mod ask;
 pub mod cancel;
 pub mod catalogue;
 pub mod close;
-mod curves;
 pub mod dataset;
 mod drawn;
 pub mod enter;
