@@ -14,44 +14,48 @@ use std::time::Instant;
 
 use tch::{Device, Kind, Tensor};
 use tributary_torch::private::{
-    Examples, Network, Parameters, PrivateError, Settings, clipped_sum, independence, models,
-    plain_gradient,
+    Network, Parameters, clipped_sum, independence, models, plain_gradient,
 };
-use tributary_torch::with_threads;
+use tributary_torch::{Inputs, with_threads};
+use tributary_training::clipping::ClipNorm;
 
-const BATCH: i64 = 256;
+const BATCH: usize = 256;
 const THREADS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(1);
 
-fn main() -> Result<(), PrivateError> {
+type Failure = Box<dyn std::error::Error>;
+
+fn main() -> Result<(), Failure> {
     with_threads(THREADS, measure_all)
 }
 
-fn measure_all() -> Result<(), PrivateError> {
+fn measure_all() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
     let repeats = arguments.next().and_then(|n| n.parse().ok()).unwrap_or(15usize).max(7);
     let only = arguments.next();
     let microbatch = arguments.next().and_then(|n| n.parse().ok());
     tch::manual_seed(1);
     let wanted = |name: &str| only.as_deref().is_none_or(|only| only == name);
-    let float = (Kind::Float, Device::Cpu);
-    let labels = Tensor::randint(10, [BATCH], (Kind::Int64, Device::Cpu));
+    let whole = |below: i64, count: usize| {
+        Vec::<i64>::try_from(Tensor::randint(below, [count as i64], (Kind::Int64, Device::Cpu)))
+    };
+    let rows = || Inputs::new(vec![false; BATCH]);
+    let pixels = Tensor::randn([BATCH as i64 * 784], (Kind::Float, Device::Cpu));
+    let images = rows().with_real(pixels.try_into()?, 784).with_labels(whole(10, BATCH)?);
     if wanted("cnn") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::cnn(&mut parameters)?;
-        let inputs = [Tensor::randn([BATCH, 1, 28, 28], float), labels.shallow_clone()];
-        measure("cnn", &network, &parameters, &inputs, microbatch.unwrap_or(128), repeats)?;
+        measure("cnn", &network, &parameters, &images, microbatch.unwrap_or(128), repeats)?;
     }
     if wanted("mlp") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::mlp(&mut parameters, &[784, 1024, 1024, 10])?;
-        let inputs = [Tensor::randn([BATCH, 784], float), labels.shallow_clone()];
-        measure("mlp", &network, &parameters, &inputs, microbatch.unwrap_or(128), repeats)?;
+        measure("mlp", &network, &parameters, &images, microbatch.unwrap_or(128), repeats)?;
     }
     if wanted("embedding") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::emb(&mut parameters, 10_000, 128, 512, 10)?;
-        let tokens = Tensor::randint(10_000, [BATCH, 32], (Kind::Int64, Device::Cpu));
-        let inputs = [tokens, labels];
+        let inputs =
+            rows().with_whole(whole(10_000, BATCH * 32)?, 32, 0).with_labels(whole(10, BATCH)?);
         measure("embedding", &network, &parameters, &inputs, microbatch.unwrap_or(64), repeats)?;
     }
     Ok(())
@@ -61,20 +65,19 @@ fn measure(
     name: &str,
     network: &dyn Network,
     parameters: &Parameters,
-    inputs: &[Tensor],
+    inputs: &Inputs,
     microbatch: usize,
     repeats: usize,
-) -> Result<(), PrivateError> {
-    let settings = Settings::rows(1.0, microbatch);
-    let examples = Examples { inputs, units: None };
+) -> Result<(), Failure> {
+    let clip_norm = ClipNorm::new(1.0)?;
+    let tensors = inputs.tensors(0, BATCH, BATCH, Device::Cpu)?;
     tch::set_num_threads(1);
-    let found = independence(network, parameters, inputs, microbatch)?;
+    let found = independence(network, parameters, &tensors, microbatch)?;
     let private = times(repeats, || {
-        clipped_sum(network, parameters, &examples, &settings).map(|sum| sum.units)
+        Ok(clipped_sum(network, parameters, inputs, clip_norm, microbatch)?.within)
     })?;
     tch::set_num_threads(THREADS.get() as i32);
-    let plain =
-        times(repeats, || plain_gradient(network, parameters, inputs).map(|sums| sums.len()))?;
+    let plain = times(repeats, || Ok(plain_gradient(network, parameters, &tensors)?.len()))?;
     println!(
         "{{\"bench\":\"dp_step\",\"model\":\"{name}\",\"parameters\":{},\"batch\":{BATCH},\
          \"threads\":{THREADS},\"microbatch\":{microbatch},\"private_ms\":{},\"plain_ms\":{},\
@@ -91,8 +94,8 @@ fn measure(
 /// Milliseconds of each repeat, after two that do not count.
 fn times(
     repeats: usize,
-    mut step: impl FnMut() -> Result<usize, PrivateError>,
-) -> Result<Vec<f64>, PrivateError> {
+    mut step: impl FnMut() -> Result<usize, Failure>,
+) -> Result<Vec<f64>, Failure> {
     let mut all = Vec::with_capacity(repeats);
     for i in 0..repeats + 2 {
         let start = Instant::now();

@@ -34,7 +34,7 @@ enum Values {
 
 impl Inputs {
     /// Rows of which those are bad: their units contribute exact zeros.
-    pub(crate) fn new(bad: Vec<bool>) -> Self {
+    pub fn new(bad: Vec<bool>) -> Self {
         Self { bad, ..Self::default() }
     }
 
@@ -51,19 +51,19 @@ impl Inputs {
     }
 
     /// With whole numbers `[rows, width]`; `filler` is in rows that fill up.
-    pub(crate) fn with_whole(mut self, values: Vec<i64>, width: usize, filler: i64) -> Self {
+    pub fn with_whole(mut self, values: Vec<i64>, width: usize, filler: i64) -> Self {
         self.columns.push(Column { values: Values::Whole(values, filler), width: Some(width) });
         self
     }
 
     /// With real numbers `[rows, width]`; zeros fill up.
-    pub(crate) fn with_real(mut self, values: Vec<f32>, width: usize) -> Self {
+    pub fn with_real(mut self, values: Vec<f32>, width: usize) -> Self {
         self.columns.push(Column { values: Values::Real(values), width: Some(width) });
         self
     }
 
     /// With a label for each row, [`IGNORED`] in those that fill up.
-    pub(crate) fn with_labels(mut self, labels: Vec<i64>) -> Self {
+    pub fn with_labels(mut self, labels: Vec<i64>) -> Self {
         self.columns.push(Column { values: Values::Whole(labels, IGNORED), width: None });
         self
     }
@@ -89,7 +89,10 @@ impl Inputs {
     }
 
     /// Rows `start..end` as tensors of `rows` rows, one for each column; those beyond count nothing.
-    pub(crate) fn tensors(
+    ///
+    /// # Errors
+    /// A failure of libtorch.
+    pub fn tensors(
         &self,
         start: usize,
         end: usize,

@@ -22,9 +22,9 @@ mod workers;
 pub use compute::{configure, with_threads};
 pub use graph::GraphTrainer;
 pub use images::ImageTrainer;
+pub use inputs::Inputs;
 pub use language::{ClassifierTrainer, LanguageTrainer, MaskedTrainer, PretrainedTrainer};
 
-use private::PrivateError;
 use tributary_job::family::{Cnn, ImageShape, ModelSpec};
 use tributary_training::{
     Assets, Batch, CoxTrainer, ReferenceTrainer, Rows, Trainer, TrainerError,
@@ -87,9 +87,7 @@ fn one_thread() {
     ONE_THREAD.call_once(|| tch::set_num_threads(1));
 }
 
-fn failed(error: PrivateError) -> TrainerError {
-    match error {
-        PrivateError::Clip(error) => error,
-        other => TrainerError::Backend { trainer: NAME, message: other.to_string() },
-    }
+/// A failure of libtorch, or of what it was given.
+fn failed(error: impl ToString) -> TrainerError {
+    TrainerError::Backend { trainer: NAME, message: error.to_string() }
 }

@@ -1,31 +1,22 @@
 //! A network with its parameters, and sums of gradients over batches of any kind of input.
 //!
-//! Two ways to a clipped sum, chosen by what a unit is:
-//!
-//! * **Units are rows**: one backward pass for all units of a microbatch, which has one fixed shape
-//!   ([`crate::private`]). A row's bits must not depend on the other rows of its microbatch nor on its
-//!   place among them. libtorch promises neither, so this machine is tried once for every network
-//!   ([`independence`]); where it does not hold, rows are computed one by one, which makes it true.
-//! * **Units are persons**: each person's gradient by itself, in microbatches of that person's rows
-//!   alone, so that no other person is ever in the same tensor. It is one ordinary backward pass and
-//!   costs what training without privacy costs.
+//! A row's bits must not depend on the other rows of its microbatch nor on its place among them. libtorch promises
+//! neither, so this machine is tried once for every network ([`independence`]); where it does not hold, rows are
+//! computed one by one, which makes it true.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use tch::{Device, Tensor, no_grad};
 use tributary_job::ParameterLayout;
-use tributary_training::clipping::{ClipNorm, Weighting};
+use tributary_training::clipping::ClipNorm;
 use tributary_training::{ClippedSum, TrainerError};
 
 use crate::compute::Chosen;
 use crate::inputs::Inputs;
-use crate::private::gradient::gradients;
-use crate::private::kernels::{add_row, squared_norm};
+use crate::private::kernels::add_row;
 use crate::private::nn::VALUES;
-use crate::private::sums::Sums;
-use crate::private::units::Grouping;
+use crate::private::step::{clipped_sum, read_gradient};
 use crate::private::{Network, Parameters, PrivateError, Tape, independence, plain_gradient};
 use crate::workers::{fold, total};
 
@@ -65,8 +56,7 @@ impl<N: Network> Core<N> {
             (tensor.name.as_str(), shape)
         });
         if !ours.eq(theirs) {
-            let message = "the network's tensors are not those of the job's layout".into();
-            return Err(TrainerError::Backend { trainer: crate::NAME, message });
+            return Err(crate::failed("the network's tensors are not those of the job's layout"));
         }
         let chosen = crate::compute::chosen().microbatch;
         let microbatch = chosen.unwrap_or(shape.microbatch as usize).max(1);
@@ -100,12 +90,11 @@ impl<N: Network> Core<N> {
         size: usize,
         read: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
     ) -> Result<Vec<T>, TrainerError> {
-        let start = || (self.worker(), Vec::new());
-        let parts = fold(0, inputs.len().div_ceil(size), start, |(worker, out), group| {
-            let Worker { network, parameters } = worker;
+        let (network, start) = (&self.network, || (self.parameters.shared(), Vec::new()));
+        let parts = fold(0, inputs.len().div_ceil(size), start, |(parameters, out), group| {
             let (row, end) = (group * size, inputs.len().min((group + 1) * size));
             let tensors = inputs.tensors(row, end, end - row, parameters.device())?;
-            let value = no_grad(|| read(*network, &mut Tape::plain(parameters), &tensors))?;
+            let value = no_grad(|| read(network, &mut Tape::plain(parameters), &tensors))?;
             out.push((row, value));
             Ok::<_, PrivateError>(())
         });
@@ -122,25 +111,22 @@ impl<N: Network> Core<N> {
         clip_norm: f64,
         probe: impl FnOnce() -> Result<Inputs, TrainerError>,
     ) -> Result<ClippedSum, TrainerError> {
-        let weighting = Weighting::Clip(ClipNorm::new(clip_norm)?);
-        let sum = match inputs.units() {
-            Some(_) => self.by_person(inputs, weighting),
-            None => {
-                let rows = self.private_microbatch(probe)?;
-                self.by_row(inputs, weighting, rows)
-            }
+        let clip_norm = ClipNorm::new(clip_norm)?;
+        let rows = match inputs.units() {
+            Some(_) => self.microbatch,
+            None => self.private_microbatch(probe)?,
         };
-        sum.map_err(crate::failed)
+        clipped_sum(&self.network, &self.parameters, inputs, clip_norm, rows).map_err(crate::failed)
     }
 
     /// Without clipping.
     pub(crate) fn plain(&self, inputs: &Inputs) -> Result<Vec<f64>, TrainerError> {
-        let start = || (self.worker(), vec![0.0; self.parameters.dimension()]);
-        let size = self.microbatch;
+        let start = || (self.parameters.shared(), vec![0.0; self.parameters.dimension()]);
+        let (network, size) = (&self.network, self.microbatch);
         let count = inputs.len().div_ceil(size);
-        let parts = fold(self.parameters.dimension(), count, start, |(worker, sum), number| {
+        let parts = fold(self.parameters.dimension(), count, start, |(parameters, sum), number| {
             let rows = number * size..inputs.len().min((number + 1) * size);
-            worker.read_gradient(inputs, rows, |first, values| {
+            read_gradient(network, parameters, inputs, rows, |first, values| {
                 add_row(values, 1.0, &mut sum[first..])
             })
         });
@@ -172,13 +158,9 @@ impl<N: Network> Core<N> {
                 continue;
             }
             let added = sums.iter_mut().zip(gradients).try_for_each(|(sum, part)| add(sum, part));
-            added.map_err(|error| crate::failed(error.into()))?;
+            added.map_err(crate::failed)?;
         }
         no_grad(|| self.parameters.add_scaled(&mut sums, factor)).map_err(crate::failed)
-    }
-
-    fn worker(&self) -> Worker<'_, N> {
-        Worker { network: &self.network, parameters: self.parameters.shared() }
     }
 
     /// Rows computed at a time where each is a unit: at most what was chosen, or one where this machine's kernels
@@ -217,119 +199,4 @@ impl<N: Network> Core<N> {
         found.insert(name, microbatch);
         Ok(microbatch)
     }
-
-    /// Each row is a unit. Every microbatch has the same shape, filled up with rows that count nothing,
-    /// so that no kernel sees how many were drawn.
-    fn by_row(
-        &self,
-        inputs: &Inputs,
-        weighting: Weighting,
-        rows: usize,
-    ) -> Result<ClippedSum, PrivateError> {
-        let start = || (self.worker(), Sums::zeros(&self.parameters), 0, 0);
-        let (dimension, count) = (self.parameters.dimension(), inputs.len().div_ceil(rows));
-        let parts = fold(dimension, count, start, |(worker, sums, non_finite, within), number| {
-            let start = number * rows;
-            let real = rows.min(inputs.len() - start);
-            let Worker { network, parameters } = worker;
-            let tensors = inputs.tensors(start, start + real, rows, parameters.device())?;
-            let grouping = Grouping::single_rows(rows);
-            let mut gradients = gradients(*network, parameters, &tensors, rows, &grouping)?;
-            gradients.add_to(sums, |row, squared| {
-                // What fills up is no record, whatever it loses. Where parameters are not finite, nothing times
-                // them still is not, and that must not be added either.
-                if row >= real {
-                    return None;
-                }
-                let bad = inputs.is_bad(start + row);
-                let weight = if bad { None } else { weighting.factor(squared) };
-                *non_finite += usize::from(weight.is_none());
-                *within += usize::from(weight == Some(1.0));
-                weight
-            })
-        })?;
-        let part = |(_, sums, non_finite, within): (_, Sums, _, _)| ClippedSum {
-            sum: sums.into_flat(),
-            non_finite,
-            within,
-        };
-        Ok(together(parts.into_iter().map(part).collect()))
-    }
-
-    /// Each unit is a person, whose gradient is computed apart from everybody else's and summed in f64.
-    ///
-    /// The sum over units has one term a unit, each rounded once from a gradient that depends on that
-    /// unit alone, so `tributary_training::float_error` bounds it.
-    fn by_person(&self, inputs: &Inputs, weighting: Weighting) -> Result<ClippedSum, PrivateError> {
-        let dimension = self.parameters.dimension();
-        // What summing so many squares in f64 may lose.
-        let rounding = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
-        let mut end = 0;
-        let person = |length: &usize| {
-            end += length;
-            end - length..end
-        };
-        let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(person).collect();
-        let microbatch = self.microbatch;
-        let start = || (self.worker(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
-        let parts = fold(dimension, persons.len(), start, |(worker, out, own), number| {
-            let rows = persons[number].clone();
-            let factor = match rows.clone().any(|row| inputs.is_bad(row)) {
-                true => None,
-                false => {
-                    own.fill(0.0);
-                    for first in rows.clone().step_by(microbatch) {
-                        let rows = first..rows.end.min(first + microbatch);
-                        worker.read_gradient(inputs, rows, |first, values| {
-                            own[first..].iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
-                        })?;
-                    }
-                    weighting.factor(squared_norm(own) * rounding)
-                }
-            };
-            match factor {
-                Some(factor) => add_row(own, factor, &mut out.sum),
-                None => out.non_finite += 1,
-            }
-            out.within += usize::from(factor == Some(1.0));
-            Ok::<_, PrivateError>(())
-        })?;
-        Ok(together(parts.into_iter().map(|(_, sum, _)| sum).collect()))
-    }
-}
-
-/// What one thread works with.
-struct Worker<'a, N> {
-    network: &'a N,
-    parameters: Parameters,
-}
-
-impl<N: Network> Worker<'_, N> {
-    /// Calls `with` with every parameter's part of the gradient of some rows, and where it begins in the
-    /// flat vector.
-    fn read_gradient(
-        &self,
-        inputs: &Inputs,
-        rows: Range<usize>,
-        mut with: impl FnMut(usize, &[f32]),
-    ) -> Result<(), PrivateError> {
-        let device = self.parameters.device();
-        let tensors = inputs.tensors(rows.start, rows.end, rows.len(), device)?;
-        let (mut first, mut values) = (0, Vec::new());
-        for gradient in plain_gradient(self.network, &self.parameters, &tensors)? {
-            let length = gradient.numel();
-            values.resize(length, 0.0);
-            gradient.f_copy_data(&mut values, length)?;
-            with(first, &values);
-            first += length;
-        }
-        Ok(())
-    }
-}
-
-/// The sums of several threads as one.
-fn together(parts: Vec<ClippedSum>) -> ClippedSum {
-    let non_finite = parts.iter().map(|part| part.non_finite).sum();
-    let within = parts.iter().map(|part| part.within).sum();
-    ClippedSum { sum: total(parts.into_iter().map(|part| part.sum).collect()), non_finite, within }
 }

@@ -8,12 +8,11 @@
 use tributary_job::Normalisation;
 use tributary_job::evaluation::{AMOUNTS_LEN, Bins, LOSS_CAP, RECORD_NORM, TOKENS_LEN};
 
-use crate::amounts;
 use crate::batch::Rows;
 use crate::clipping::ClipNorm;
 use crate::dataset::Dataset;
-use crate::softmax;
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
+use crate::{amounts, softmax};
 
 /// Units that are predicted at a time.
 const GROUP: usize = 4096;
@@ -39,72 +38,60 @@ pub fn contribution(
     bins: (Bins, usize),
     once: bool,
 ) -> Result<Vec<f64>, TrainerError> {
+    let mut inputs = Vec::new();
     if !dataset.has_labels() {
-        return of_windows(trainer, parameters, dataset, units, norm);
+        // Windows of text, or rows whose numbers are learned: each number counts as a token that is not right.
+        let full = trainer.window_tokens().max(1);
+        return clipped_sum(units, TOKENS_LEN, false, |rows| {
+            dataset.features(rows, norm, &mut inputs);
+            let losses =
+                trainer.window_losses(parameters, Rows::new(&inputs, dataset.input_width())?)?;
+            Ok(adding(losses.iter().map(|window| window_share(window, full)).collect()))
+        });
     }
     if dataset.has_amounts() {
-        return of_amounts(trainer, parameters, dataset, units, norm, once);
+        return clipped_sum(units, AMOUNTS_LEN, once, |rows| {
+            amounts::contributions(trainer, parameters, dataset, rows, norm).map(adding)
+        });
     }
-    let clip = ClipNorm::new(RECORD_NORM)?;
-    let mut total = vec![0.0; bins.1 * 2 + 1];
-    let mut inputs = Vec::new();
     let classes = trainer.outputs();
-    let (mut own, mut sum) = (total.clone(), total.clone());
-    for group in units.chunks(GROUP) {
-        sum.fill(0.0);
-        let rows = group.concat();
-        dataset.features(&rows, norm, &mut inputs);
-        let view = Rows::new(&inputs, dataset.input_width())?;
-        let probabilities = trainer.predict(parameters, view)?;
-        let labels = dataset.labels(&rows);
-        let mut records = probabilities.chunks(classes).zip(labels);
-        for unit in group {
-            own.fill(0.0);
-            for (row, label) in records.by_ref().take(unit.len()) {
-                add(row, label, bins, &mut own);
+    clipped_sum(units, bins.1 * 2 + 1, once, |rows| {
+        dataset.features(rows, norm, &mut inputs);
+        let probabilities =
+            trainer.predict(parameters, Rows::new(&inputs, dataset.input_width())?)?;
+        let labels = dataset.labels(rows);
+        Ok(move |at: usize, own: &mut [f64]| {
+            if let Some((row, label)) = probabilities.chunks(classes).nth(at).zip(labels.get(at)) {
+                add(row, *label, bins, own);
             }
-            if once {
-                own.iter_mut().for_each(|value| *value /= unit.len().max(1) as f64);
-            }
-            add_clipped(&own, clip, &mut sum);
-        }
-        add_up(&mut total, &sum);
-    }
-    Ok(total)
+        })
+    })
 }
 
-/// As [`contribution`], of labels that are numbers or counts.
-fn of_amounts(
-    trainer: &mut dyn Trainer,
-    parameters: &[f32],
-    dataset: &Dataset,
+/// The sum of the units' vectors of this length, each clipped. `of_group` looks at some records, and gives what adds the
+/// one at a place among them to its unit's vector.
+fn clipped_sum<A: Fn(usize, &mut [f64])>(
     units: &[&[u32]],
-    norm: &Normalisation,
+    length: usize,
     once: bool,
+    mut of_group: impl FnMut(&[u32]) -> Result<A, TrainerError>,
 ) -> Result<Vec<f64>, TrainerError> {
     let clip = ClipNorm::new(RECORD_NORM)?;
-    let mut total = vec![0.0; AMOUNTS_LEN];
+    let (mut total, mut own) = (vec![0.0; length], vec![0.0; length]);
     for group in units.chunks(GROUP) {
-        let added = amounts::contributions(trainer, parameters, dataset, &group.concat(), norm)?;
-        let (mut records, mut sum) = (added.iter(), [0.0; AMOUNTS_LEN]);
+        // Groups are summed apart: chains of additions stay short, as their bounds say.
+        let (add, mut places, mut sum) = (of_group(&group.concat())?, 0.., vec![0.0; length]);
         for unit in group {
-            let mut own = [0.0; AMOUNTS_LEN];
-            for record in records.by_ref().take(unit.len()) {
-                own.iter_mut().zip(record).for_each(|(own, v)| *own += v);
-            }
+            own.fill(0.0);
+            places.by_ref().take(unit.len()).for_each(|at| add(at, &mut own));
             if once {
                 own.iter_mut().for_each(|value| *value /= unit.len().max(1) as f64);
             }
             add_clipped(&own, clip, &mut sum);
         }
-        add_up(&mut total, &sum);
+        total.iter_mut().zip(&sum).for_each(|(total, v)| *total += v);
     }
     Ok(total)
-}
-
-/// Groups are summed apart: chains of additions stay short, as their bounds say.
-fn add_up(total: &mut [f64], sum: &[f64]) {
-    total.iter_mut().zip(sum).for_each(|(total, v)| *total += v);
 }
 
 fn add_clipped(own: &[f64], clip: ClipNorm, total: &mut [f64]) {
@@ -113,35 +100,11 @@ fn add_clipped(own: &[f64], clip: ClipNorm, total: &mut [f64]) {
     total.iter_mut().zip(own).for_each(|(t, v)| *t += factor * v);
 }
 
-/// As [`contribution`], of windows of text, or of rows whose numbers are learned: each counts as a token that is not right.
-fn of_windows(
-    trainer: &mut dyn Trainer,
-    parameters: &[f32],
-    dataset: &Dataset,
-    units: &[&[u32]],
-    norm: &Normalisation,
-) -> Result<Vec<f64>, TrainerError> {
-    let clip = ClipNorm::new(RECORD_NORM)?;
-    let mut total = vec![0.0; TOKENS_LEN];
-    let mut inputs = Vec::new();
-    let full = trainer.window_tokens().max(1);
-    for group in units.chunks(GROUP) {
-        dataset.features(&group.concat(), norm, &mut inputs);
-        let windows = Rows::new(&inputs, dataset.input_width())?;
-        let losses = trainer.window_losses(parameters, windows)?;
-        let mut losses = losses.iter();
-        let mut sum = [0.0; TOKENS_LEN];
-        for unit in group {
-            let mut own = [0.0; TOKENS_LEN];
-            for window in losses.by_ref().take(unit.len()) {
-                let added = window_share(window, full);
-                own.iter_mut().zip(added).for_each(|(own, v)| *own += v);
-            }
-            add_clipped(&own, clip, &mut sum);
-        }
-        add_up(&mut total, &sum);
+/// Adds one of these records.
+fn adding<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [f64]) {
+    move |at, own| {
+        own.iter_mut().zip(records.get(at).into_iter().flatten()).for_each(|(own, v)| *own += v)
     }
-    Ok(total)
 }
 
 /// What one window adds, as shares of a full one, of which so many tokens are to be said: tokens said wrong,

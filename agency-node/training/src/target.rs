@@ -96,12 +96,6 @@ impl Target {
         if matches!(self.kind, Kind::Count | Kind::Event) { MOST_LABELS } else { 1 }
     }
 
-    /// Whether outputs are the log-odds or logits of classes, and not numbers.
-    #[must_use]
-    pub fn has_classes(&self) -> bool {
-        matches!(self.kind, Kind::Binary | Kind::Classes(_))
-    }
-
     /// Replaces a record's outputs with the gradient of its loss by them; NaN where the label is none, or an output is not
     /// finite.
     pub fn gradient(&self, outputs: &mut [f32], label: &[f32]) {
@@ -285,7 +279,7 @@ mod tests {
     fn no_record_adds_more_than_the_bounds_say() {
         for (target, mut labels) in all() {
             let target = target.bounded();
-            if !target.has_classes() {
+            if !matches!(target.kind, Kind::Binary | Kind::Classes(_)) {
                 labels.extend([vec![1e9, 0.0], vec![0.0, 30.0]].map(|mut label| {
                     label.truncate(target.label_width());
                     label

@@ -7,12 +7,11 @@ use tch::Kind;
 use tributary_job::family::{Cnn, Family as _};
 use tributary_training::{Batch, Rows, TrainerError};
 
-use crate::compute;
 use crate::inputs::Inputs;
 use crate::private::convolutional::{Convolutional, ConvolutionalOptions};
 use crate::unit_sums::{Core, Shape};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{NAME, failed};
+use crate::{compute, failed};
 
 /// Trains convolutional networks.
 pub type ImageTrainer = UnitTrainer<Images>;
@@ -35,9 +34,7 @@ impl ImageTrainer {
             let expected = usize::try_from(image.values()).unwrap_or(usize::MAX);
             return Err(TrainerError::FeatureWidth { expected, found: inputs });
         }
-        let blocks = model
-            .shape()
-            .map_err(|e| TrainerError::Backend { trainer: NAME, message: e.to_string() })?;
+        let blocks = model.shape().map_err(failed)?;
         let options = ConvolutionalOptions {
             image: [image.height, image.width, image.channels].map(i64::from),
             kernel: i64::from(model.kernel),

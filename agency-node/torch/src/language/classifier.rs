@@ -17,10 +17,9 @@ use crate::inputs::Inputs;
 use crate::private::encoder::{Encoder, EncoderBlock, EncoderOptions};
 use crate::private::nn::Linear;
 use crate::private::{Parameters, PrivateError, Tape};
-use crate::shared_base;
 use crate::unit_sums::{Core, Shape};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{NAME, failed};
+use crate::{NAME, failed, shared_base};
 
 /// What stands before the base's own names, as PEFT has it.
 const PREFIX: &str = "base_model.model";
@@ -58,7 +57,7 @@ impl ClassifierTrainer {
         let (options, base) = (options(model), &model.base);
         let (encoder, head, below) = match (base, &model.lora) {
             (Some(base), Some(lora)) => {
-                let path = assets.find("base model", base).map_err(|e| backend(&e))?;
+                let path = assets.find("base model", base).map_err(failed)?;
                 let encoder = adapters((base, &path), lora, &mut parameters, options);
                 let below = lora.blocks(options.layers as u32).start as usize;
                 (encoder, format!("{PREFIX}.classifier"), below)
@@ -206,8 +205,4 @@ fn adapted(block: &mut EncoderBlock, target: LoraTarget) -> &mut Linear {
         LoraTarget::Up => &mut block.up,
         LoraTarget::Down => &mut block.down,
     }
-}
-
-fn backend(error: &dyn std::fmt::Display) -> TrainerError {
-    TrainerError::Backend { trainer: NAME, message: error.to_string() }
 }

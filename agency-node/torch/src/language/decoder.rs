@@ -8,14 +8,13 @@ use tributary_training::trainer::WINDOWS_AT_ONCE;
 use tributary_training::{Batch, Rows, TokenLosses, TrainerError};
 
 use super::{token_losses, windows};
-use crate::compute;
 use crate::inputs::Inputs;
 use crate::private::models::{Decoder, decoder};
 use crate::private::nn::{AttentionOptions, BlockOptions, cross_entropy};
-use crate::private::{Network, PrivateError, Tape};
+use crate::private::{Network, PrivateError, Tape, exactly};
 use crate::unit_sums::{Core, Shape};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{NAME, failed};
+use crate::{compute, failed};
 
 /// Trains decoders.
 pub type LanguageTrainer = UnitTrainer<Decoders<Decoder>>;
@@ -100,9 +99,7 @@ pub struct Scaled<N> {
 
 impl<N: CausalNetwork> Network for Scaled<N> {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [tokens, targets] = inputs else {
-            return Err(PrivateError::Examples(format!("{} inputs, not two", inputs.len())));
-        };
+        let [tokens, targets] = exactly(inputs)?;
         let (logits, targets) = self.network.answers(tape, tokens, targets)?;
         Ok(cross_entropy(&logits, &targets)?.f_div_scalar(self.context)?)
     }
@@ -188,12 +185,10 @@ impl<N: CausalNetwork> Family for Decoders<N> {
         core: &Core<Scaled<N>>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        core.each(&windows::of(rows, self.tokens), |network, tape, inputs| match inputs {
-            [tokens, targets] => {
-                let (logits, targets) = network.network.answers(tape, tokens, targets)?;
-                token_losses(&logits, &targets)
-            }
-            _ => Err(PrivateError::Examples("a window without its targets".into())),
+        core.each(&windows::of(rows, self.tokens), |network, tape, inputs| {
+            let [tokens, targets] = exactly(inputs)?;
+            let (logits, targets) = network.network.answers(tape, tokens, targets)?;
+            token_losses(&logits, &targets)
         })
     }
 
@@ -203,11 +198,10 @@ impl<N: CausalNetwork> Family for Decoders<N> {
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         let windows = windows::of(rows, self.tokens);
-        let groups =
-            core.in_groups(&windows, WINDOWS_AT_ONCE, |network, tape, inputs| match inputs {
-                [tokens, targets] => network.network.batched_losses(tape, tokens, targets),
-                _ => Err(PrivateError::Examples("windows without their targets".into())),
-            })?;
+        let groups = core.in_groups(&windows, WINDOWS_AT_ONCE, |network, tape, inputs| {
+            let [tokens, targets] = exactly(inputs)?;
+            network.network.batched_losses(tape, tokens, targets)
+        })?;
         Ok(groups.into_iter().flatten().collect())
     }
 
@@ -218,8 +212,7 @@ impl<N: CausalNetwork> Family for Decoders<N> {
     ) -> Result<Vec<f32>, TrainerError> {
         let known = |token: &f32| *token >= 0.0 && (*token as usize) < self.tokens;
         if !texts.values().iter().all(known) || texts.width() > self.context {
-            let message = "a text of other tokens, or longer than the context".to_owned();
-            return Err(TrainerError::Backend { trainer: NAME, message });
+            return Err(failed("a text of other tokens, or longer than the context"));
         }
         let read: Vec<i64> = texts.values().iter().map(|token| *token as i64).collect();
         core.read(|network, tape, device| {

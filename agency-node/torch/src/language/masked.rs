@@ -10,13 +10,12 @@ use tributary_training::{Batch, Rows, TokenLosses, TrainerError};
 use super::classifier::options;
 use super::masking::Masking;
 use super::token_losses;
-use crate::compute;
 use crate::inputs::Inputs;
-use crate::private::PrivateError;
+use crate::private::exactly;
 use crate::private::masked::MaskedEncoder;
 use crate::unit_sums::{Core, Shape};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{NAME, failed};
+use crate::{NAME, compute, failed};
 
 /// Trains encoders by hidden tokens.
 pub type MaskedTrainer = UnitTrainer<MaskedLanguageModels>;
@@ -108,11 +107,9 @@ impl Family for MaskedLanguageModels {
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         let windows = self.0.hide(rows, &Salt::fixed());
-        core.each(&windows, |network, tape, inputs| match inputs {
-            [tokens, places, targets] => {
-                token_losses(&network.logits(tape, tokens, places)?, targets)
-            }
-            _ => Err(PrivateError::Examples("a window without its places".into())),
+        core.each(&windows, |network, tape, inputs| {
+            let [tokens, places, targets] = exactly(inputs)?;
+            token_losses(&network.logits(tape, tokens, places)?, targets)
         })
     }
 

@@ -12,13 +12,11 @@ use tributary_training::checkpoint::Checkpoint;
 use tributary_training::{Assets, TokenLosses, TrainerError};
 
 use super::decoder::{CausalNetwork, Decoders, Scaled};
-use crate::compute;
 use crate::private::pretrained::PretrainedDecoder;
 use crate::private::{ParameterId, Parameters, PrivateError, Tape};
-use crate::shared_base;
 use crate::unit_sums::{Core, Shape};
 use crate::unit_trainer::UnitTrainer;
-use crate::{NAME, failed};
+use crate::{compute, failed, shared_base};
 
 /// Places to a multiple of which a text is filled up: products of matrices are faster then.
 const PLACES: i64 = 16;
@@ -37,12 +35,11 @@ impl PretrainedTrainer {
         outputs: usize,
         assets: &Assets,
     ) -> Result<Self, TrainerError> {
-        let backend = |message: String| TrainerError::Backend { trainer: NAME, message };
         let Resolved { network, .. } = &model.resolved;
-        check_config(&model.resolved, assets).map_err(backend)?;
+        check_config(&model.resolved, assets).map_err(failed)?;
         let find = |file: &_| weights(file, assets);
         let paths = model.resolved.weights().map(find).collect::<Result<Vec<_>, _>>();
-        let paths = paths.map_err(backend)?;
+        let paths = paths.map_err(failed)?;
         let mut parameters = compute::parameters();
         let mut decoder = PretrainedDecoder::new(&mut parameters, network).map_err(failed)?;
         let hashes: Vec<_> = model.resolved.weights().map(|file| file.sha256.as_str()).collect();

@@ -6,7 +6,6 @@
 
 use tch::{Kind, Tensor};
 
-use super::gradient::to_f64;
 use super::ops::Form;
 use super::sums::Sums;
 use super::{ParameterId, PrivateError};
@@ -45,7 +44,7 @@ pub(super) fn add_to(
     }
     for (part, total) in parts.iter().zip(totals) {
         if let Some(total) = total {
-            let values = to_f64(&total)?;
+            let values = Vec::<f64>::try_from(&total)?;
             sums.of(part.id).iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
         }
     }

@@ -9,7 +9,7 @@ use tributary_job::spec::CnnShape;
 
 use super::nn::{Linear, label_loss};
 use super::ops::conv::Geometry;
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape};
+use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, exactly};
 
 /// No padding: what a filter sees is always pixels of the image.
 const GEOMETRY: Geometry = Geometry { stride: 1, padding: 0 };
@@ -81,9 +81,7 @@ impl Convolutional {
 impl Network for Convolutional {
     /// Inputs are rows `[B, pixels]` and labels `[B]` (i64, -100 where a row counts nothing).
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [rows, labels] = inputs else {
-            return Err(PrivateError::Examples(format!("{} inputs, not two", inputs.len())));
-        };
+        let [rows, labels] = exactly(inputs)?;
         label_loss(&self.logits(tape, rows)?, labels)
     }
 }

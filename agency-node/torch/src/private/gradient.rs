@@ -11,7 +11,6 @@ use super::contribution::{Contribution, merge};
 use super::ops::{Form, forms};
 use super::sums::Sums;
 use super::tape::{Network, Tape};
-use super::units::Grouping;
 use super::{ParameterId, Parameters, PrivateError};
 
 /// Values that may be held at a time, unless that is too few units.
@@ -39,11 +38,10 @@ pub(crate) fn gradients(
     parameters: &Parameters,
     inputs: &[Tensor],
     rows: usize,
-    grouping: &Grouping,
 ) -> Result<Gradients, PrivateError> {
     let mut by_parameter: BTreeMap<ParameterId, Vec<Form>> = BTreeMap::new();
     for (record, form) in row_forms(network, parameters, inputs, rows)? {
-        by_parameter.entry(record).or_default().push(no_grad(|| grouping.group(form))?);
+        by_parameter.entry(record).or_default().push(form);
     }
     let here = parameters.kind() == Kind::Float && parameters.device() == Device::Cpu;
     let by_parameter = match here {
@@ -59,7 +57,7 @@ pub(crate) fn gradients(
             Parts::Elsewhere(by_parameter.into_iter().map(part).collect::<Result<_, _>>()?)
         }
     };
-    Ok(Gradients { by_parameter, units: grouping.units(), dimension: parameters.dimension() })
+    Ok(Gradients { by_parameter, units: rows, dimension: parameters.dimension() })
 }
 
 /// The forms of the rows' gradients, in the order of the pass.
@@ -132,12 +130,4 @@ impl Gradients {
         }
         Ok(())
     }
-}
-
-/// The values of a tensor in f64.
-pub(crate) fn to_f64(tensor: &Tensor) -> Result<Vec<f64>, PrivateError> {
-    let tensor = tensor.f_to_kind(Kind::Double)?.f_contiguous()?;
-    let mut out = vec![0.0; tensor.numel()];
-    tensor.f_copy_data(&mut out, tensor.numel())?;
-    Ok(out)
 }

@@ -8,7 +8,7 @@ use tributary_job::spec::ENCODER_EPSILON;
 
 use super::encoder::{Encoder, EncoderOptions};
 use super::nn::{Linear, Norm, cross_entropy};
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape};
+use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, exactly};
 
 /// The network.
 #[derive(Debug)]
@@ -62,9 +62,7 @@ impl Network for MaskedEncoder {
     /// nothing). The loss is divided by K, so that neither learning rates nor clip norms depend on the
     /// context.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [tokens, places, targets] = inputs else {
-            return Err(PrivateError::Examples(format!("{} inputs, not three", inputs.len())));
-        };
+        let [tokens, places, targets] = exactly(inputs)?;
         let logits = self.logits(tape, tokens, places)?;
         let predicted = targets.size().last().copied().unwrap_or(1).max(1);
         Ok(cross_entropy(&logits, targets)?.f_div_scalar(predicted as f64)?)

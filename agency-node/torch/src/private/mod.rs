@@ -33,21 +33,26 @@ mod parameters;
 pub mod pretrained;
 mod probe;
 pub mod step;
-pub(crate) mod sums;
+mod sums;
 mod tape;
+
+/// The inputs of a network that takes so many.
+pub(crate) fn exactly<const N: usize>(inputs: &[Tensor]) -> Result<&[Tensor; N], PrivateError> {
+    let other = |_| PrivateError::Examples(format!("{} inputs, not {N}", inputs.len()));
+    inputs.try_into().map_err(other)
+}
+
 #[cfg(test)]
 mod tests;
-pub(crate) mod units;
 
 pub use ops::conv::Geometry;
 pub use ops::convolution::Convolution;
 pub use parameters::{Init, ParameterId, Parameters};
 pub use probe::{Independence, independence};
-pub use step::{ClippedGradient, Examples, Settings, clipped_sum, float_error, plain_gradient};
+pub use step::{clipped_sum, float_error, plain_gradient};
 pub use tape::{Network, Tape};
 
-use tch::TchError;
-use tributary_training::TrainerError;
+use tch::{TchError, Tensor};
 
 /// Why a private gradient cannot be computed.
 #[derive(Debug, thiserror::Error)]
@@ -58,12 +63,7 @@ pub enum PrivateError {
     /// The examples do not fit.
     #[error("examples: {0}")]
     Examples(String),
-    /// The settings are not usable.
-    #[error("settings: {0}")]
-    Settings(String),
-    /// The clip norm is not usable.
-    #[error(transparent)]
-    Clip(#[from] TrainerError),
+
     /// libtorch failed.
     #[error("libtorch: {0}")]
     Torch(#[from] TchError),

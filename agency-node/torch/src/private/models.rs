@@ -7,9 +7,9 @@ use tch::{Kind, Tensor};
 
 use super::nn::{Block, BlockOptions, Linear, Norm, cross_entropy};
 use super::ops::conv::Geometry;
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape};
+use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, exactly};
 
-/// A small convolutional network for images `[B, 1, 28, 28]` in ten classes, 26 010 parameters
+/// A small convolutional network for images of 28 by 28 pixels in ten classes, 26 010 parameters
 /// (Tramèr and Boneh 2021, table 7).
 #[derive(Debug)]
 pub struct Cnn {
@@ -121,8 +121,8 @@ pub fn decoder(
 
 impl Network for Cnn {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let (input, labels) = rows_and_labels(inputs)?;
-        let mut value = input.shallow_clone();
+        let [input, labels] = exactly(inputs)?;
+        let mut value = input.f_view([-1, 1, 28, 28])?;
         for &(weight, bias, geometry) in &self.convolutions {
             value = tape.conv2d(&value, weight, Some(bias), geometry)?;
             value = value.f_relu()?.f_max_pool2d([2, 2], [1, 1], [0, 0], [1, 1], false)?;
@@ -135,7 +135,7 @@ impl Network for Cnn {
 
 impl Network for Mlp {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let (input, labels) = rows_and_labels(inputs)?;
+        let [input, labels] = exactly(inputs)?;
         let mut value = input.shallow_clone();
         for (i, layer) in self.0.iter().enumerate() {
             if i > 0 {
@@ -149,7 +149,7 @@ impl Network for Mlp {
 
 impl Network for Emb {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let (input, labels) = rows_and_labels(inputs)?;
+        let [input, labels] = exactly(inputs)?;
         let [up, down, head] = &self.linear;
         let embedded = tape.embedding(input, self.table)?;
         let normed = self.norms[0].forward(tape, &embedded)?;
@@ -193,14 +193,7 @@ impl Decoder {
 
 impl Network for Decoder {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let (input, targets) = rows_and_labels(inputs)?;
+        let [input, targets] = exactly(inputs)?;
         cross_entropy(&self.logits(tape, input)?, targets)
-    }
-}
-
-fn rows_and_labels(inputs: &[Tensor]) -> Result<(&Tensor, &Tensor), PrivateError> {
-    match inputs {
-        [rows, labels] => Ok((rows, labels)),
-        _ => Err(PrivateError::Examples(format!("{} inputs, not rows and labels", inputs.len()))),
     }
 }

@@ -9,7 +9,6 @@ use tch::{Kind, Tensor};
 use super::gradient::{gradients, row_forms};
 use super::ops::Form;
 use super::sums::Sums;
-use super::units::Grouping;
 use super::{Network, Parameters, PrivateError};
 
 /// Slots that are tried, spread over the microbatch.
@@ -50,9 +49,9 @@ pub fn independence(
         let picked = picked?;
         let mut all = flattened(row_forms(network, parameters, &picked, microbatch)?)?;
         // What a row's clip factor is made of.
-        let grouping = Grouping::single_rows(microbatch);
+
         let mut norms = Vec::with_capacity(microbatch);
-        let mut gradients = gradients(network, parameters, &picked, microbatch, &grouping)?;
+        let mut gradients = gradients(network, parameters, &picked, microbatch)?;
         gradients.add_to(&mut Sums::zeros(parameters), |_, squared| {
             norms.push(squared);
             None

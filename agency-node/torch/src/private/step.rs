@@ -1,117 +1,150 @@
-//! One private step: the sum of clipped unit gradients over any number of rows.
+//! One step: the sum of the units' gradients over any number of rows, clipped or not.
 //!
-//! Cuts the examples into microbatches of one fixed shape, whole units each, so that memory does
-//! not depend on the number of rows. Where a unit stands depends on the units before it; that its
-//! place does not change its bits is a property of the machine's kernels, which
-//! [`independence`](super::independence) tries.
+//! Memory depends on the microbatch and not on the number of rows. Two ways to a clipped sum, chosen by what a unit is:
+//!
+//! * **Units are rows**: one backward pass for all units of a microbatch, which has one fixed shape. That neither the
+//!   other rows nor its place among them change a row's bits is a property of the machine's kernels, which
+//!   [`independence`](super::independence) tries.
+//! * **Units are persons**: each person's gradient by itself, in microbatches of that person's rows
+//!   alone, so that no other person is ever in the same tensor. It is one ordinary backward pass and
+//!   costs what training without privacy costs.
+
+use std::ops::Range;
 
 use tch::Tensor;
+use tributary_training::ClippedSum;
 use tributary_training::clipping::{ClipNorm, Weighting};
 
 use super::gradient::gradients;
+use super::kernels::{add_row, squared_norm};
 use super::sums::Sums;
-use super::units::Grouping;
 use super::{Network, Parameters, PrivateError, Tape};
+use crate::inputs::Inputs;
 use crate::workers::{fold, total};
 
-/// Rows to compute on.
-#[derive(Debug, Clone, Copy)]
-pub struct Examples<'a> {
-    /// What the network takes, each `[N, ...]`.
-    pub inputs: &'a [Tensor],
-    /// For each unit its number of consecutive rows, N in all; `None`: each row is a unit.
-    pub units: Option<&'a [usize]>,
-}
-
-/// How to clip, and in which pieces.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Settings {
-    /// Bound of a unit's gradient in L2.
-    pub clip_norm: f64,
-    /// Rows of a microbatch, padding included.
-    pub microbatch: usize,
-    /// Most rows of a unit; 1 where units are rows.
-    pub max_rows_per_unit: usize,
-}
-
-impl Settings {
-    /// Each row is a unit.
-    pub fn rows(clip_norm: f64, microbatch: usize) -> Self {
-        Self { clip_norm, microbatch, max_rows_per_unit: 1 }
-    }
-}
-
-/// A sum of clipped gradients.
-#[derive(Debug)]
-pub struct ClippedGradient {
-    /// The flat sum, length d: the trainable parameters in their order.
-    pub sum: Vec<f64>,
-    /// Units in the sum.
-    pub units: usize,
-    /// Units that added exact zeros because something in their gradient was not finite. It depends
-    /// on the data and must not leave the agency.
-    pub non_finite: usize,
-}
-
-/// The sum over units of their gradients, each clipped to [`Settings::clip_norm`] in L2 (Abadi et
-/// al. 2016, Algorithm 1, before the noise). Exact zeros for no rows.
+/// The sum over units of their gradients, each clipped in L2 (Abadi et al. 2016, Algorithm 1, before the noise), with
+/// `microbatch` rows computed at a time. Exact zeros for no rows. Persons need a network in f32.
 ///
 /// # Errors
-/// Settings out of range, examples that do not fit (also a unit with more rows than settings
-/// allow), a network put together wrongly, or a failure of libtorch.
+/// An empty microbatch, a network put together wrongly, or a failure of libtorch.
 pub fn clipped_sum(
     network: &dyn Network,
     parameters: &Parameters,
-    examples: &Examples<'_>,
-    settings: &Settings,
-) -> Result<ClippedGradient, PrivateError> {
-    let weighting = Weighting::Clip(ClipNorm::new(settings.clip_norm)?);
-    let lengths = check(examples, settings)?;
-    let microbatches = pack(&lengths, settings.microbatch);
-    let start = || Part {
-        parameters: parameters.shared(),
-        inputs: examples.inputs.iter().map(Tensor::shallow_clone).collect(),
-        sums: Sums::zeros(parameters),
-        non_finite: 0,
-    };
-    let parts =
-        fold(parameters.dimension(), microbatches.len(), start, |part: &mut Part, number| {
-            let (row, lengths) = microbatches[number];
-            part.add(network, row, lengths, settings, weighting)
-        })?;
+    inputs: &Inputs,
+    clip_norm: ClipNorm,
+    microbatch: usize,
+) -> Result<ClippedSum, PrivateError> {
+    if microbatch == 0 {
+        return Err(PrivateError::Examples("microbatches without a row".into()));
+    }
+    let sums = if inputs.units().is_some() { by_person } else { by_row };
+    let parts = sums(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch)?;
     let non_finite = parts.iter().map(|part| part.non_finite).sum();
-    let sum = total(parts.into_iter().map(|part| part.sums.into_flat()).collect());
-    Ok(ClippedGradient { sum, units: lengths.len(), non_finite })
+    let within = parts.iter().map(|part| part.within).sum();
+    let sum = total(parts.into_iter().map(|part| part.sum).collect());
+    Ok(ClippedSum { sum, non_finite, within })
 }
 
-/// What one thread works with.
-struct Part {
-    parameters: Parameters,
-    inputs: Vec<Tensor>,
-    sums: Sums,
-    non_finite: usize,
-}
-
-impl Part {
-    /// Adds a microbatch of units with these numbers of rows, which begin with number `row`.
-    fn add(
-        &mut self,
-        network: &dyn Network,
-        row: usize,
-        lengths: &[usize],
-        settings: &Settings,
-        weighting: Weighting,
-    ) -> Result<(), PrivateError> {
-        let rows = settings.microbatch;
-        let inputs = slice(&self.inputs, row, lengths.iter().sum(), rows)?;
-        let grouping = Grouping::of_lengths(lengths, settings.max_rows_per_unit, rows)?;
-        let mut gradients = gradients(network, &self.parameters, &inputs, rows, &grouping)?;
-        gradients.add_to(&mut self.sums, |_, squared| {
-            let weight = weighting.factor(squared);
-            self.non_finite += usize::from(weight.is_none());
+/// The sums of each thread, where each row is a unit. Every microbatch has the same shape, filled up with rows that count
+/// nothing, so that no kernel sees how many were drawn.
+fn by_row(
+    network: &dyn Network,
+    parameters: &Parameters,
+    inputs: &Inputs,
+    weighting: Weighting,
+    rows: usize,
+) -> Result<Vec<ClippedSum>, PrivateError> {
+    let start = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
+    let (dimension, count) = (parameters.dimension(), inputs.len().div_ceil(rows));
+    let parts = fold(dimension, count, start, |(parameters, sums, non_finite, within), number| {
+        let start = number * rows;
+        let real = rows.min(inputs.len() - start);
+        let tensors = inputs.tensors(start, start + real, rows, parameters.device())?;
+        gradients(network, parameters, &tensors, rows)?.add_to(sums, |row, squared| {
+            // What fills up is no record, whatever it loses. Where parameters are not finite, nothing times
+            // them still is not, and that must not be added either.
+            if row >= real {
+                return None;
+            }
+            let bad = inputs.is_bad(start + row);
+            let weight = if bad { None } else { weighting.factor(squared) };
+            *non_finite += usize::from(weight.is_none());
+            *within += usize::from(weight == Some(1.0));
             weight
         })
+    })?;
+    let part = |(_, sums, non_finite, within): (_, Sums, _, _)| ClippedSum {
+        sum: sums.into_flat(),
+        non_finite,
+        within,
+    };
+    Ok(parts.into_iter().map(part).collect())
+}
+
+/// The same where each unit is a person, whose gradient is computed apart from everybody else's and summed in f64.
+///
+/// The sum over units has one term a unit, each rounded once from a gradient that depends on that
+/// unit alone, so `tributary_training::float_error` bounds it.
+fn by_person(
+    network: &dyn Network,
+    parameters: &Parameters,
+    inputs: &Inputs,
+    weighting: Weighting,
+    microbatch: usize,
+) -> Result<Vec<ClippedSum>, PrivateError> {
+    let dimension = parameters.dimension();
+    // What summing so many squares in f64 may lose.
+    let rounding = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
+    let mut end = 0;
+    let person = |length: &usize| {
+        end += length;
+        end - length..end
+    };
+    let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(person).collect();
+    let start = || (parameters.shared(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
+    let parts = fold(dimension, persons.len(), start, |(parameters, out, own), number| {
+        let rows = persons[number].clone();
+        let factor = match rows.clone().any(|row| inputs.is_bad(row)) {
+            true => None,
+            false => {
+                own.fill(0.0);
+                for first in rows.clone().step_by(microbatch) {
+                    let rows = first..rows.end.min(first + microbatch);
+                    read_gradient(network, parameters, inputs, rows, |first, values| {
+                        own[first..].iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
+                    })?;
+                }
+                weighting.factor(squared_norm(own) * rounding)
+            }
+        };
+        match factor {
+            Some(factor) => add_row(own, factor, &mut out.sum),
+            None => out.non_finite += 1,
+        }
+        out.within += usize::from(factor == Some(1.0));
+        Ok::<_, PrivateError>(())
+    })?;
+    Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
+}
+
+/// Calls `with` with every parameter's part of the gradient of some rows, and where it begins in the flat vector.
+pub(crate) fn read_gradient(
+    network: &dyn Network,
+    parameters: &Parameters,
+    inputs: &Inputs,
+    rows: Range<usize>,
+    mut with: impl FnMut(usize, &[f32]),
+) -> Result<(), PrivateError> {
+    let tensors = inputs.tensors(rows.start, rows.end, rows.len(), parameters.device())?;
+    let (mut first, mut values) = (0, Vec::new());
+    for gradient in plain_gradient(network, parameters, &tensors)? {
+        let length = gradient.numel();
+        values.resize(length, 0.0);
+        gradient.f_copy_data(&mut values, length)?;
+        with(first, &values);
+        first += length;
     }
+    Ok(())
 }
 
 /// The sum over rows of their gradients without clipping, by ordinary backward passes: for
@@ -137,7 +170,7 @@ pub fn plain_gradient(
     gradients.into_iter().zip(&leaves).map(filled).collect()
 }
 
-/// Relative increase eta of the sensitivity of [`ClippedGradient::sum`]: for two sets of examples
+/// Relative increase eta of the sensitivity of a [`clipped_sum`]: for two sets of examples
 /// that differ in one unit the computed sums differ by at most `clip_norm * (1 + eta)` in L2,
 /// provided a unit's bits do not depend on the other units.
 ///
@@ -153,80 +186,11 @@ pub fn float_error(max_units: usize) -> f64 {
     2.0 * units * depth / (1.0 - depth) * (1.0 + 1e-9)
 }
 
-/// The units' lengths, after a check of everything that the caller chose.
-fn check(examples: &Examples<'_>, settings: &Settings) -> Result<Vec<usize>, PrivateError> {
-    let Settings { microbatch, max_rows_per_unit, .. } = *settings;
-    if microbatch == 0 || max_rows_per_unit == 0 || max_rows_per_unit > microbatch {
-        let message = format!("{max_rows_per_unit} rows a unit in microbatches of {microbatch}");
-        return Err(PrivateError::Settings(message));
-    }
-    let rows = examples.inputs.first().and_then(|input| input.size().first().copied());
-    let rows = rows.ok_or_else(|| PrivateError::Examples("no input has rows".into()))?;
-    if examples.inputs.iter().any(|input| input.size().first() != Some(&rows)) {
-        return Err(PrivateError::Examples("inputs have different numbers of rows".into()));
-    }
-    let rows = rows as usize;
-    let Some(lengths) = examples.units else { return Ok(vec![1; rows]) };
-    if let Some(bad) = lengths.iter().find(|length| !(1..=max_rows_per_unit).contains(*length)) {
-        let message = format!("a unit has {bad} rows, the settings allow 1 to {max_rows_per_unit}");
-        return Err(PrivateError::Examples(message));
-    }
-    match lengths.iter().sum::<usize>() == rows {
-        true => Ok(lengths.to_vec()),
-        false => Err(PrivateError::Examples(format!("the units do not have {rows} rows in all"))),
-    }
-}
-
-/// Units in order, as many whole ones at a time as fit into `rows` rows, with the number of the first
-/// row.
-fn pack(lengths: &[usize], rows: usize) -> Vec<(usize, &[usize])> {
-    let (mut groups, mut start, mut first, mut filled) = (Vec::new(), 0, 0, 0);
-    for (i, &length) in lengths.iter().enumerate() {
-        if filled + length > rows {
-            groups.push((first, &lengths[start..i]));
-            (start, first, filled) = (i, first + filled, 0);
-        }
-        filled += length;
-    }
-    if filled > 0 {
-        groups.push((first, &lengths[start..]));
-    }
-    groups
-}
-
-/// `count` rows from `row` on, padded with zeros to `rows`.
-fn slice(
-    inputs: &[Tensor],
-    row: usize,
-    count: usize,
-    rows: usize,
-) -> Result<Vec<Tensor>, PrivateError> {
-    let part = |input: &Tensor| -> Result<Tensor, PrivateError> {
-        let part = input.f_narrow(0, row as i64, count as i64)?;
-        if count == rows {
-            return Ok(part);
-        }
-        let mut size = part.size();
-        size[0] = (rows - count) as i64;
-        let padding = Tensor::f_zeros(&size[..], (part.kind(), part.device()))?;
-        Ok(Tensor::f_cat(&[part, padding], 0)?)
-    };
-    inputs.iter().map(part).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use tributary_training::batch::GROUP;
     use tributary_training::dataset::table_float_error;
-
-    #[test]
-    fn units_stay_whole_and_in_order() {
-        assert_eq!(pack(&[1, 1, 1, 1, 1], 2), [(0, &[1, 1][..]), (2, &[1, 1]), (4, &[1])]);
-        let packed = pack(&[2, 3, 1, 4, 1], 4);
-        assert_eq!(packed, [(0, &[2][..]), (2, &[3, 1]), (6, &[4]), (10, &[1])]);
-        assert!(pack(&[], 4).is_empty());
-    }
 
     #[test]
     fn the_float_bound_is_what_every_plan_allows_for() {

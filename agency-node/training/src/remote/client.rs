@@ -17,11 +17,10 @@ use crate::trainer::{
     check_parameters,
 };
 
-use super::NAME;
-use super::call::{Answer, Call, Method, Network};
+use super::call::{Answer, Call, Method, Network, Refusal};
 use super::descent::Packed;
-use super::frame;
-use super::program::{Process, ProcessError};
+use super::program::Process;
+use super::{NAME, frame};
 
 /// What the L2 norm of a sum may exceed its bound by: more than all roundings on the way.
 const SLACK: f64 = 1e-3;
@@ -99,16 +98,40 @@ impl RemoteTrainer {
             bytemuck::cast_slice(labels),
             bytemuck::cast_slice(units.unwrap_or_default()),
         ];
-        let expected = Expected { dimension: self.dimension, rows: rows.len() };
+
         let given = self.process.ask(|stream, threads| {
             frame::write(stream, &call(threads), &numbers)?;
-            expected.read(stream, self.outputs)
+            self.read(stream, rows.len())
         });
-        match given {
-            Ok(Ok(given)) => Ok(given),
-            Ok(Err(refusal)) => Err(refusal.into_error(NAME)),
-            Err(ProcessError(message)) => Err(TrainerError::Backend { trainer: NAME, message }),
-        }
+        let given = given.map_err(|message| TrainerError::Backend { trainer: NAME, message })?;
+        given.map_err(|refusal| refusal.into_error(NAME))
+    }
+
+    /// The answer about so many rows. Its length is checked before memory is taken for it.
+    fn read(&self, stream: &mut impl Read, rows: usize) -> io::Result<Result<Response, Refusal>> {
+        let answer = frame::read::<Answer>(stream)?.ok_or(ErrorKind::UnexpectedEof)?;
+        let within = |length: usize, most: usize| match length <= most {
+            true => Ok(length),
+            false => Err(io::Error::new(ErrorKind::InvalidData, "an answer that is too long")),
+        };
+        Ok(Ok(match answer {
+            Answer::Refused(refusal) => return Ok(Err(refusal)),
+            Answer::Opened { dimension, outputs, window_tokens } => {
+                Response::Opened { dimension, outputs, window_tokens }
+            }
+            Answer::Sum { length, non_finite, within: inside } => {
+                let sum = frame::numbers(stream, within(length, self.dimension)?)?;
+                Response::Sum(ClippedSum { sum, non_finite, within: inside })
+            }
+            Answer::Numbers { length } => {
+                let most = rows.saturating_mul(self.outputs).max(self.dimension);
+                Response::Numbers(frame::numbers(stream, within(length, most)?)?)
+            }
+            Answer::Losses { length } => {
+                let length = within(length, rows.max(1))?;
+                Response::Losses(frame::numbers(stream, 3 * length)?)
+            }
+        }))
     }
 
     fn single(
@@ -156,45 +179,6 @@ impl<'a> Arguments<'a> {
     fn with(method: Method, parameters: &'a [f32], batch: &Batch<'a>) -> Self {
         let (rows, labels, units) = (batch.rows(), batch.labels(), batch.units());
         Self { method, parameters, rows, labels, units, batched: false }
-    }
-}
-
-/// What an answer's length is checked against before memory is taken for it.
-#[derive(Clone, Copy)]
-struct Expected {
-    dimension: usize,
-    rows: usize,
-}
-
-impl Expected {
-    fn read(
-        self,
-        stream: &mut (impl Read + Write),
-        outputs: usize,
-    ) -> io::Result<Result<Response, super::call::Refusal>> {
-        let answer = frame::read::<Answer>(stream)?.ok_or(ErrorKind::UnexpectedEof)?;
-        let within = |length: usize, most: usize| match length <= most {
-            true => Ok(length),
-            false => Err(io::Error::new(ErrorKind::InvalidData, "an answer that is too long")),
-        };
-        Ok(Ok(match answer {
-            Answer::Refused(refusal) => return Ok(Err(refusal)),
-            Answer::Opened { dimension, outputs, window_tokens } => {
-                Response::Opened { dimension, outputs, window_tokens }
-            }
-            Answer::Sum { length, non_finite, within: inside } => {
-                let sum = frame::numbers(stream, within(length, self.dimension)?)?;
-                Response::Sum(ClippedSum { sum, non_finite, within: inside })
-            }
-            Answer::Numbers { length } => {
-                let most = self.rows.saturating_mul(outputs).max(self.dimension);
-                Response::Numbers(frame::numbers(stream, within(length, most)?)?)
-            }
-            Answer::Losses { length } => {
-                let length = within(length, self.rows.max(1))?;
-                Response::Losses(frame::numbers(stream, 3 * length)?)
-            }
-        }))
     }
 }
 

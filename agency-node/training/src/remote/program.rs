@@ -56,10 +56,6 @@ impl Program {
     }
 }
 
-/// Why a process gave no answer, in words for the operator.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ProcessError(pub(super) String);
-
 /// What a running program said about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Running {
@@ -131,9 +127,7 @@ impl Process {
     /// # Errors
     /// Why it cannot work, and what to do.
     pub fn running(&self) -> Result<Running, String> {
-        let mut state = self.free();
-        let alive = state.alive(&self.program).map_err(|ProcessError(text)| text)?;
-        Ok(alive.says.clone())
+        Ok(self.free().alive(&self.program)?.says.clone())
     }
 
     /// Has a call made: once more if the process dies over it, since a call carries all that its answer
@@ -141,14 +135,14 @@ impl Process {
     pub(super) fn ask<T>(
         &self,
         exchange: impl Fn(&mut UnixStream, Option<NonZeroUsize>) -> io::Result<T>,
-    ) -> Result<T, ProcessError> {
+    ) -> Result<T, String> {
         let _turn = self.queue.enter(1 + self.further.len());
         let mut state = self.free();
         if state.lost.0 >= LOST {
             let why = &state.lost.1;
-            let text =
-                format!("{why}. That was so {LOST} times: this job is not trained here any more");
-            return Err(ProcessError(text));
+            return Err(format!(
+                "{why}. That was so {LOST} times: this job is not trained here any more"
+            ));
         }
         let threads = super::threads();
         let mut again = true;
@@ -176,7 +170,7 @@ impl Process {
             }
             let why = format!("the trainer program {why}");
             (state.lost, state.answers) = ((state.lost.0 + 1, why.clone()), 0);
-            return Err(ProcessError(why));
+            return Err(why);
         }
     }
 
@@ -199,7 +193,7 @@ impl Process {
 }
 
 impl State {
-    fn alive(&mut self, program: &Program) -> Result<&mut Alive, ProcessError> {
+    fn alive(&mut self, program: &Program) -> Result<&mut Alive, String> {
         let alive = match self.alive.take() {
             Some(alive) => alive,
             None => Alive::start(program)?,
@@ -209,11 +203,10 @@ impl State {
 }
 
 impl Alive {
-    fn start(program: &Program) -> Result<Self, ProcessError> {
-        let path = find::program(program.path.as_deref()).map_err(ProcessError)?;
+    fn start(program: &Program) -> Result<Self, String> {
+        let path = find::program(program.path.as_deref())?;
         let libtorch = Libtorch::of(&path);
-        let failed =
-            |error: io::Error| ProcessError(format!("cannot start {}: {error}", path.display()));
+        let failed = |error: io::Error| format!("cannot start {}: {error}", path.display());
         let (mut stream, theirs) = UnixStream::pair().map_err(failed)?;
         let (life, end) = UnixStream::pair().map_err(failed)?;
         let mut command = command(&path, &program.compute, libtorch.as_ref());
@@ -239,15 +232,15 @@ impl Alive {
             }
             Ok(Started::Failed(problem)) => {
                 alive.end();
-                Err(ProcessError(format!("{}: {problem}", path.display())))
+                Err(format!("{}: {problem}", path.display()))
             }
             Err(error) => {
                 let status = alive.end();
                 // What the dynamic linker leaves with when a library is missing.
-                Err(ProcessError(match status.and_then(|status| status.code()) {
+                Err(match status.and_then(|status| status.code()) {
                     Some(127) => find::missing(libtorch.as_ref()),
                     _ => format!("{} {}", path.display(), ended(status, &error)),
-                }))
+                })
             }
         }
     }

@@ -118,19 +118,10 @@ impl Attention {
         name: &str,
         options: AttentionOptions,
     ) -> Result<Self, PrivateError> {
-        let AttentionOptions { width, heads, bias, .. } = options;
-        if heads < 1 || width % heads != 0 {
-            return Err(PrivateError::Network(format!("{heads} heads over a width of {width}")));
-        }
-        let mut projection =
+        let AttentionOptions { width, bias, .. } = options;
+        let mut map =
             |part: &str| Linear::new(parameters, &format!("{name}.{part}"), width, width, bias);
-        Ok(Self {
-            query: projection("q_proj")?,
-            key: projection("k_proj")?,
-            value: projection("v_proj")?,
-            output: projection("o_proj")?,
-            options,
-        })
+        Self::of([map("q_proj")?, map("k_proj")?, map("v_proj")?, map("o_proj")?], options)
     }
 
     /// Of query, key, value and output projections that are there already.

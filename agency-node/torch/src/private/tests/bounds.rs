@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 use tch::{Kind, Tensor};
 
-use super::{Net, bounds, naive, norm, values};
+use super::{Net, bounds, clipped, naive, norm, values};
 use crate::private::nn::Linear;
-use crate::private::{Examples, Init, Parameters, Settings, Tape, clipped_sum, models};
+use crate::private::{Init, Parameters, Tape, models};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
@@ -30,8 +30,7 @@ proptest! {
         });
         let x = values(&[1, terms, width], seed, Kind::Float) * 10f64.powf(scale);
         let inputs = [x];
-        let examples = Examples { inputs: &inputs, units: None };
-        let sum = clipped_sum(&network, &p, &examples, &Settings::rows(clip, 1)).unwrap();
+                let sum = clipped(&network, &p, (&inputs, None), clip, 1).unwrap();
         let found = norm(&sum.sum);
         prop_assert!(found <= clip, "{found} > {clip}");
         let true_norm = norm(&naive(&network, &p, &inputs, &[1])[0]);
@@ -55,10 +54,7 @@ fn cancelling_positions_do_not_escape_the_clip() {
     let nearly = &half * (1.0 + 1e-6);
     let inputs =
         [Tensor::cat(&[&half, &nearly], 1) * 1e4, Tensor::cat(&[&weights, &(-&weights)], 1) * 1e4];
-    let sum = |clip: f64| {
-        let examples = Examples { inputs: &inputs, units: None };
-        norm(&clipped_sum(&network, &p, &examples, &Settings::rows(clip, 1)).unwrap().sum)
-    };
+    let sum = |clip: f64| norm(&clipped(&network, &p, (&inputs, None), clip, 1).unwrap().sum);
     // Nothing is clipped here: this is the gradient as it is computed.
     let (whole, bound) = (sum(1e30), bounds(&network, &p, &inputs)[0]);
     assert!(whole > 0.0 && (1.0..1.0 + 1e-12).contains(&(bound / whole)), "{bound} {whole}");

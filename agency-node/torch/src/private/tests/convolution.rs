@@ -37,7 +37,7 @@ fn convolutions_of_every_kind() {
             // Two images a row.
             let inputs = [values(&[&[6, 2, 4][..], sides].concat(), 2, kind)];
             agrees(&network, &p, &inputs);
-            agrees_by_units(&network, &p, &inputs, &[2, 1, 3], 3, &[6, 4]);
+            agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
         }
     }
 }
@@ -57,7 +57,7 @@ fn scales_of_several_dimensions_and_whole_parameters() {
         });
         let inputs = [values(&[6, 4, 6], 2, kind)];
         agrees(&network, &p, &inputs);
-        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], 3, &[6, 4]);
+        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
     }
 }
 

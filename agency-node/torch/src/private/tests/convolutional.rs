@@ -24,7 +24,7 @@ fn sums_are_those_of_a_loop_over_records() {
             let (p, network) = network(kind, channels, outputs);
             let inputs = [values(&[6, 240], 2, kind), indices(&[6], outputs.max(2), 3)];
             agrees(&network, &p, &inputs);
-            agrees_by_units(&network, &p, &inputs, &[2, 1, 3], 3, &[6, 4]);
+            agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
         }
     }
 }

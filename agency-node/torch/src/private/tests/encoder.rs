@@ -76,7 +76,7 @@ fn hidden_tokens_are_told_by_the_embeddings_that_were_read() {
         let _ = targets.select(0, 2).narrow(0, 1, 1).fill_(-100);
         let inputs = [texts(6), indices(&[6, 2], 6, 3), targets];
         agrees(&network, &p, &inputs);
-        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], 3, &[6, 4]);
+        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
     }
 }
 
@@ -96,7 +96,7 @@ fn adapters_of_an_encoder_whose_base_is_frozen() {
         network.head = Linear::new(&mut p, "head", 8, 1, true).unwrap();
         let inputs = [texts(6), indices(&[6], 2, 3)];
         agrees(&network, &p, &inputs);
-        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], 3, &[6, 4]);
+        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
     }
 }
 

@@ -2,9 +2,9 @@
 
 use tch::{Kind, Tensor};
 
-use super::{KINDS, Net, agrees, indices, probe_loss, values};
+use super::{KINDS, Net, agrees, clipped, indices, probe_loss, values};
 use crate::private::nn::Linear;
-use crate::private::{Geometry, Init, Parameters, Settings, Tape, clipped_sum, models};
+use crate::private::{Geometry, Init, Parameters, Tape, models};
 
 #[test]
 fn linear_over_rows() {
@@ -177,28 +177,20 @@ fn what_cannot_be_right_is_refused() {
     let mut p = Parameters::new(Kind::Float, 1);
     let layer = Linear::new(&mut p, "l", 6, 6, true).unwrap();
     let inputs = [values(&[4, 6], 2, Kind::Float)];
-    let sum = |network: &dyn crate::private::Network, p: &Parameters, settings: &Settings| {
-        let examples = crate::private::Examples { inputs: &inputs, units: None };
-        clipped_sum(network, p, &examples, settings).map(drop).map_err(|e| e.to_string())
+    let sum = |network: &dyn crate::private::Network, p: &Parameters, microbatch| {
+        clipped(network, p, (&inputs, None), 1.0, microbatch).map(drop).map_err(|e| e.to_string())
     };
-    let good = Settings::rows(1.0, 4);
     // Rows mixed, so that a loss does not belong to a row.
     let mean = Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(layer.forward(t, &x[0])?.mean(None)));
-    assert!(sum(&mean, &p, &good).unwrap_err().contains("losses of shape"));
+    assert!(sum(&mean, &p, 4).unwrap_err().contains("losses of shape"));
     // Rows moved to another dimension before a map.
     let moved = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
         Ok(probe_loss(&layer.forward(t, &x[0].unsqueeze(0))?.squeeze_dim(0)))
     });
-    assert!(sum(&moved, &p, &good).unwrap_err().contains("rows first"));
+    assert!(sum(&moved, &p, 4).unwrap_err().contains("rows first"));
     let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(probe_loss(&layer.forward(t, &x[0])?)));
-    sum(&network, &p, &good).unwrap();
-    for bad in [
-        Settings { microbatch: 0, ..good },
-        Settings { clip_norm: f64::NAN, ..good },
-        Settings { max_rows_per_unit: 5, ..good },
-    ] {
-        assert!(sum(&network, &p, &bad).is_err(), "{bad:?}");
-    }
+    sum(&network, &p, 4).unwrap();
+    assert!(sum(&network, &p, 0).is_err());
     p.freeze_all();
-    assert!(sum(&network, &p, &good).unwrap_err().contains("no trainable parameter"));
+    assert!(sum(&network, &p, 4).unwrap_err().contains("no trainable parameter"));
 }

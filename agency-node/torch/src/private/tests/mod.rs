@@ -10,13 +10,13 @@ mod transformer;
 mod units;
 
 use tch::{Kind, Tensor};
+use tributary_training::clipping::ClipNorm;
+use tributary_training::{Batch, ClippedSum, Rows};
 
-use super::gradient::{gradients, to_f64};
+use super::gradient::gradients;
 use super::sums::Sums;
-use super::units::Grouping;
-use super::{
-    Examples, Network, Parameters, PrivateError, Settings, Tape, clipped_sum, plain_gradient,
-};
+use super::{Network, Parameters, PrivateError, Tape, clipped_sum, plain_gradient};
+use crate::inputs::Inputs;
 
 /// A network made of a closure.
 pub(super) struct Net<F>(pub(super) F);
@@ -43,6 +43,43 @@ pub(super) fn indices(shape: &[i64], below: i64, seed: u64) -> Tensor {
     values.floor().clamp(0.0, (below - 1) as f64).to_kind(Kind::Int64)
 }
 
+/// The clipped sum over tensors of any shape, which pass as rows. `persons` has the rows of each unit, where units are not
+/// rows.
+pub(super) fn clipped(
+    network: &dyn Network,
+    parameters: &Parameters,
+    (tensors, persons): (&[Tensor], Option<&[usize]>),
+    clip_norm: f64,
+    microbatch: usize,
+) -> Result<ClippedSum, PrivateError> {
+    let rows = tensors[0].size()[0] as usize;
+    let (mut inputs, mut forms) = (Inputs::new(vec![false; rows]), Vec::new());
+    for tensor in tensors {
+        let mut shape = tensor.size();
+        let (flat, width) = (tensor.flatten(0, -1), shape[1..].iter().product::<i64>() as usize);
+        inputs = match tensor.kind() {
+            Kind::Int64 => inputs.with_whole(flat.try_into()?, width, 0),
+            _ => inputs.with_real(flat.try_into()?, width),
+        };
+        shape[0] = -1;
+        forms.push((shape, tensor.kind()));
+    }
+    if let Some(persons) = persons {
+        let (any, lengths): (_, Vec<_>) =
+            (vec![0.0; rows], persons.iter().map(|n| *n as u32).collect());
+        let batch = Batch::with_units(Rows::new(&any, 1).unwrap(), &any, &lengths).unwrap();
+        inputs = inputs.in_units_of(&batch);
+    }
+    let shaped = Net(|tape: &mut Tape<'_>, rows: &[Tensor]| {
+        let tensors = rows
+            .iter()
+            .zip(&forms)
+            .map(|(rows, (shape, kind))| rows.view(&shape[..]).to_kind(*kind));
+        network.losses(tape, &tensors.collect::<Vec<_>>())
+    });
+    clipped_sum(&shaped, parameters, &inputs, ClipNorm::new(clip_norm).unwrap(), microbatch)
+}
+
 /// Gradient of each unit by ordinary autograd, flat, f64.
 pub(super) fn naive(
     network: &dyn Network,
@@ -56,7 +93,9 @@ pub(super) fn naive(
         let part: Vec<Tensor> =
             inputs.iter().map(|input| input.narrow(0, row, length as i64)).collect();
         let sums = plain_gradient(network, parameters, &part).unwrap();
-        all.push(sums.iter().flat_map(|sum| to_f64(sum).unwrap()).collect());
+        all.push(
+            sums.iter().flat_map(|sum| Vec::<f64>::try_from(sum.flatten(0, -1)).unwrap()).collect(),
+        );
         row += length as i64;
     }
     all
@@ -83,8 +122,8 @@ pub(super) fn bounds(
     inputs: &[Tensor],
 ) -> Vec<f64> {
     let rows = inputs[0].size()[0] as usize;
-    let grouping = Grouping::single_rows(rows);
-    let mut found = gradients(network, parameters, inputs, rows, &grouping).unwrap();
+
+    let mut found = gradients(network, parameters, inputs, rows).unwrap();
     let mut norms = Vec::new();
     let keep = |_, squared: f64| {
         norms.push(squared.sqrt());
@@ -103,30 +142,38 @@ pub(super) fn distance(a: &[f64], b: &[f64]) -> f64 {
 /// clipped and some not), several microbatches.
 pub(super) fn agrees(network: &dyn Network, parameters: &Parameters, inputs: &[Tensor]) {
     let rows = inputs[0].size()[0] as usize;
-    let lengths = vec![1; rows];
-    agrees_by_units(network, parameters, inputs, &lengths, 1, &[rows, 2, rows + 3]);
+    agrees_in(network, parameters, (inputs, None), &[rows, 2, rows + 3]);
 }
 
+/// The same where units are persons with so many rows. Their gradients are made in f32 alone.
 pub(super) fn agrees_by_units(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &[Tensor],
     lengths: &[usize],
-    max_rows: usize,
     microbatches: &[usize],
 ) {
-    let gradients = naive(network, parameters, inputs, lengths);
+    if parameters.kind() == Kind::Float {
+        agrees_in(network, parameters, (inputs, Some(lengths)), microbatches);
+    }
+}
+
+fn agrees_in(
+    network: &dyn Network,
+    parameters: &Parameters,
+    (inputs, persons): (&[Tensor], Option<&[usize]>),
+    microbatches: &[usize],
+) {
+    let rows = vec![1; inputs[0].size()[0] as usize];
+    let gradients = naive(network, parameters, inputs, persons.unwrap_or(&rows));
     let mut norms: Vec<f64> = gradients.iter().map(|g| norm(g)).collect();
     norms.sort_by(f64::total_cmp);
     assert!(norms[0] > 0.0, "a gradient without a norm tells nothing");
     for clip in [norms[0] / 3.0, norms[norms.len() / 2], norms[norms.len() - 1] * 2.0] {
         let wanted = naive_clipped(&gradients, clip);
         for &microbatch in microbatches {
-            let settings =
-                Settings { max_rows_per_unit: max_rows, ..Settings::rows(clip, microbatch) };
-            let examples = Examples { inputs, units: Some(lengths) };
-            let found = clipped_sum(network, parameters, &examples, &settings).unwrap();
-            assert_eq!((found.units, found.non_finite), (lengths.len(), 0));
+            let found = clipped(network, parameters, (inputs, persons), clip, microbatch).unwrap();
+            assert_eq!(found.non_finite, 0);
             let error = distance(&found.sum, &wanted) / norm(&wanted);
             let allowed = if parameters.kind() == Kind::Double { 1e-8 } else { 1e-6 };
             assert!(error < allowed, "clip {clip}, microbatch {microbatch}: {error:e}");
@@ -156,11 +203,6 @@ fn the_naive_loop_itself_is_right() {
     let gradients = naive(&network, &parameters, &inputs, &[1, 1, 1]);
     assert_eq!(gradients, [[0.25], [4.0], [9.0]]);
     assert_eq!(naive_clipped(&gradients, 1.0), [2.25]);
-    let found = clipped_sum(
-        &network,
-        &parameters,
-        &Examples { inputs: &inputs, units: None },
-        &Settings::rows(1.0, 2),
-    );
+    let found = clipped(&network, &parameters, (&inputs, None), 1.0, 2);
     assert!((found.unwrap().sum[0] - 2.25).abs() < 1e-6);
 }

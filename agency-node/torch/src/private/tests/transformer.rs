@@ -2,9 +2,11 @@
 
 use tch::{Device, Kind, Tensor};
 
-use super::{KINDS, Net, agrees, agrees_by_units, distance, indices, norm, probe_loss, values};
+use super::{
+    KINDS, Net, agrees, agrees_by_units, clipped, distance, indices, norm, probe_loss, values,
+};
 use crate::private::nn::{Attention, AttentionOptions, BlockOptions, Rotary, cross_entropy};
-use crate::private::{Examples, Network, Parameters, Settings, Tape, clipped_sum, models};
+use crate::private::{Network, Parameters, Tape, models};
 
 const ATTENTION: AttentionOptions =
     AttentionOptions { width: 8, heads: 2, causal: true, bias: false, rotary_base: Some(10_000.0) };
@@ -72,13 +74,13 @@ fn a_decoder_with_tied_embeddings() {
 
 #[test]
 fn a_decoder_by_persons_with_padded_positions() {
-    let (p, network) = decoder(Kind::Double, true);
+    let (p, network) = decoder(Kind::Float, true);
     let targets = indices(&[7, 6], 13, 3);
     // Padding is marked by the target -100; whole rows may be padding but for one position.
     let padded = indices(&[7, 6], 2, 4).index_fill(1, &Tensor::from_slice(&[0i64]), 1).eq(0);
     let targets = targets.masked_fill(&padded, -100);
     let inputs = [indices(&[7, 6], 13, 2), targets];
-    agrees_by_units(&network, &p, &inputs, &[2, 1, 3, 1], 3, &[7, 3, 5]);
+    agrees_by_units(&network, &p, &inputs, &[2, 1, 3, 1], &[7, 3, 5]);
 }
 
 #[test]
@@ -132,8 +134,7 @@ fn products_in_bfloat16_change_a_clipped_sum_by_a_hundredth_and_not_by_nothing()
     let sum = |products| {
         let mut p = Parameters::new(Kind::Float, 1).computed(Device::Cpu, products);
         let network = models::decoder(&mut p, 11, 2, options).unwrap();
-        let examples = Examples { inputs: &inputs, units: None };
-        let sum = clipped_sum(&network, &p, &examples, &Settings::rows(0.5, 4)).unwrap();
+        let sum = clipped(&network, &p, (&inputs, None), 0.5, 4).unwrap();
         assert_eq!(sum.non_finite, 0);
         sum.sum
     };

@@ -2,31 +2,28 @@
 
 use tch::{Kind, Tensor};
 
-use super::{Net, agrees_by_units, distance, indices, norm, probe_loss, values};
+use super::{Net, agrees_by_units, clipped, distance, indices, norm, probe_loss, values};
 use crate::private::nn::Linear;
-use crate::private::{
-    Examples, Geometry, Init, Parameters, Settings, Tape, clipped_sum, independence, models,
-};
+use crate::private::{Geometry, Init, Parameters, Tape, independence, models};
 
 #[test]
 fn persons_are_summed_before_the_norm_by_every_kind_of_operation() {
-    for kind in [Kind::Float, Kind::Double] {
-        let mut p = Parameters::new(kind, 1);
-        let w = p.add("conv", &[3, 1, 2, 2], Init::Uniform(0.5)).unwrap();
-        let b = p.add("bias", &[3], Init::Uniform(0.5)).unwrap();
-        let table = p.add("table", &[5, 4], Init::Uniform(0.5)).unwrap();
-        let linear = Linear::new(&mut p, "l", 4, 6, true).unwrap();
-        let scale = p.add("scale", &[6], Init::Uniform(1.0)).unwrap();
-        let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
-            let image = t.conv2d(&x[0], w, Some(b), Geometry { stride: 1, padding: 0 })?;
-            let words = t.embedding(&x[1], table)?;
-            let words = linear.forward(t, &words)?;
-            let words = t.rms_norm(&words.tanh(), scale, 1e-6)?;
-            Ok(probe_loss(&image) + probe_loss(&words))
-        });
-        let inputs = [values(&[8, 1, 4, 4], 2, kind), indices(&[8, 3], 5, 3)];
-        agrees_by_units(&network, &p, &inputs, &[1, 3, 2, 1, 1], 3, &[8, 3, 11]);
-    }
+    let kind = Kind::Float;
+    let mut p = Parameters::new(kind, 1);
+    let w = p.add("conv", &[3, 1, 2, 2], Init::Uniform(0.5)).unwrap();
+    let b = p.add("bias", &[3], Init::Uniform(0.5)).unwrap();
+    let table = p.add("table", &[5, 4], Init::Uniform(0.5)).unwrap();
+    let linear = Linear::new(&mut p, "l", 4, 6, true).unwrap();
+    let scale = p.add("scale", &[6], Init::Uniform(1.0)).unwrap();
+    let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
+        let image = t.conv2d(&x[0], w, Some(b), Geometry { stride: 1, padding: 0 })?;
+        let words = t.embedding(&x[1], table)?;
+        let words = linear.forward(t, &words)?;
+        let words = t.rms_norm(&words.tanh(), scale, 1e-6)?;
+        Ok(probe_loss(&image) + probe_loss(&words))
+    });
+    let inputs = [values(&[8, 1, 4, 4], 2, kind), indices(&[8, 3], 5, 3)];
+    agrees_by_units(&network, &p, &inputs, &[1, 3, 2, 1, 1], &[8, 3, 2]);
 }
 
 fn classifier() -> (Parameters, models::Emb, [Tensor; 2]) {
@@ -36,28 +33,9 @@ fn classifier() -> (Parameters, models::Emb, [Tensor; 2]) {
 }
 
 #[test]
-fn units_that_do_not_fit_are_refused() {
-    let (p, network, inputs) = classifier();
-    let settings = Settings { max_rows_per_unit: 3, ..Settings::rows(1.0, 4) };
-    for (units, says) in [
-        (&[4, 4][..], "the settings allow"),
-        (&[3, 3, 1], "8 rows in all"),
-        (&[3, 0, 3, 2], "a unit has 0 rows"),
-    ] {
-        let examples = Examples { inputs: &inputs, units: Some(units) };
-        let error = clipped_sum(&network, &p, &examples, &settings).unwrap_err().to_string();
-        assert!(error.contains(says), "{error}");
-    }
-}
-
-#[test]
 fn the_microbatch_does_not_change_the_sum() {
     let (p, network, inputs) = classifier();
-    let of = |microbatch| {
-        let examples = Examples { inputs: &inputs, units: None };
-        let settings = Settings::rows(0.5, microbatch);
-        clipped_sum(&network, &p, &examples, &settings).unwrap().sum
-    };
+    let of = |microbatch| clipped(&network, &p, (&inputs, None), 0.5, microbatch).unwrap().sum;
     let whole = of(8);
     for microbatch in [1, 3, 5, 64] {
         assert!(distance(&of(microbatch), &whole) < 1e-6 * norm(&whole), "{microbatch}");
@@ -68,9 +46,8 @@ fn the_microbatch_does_not_change_the_sum() {
 fn no_rows_give_exact_zeros() {
     let (p, network, inputs) = classifier();
     let none = inputs.map(|input| input.narrow(0, 0, 0));
-    let examples = Examples { inputs: &none, units: None };
-    let sum = clipped_sum(&network, &p, &examples, &Settings::rows(1.0, 4)).unwrap();
-    assert_eq!(sum.units, 0);
+    let sum = clipped(&network, &p, (&none, None), 1.0, 4).unwrap();
+    assert_eq!((sum.within, sum.non_finite), (0, 0));
     assert!(sum.sum.iter().all(|v| *v == 0.0));
 }
 
@@ -84,8 +61,7 @@ fn values_that_are_not_finite_add_exact_zeros() {
     let labels = indices(&[6], 10, 3);
     let sum = |images: &Tensor, labels: &Tensor| {
         let inputs = [images.shallow_clone(), labels.shallow_clone()];
-        let examples = Examples { inputs: &inputs, units: None };
-        clipped_sum(&network, &p, &examples, &Settings::rows(1.0, 6)).unwrap()
+        clipped(&network, &p, (&inputs, None), 1.0, 6).unwrap()
     };
     // The others in the same places, beside two rows that have no loss.
     let without = labels.copy();
@@ -115,13 +91,10 @@ fn a_person_with_one_bad_row_adds_exact_zeros() {
     let network = models::mlp(&mut p, &[4, 6, 3]).unwrap();
     let inputs = [values(&[5, 4], 2, Kind::Float), indices(&[5], 3, 3)];
     let _ = inputs[0].select(0, 1).fill_(f64::NAN);
-    let settings = Settings { max_rows_per_unit: 2, ..Settings::rows(1.0, 5) };
-    let examples = Examples { inputs: &inputs, units: Some(&[2, 2, 1]) };
-    let found = clipped_sum(&network, &p, &examples, &settings).unwrap();
-    assert_eq!((found.units, found.non_finite), (3, 1));
+    let found = clipped(&network, &p, (&inputs, Some(&[2, 2, 1])), 1.0, 5).unwrap();
+    assert_eq!(found.non_finite, 1);
     let rest = inputs.map(|input| input.narrow(0, 2, 3));
-    let examples = Examples { inputs: &rest, units: Some(&[2, 1]) };
-    let wanted = clipped_sum(&network, &p, &examples, &settings).unwrap().sum;
+    let wanted = clipped(&network, &p, (&rest, Some(&[2, 1])), 1.0, 5).unwrap().sum;
     assert!(distance(&found.sum, &wanted) < 1e-9 * norm(&wanted));
 }
 
