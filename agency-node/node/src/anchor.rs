@@ -169,18 +169,21 @@ impl Anchor {
         if found < head.length {
             return Err(AnchorError::Behind { path, head, found });
         }
-        let at = usize::try_from(head.length).ok().and_then(|length| length.checked_sub(1));
-        match at.map(|at| book.get(at)) {
-            Some(Some(entry)) if entry.hash == head.hash => Ok(()),
-            None if head == Head::default() => Ok(()),
-            _ => Err(AnchorError::Forked { path, head }),
-        }
+        if contains(book, &head) { Ok(()) } else { Err(AnchorError::Forked { path, head }) }
     }
 }
 
 /// The head after an entry.
 pub fn head_after(entry: &Entry) -> Head {
     Head { length: entry.sequence + 1, hash: entry.hash.clone() }
+}
+
+/// Whether a book has ever stood at this head.
+pub fn contains(book: &[Entry], head: &Head) -> bool {
+    match usize::try_from(head.length).ok().and_then(|length| length.checked_sub(1)) {
+        Some(at) => book.get(at).is_some_and(|entry| head_after(entry) == *head),
+        None => *head == Head::default(),
+    }
 }
 
 fn parse(text: &str) -> Option<Head> {

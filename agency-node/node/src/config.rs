@@ -17,6 +17,8 @@ use crate::policy::Policy;
 
 /// File name inside the data directory.
 pub const FILE: &str = "node.toml";
+/// The keys that an enrolment decides.
+pub(crate) const ENROLLED: [&str; 3] = ["aggregator", "agency", "aggregator_key"];
 
 /// `node.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -147,6 +149,11 @@ fn default_heartbeat() -> u64 {
 }
 
 impl Config {
+    /// The settings that an enrolment decides: all others have defaults.
+    pub(crate) fn enrolled(values: [&str; 3]) -> toml::Table {
+        ENROLLED.into_iter().zip(values).map(|(key, is)| (key.to_owned(), is.into())).collect()
+    }
+
     /// Threads to use on this machine.
     pub fn threads(&self) -> NonZeroUsize {
         let cores = || std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);

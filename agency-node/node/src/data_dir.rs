@@ -117,6 +117,19 @@ impl DataDir {
         crate::renewal::load(&self.0, config.tls.as_ref())
     }
 
+    /// Stores what the aggregator has given; of a certificate of the agency's own, the authorities alone.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn save_credentials(&self, config: &Config, new: &NodeCredentials) -> anyhow::Result<()> {
+        match config.tls {
+            None => Ok(new.save(&self.0)?),
+            Some(_) => {
+                Ok(tributary_files::save(&self.0.join("ca.pem"), new.ca_pem.as_bytes(), false)?)
+            }
+        }
+    }
+
     /// The state database, if its budget book is the newest.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, BufRead, BufReader, Read};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use aws_lc_rs::digest;
@@ -115,7 +116,7 @@ fn duplicates_by<'a>(
             return Some(DuplicateKind::Path);
         }
         let both = here.as_ref().zip(std::fs::metadata(there).ok());
-        if both.as_ref().is_some_and(|(a, b)| is_same_file(a, b)) {
+        if both.as_ref().is_some_and(|(a, b)| (a.dev(), a.ino()) == (b.dev(), b.ino())) {
             return Some(DuplicateKind::Link);
         }
         let differs = both.is_some_and(|(a, b)| a.is_file() && b.is_file() && a.len() != b.len());
@@ -154,17 +155,6 @@ fn conflicts_by(
         }
     }
     found
-}
-
-#[cfg(unix)]
-fn is_same_file(a: &Metadata, b: &Metadata) -> bool {
-    use std::os::unix::fs::MetadataExt;
-    (a.dev(), a.ino()) == (b.dev(), b.ino())
-}
-
-#[cfg(not(unix))]
-fn is_same_file(_: &Metadata, _: &Metadata) -> bool {
-    false
 }
 
 /// Share of the distinct rows of the smaller table that are in the other one too, cell by cell, in

@@ -1,6 +1,7 @@
 //! Whether a registered table still has the columns that its mapping and its card name, after somebody has replaced it. Reads
 //! a header, or the first rows where there is none, so that it can be asked beside every page and command. Knows no job.
 
+use std::fs::File;
 use std::path::Path;
 
 use tributary_job::catalogue::DatasetCard;
@@ -12,6 +13,11 @@ use crate::storage::DatasetRow;
 
 /// Rows that are read of a table without a header.
 const FIRST_ROWS: usize = 1000;
+
+/// Why a registered file or folder cannot be read, with its path.
+pub fn unreadable(row: &DatasetRow) -> Option<String> {
+    File::open(&row.path).err().map(|error| format!("{} cannot be read: {error}", row.path))
+}
 
 /// What does not fit any more, and what to do; `card` is the published one, canonical text. Nothing about a table that cannot
 /// be opened, a folder of texts or pictures, or a database.
@@ -128,5 +134,21 @@ mod tests {
         let renamed = found("t.jsonl", "{\"wards\": \"a\"}\n", None).unwrap();
         assert!(renamed.contains("none of the first 1 rows has a value for \"ward\""), "{renamed}");
         assert_eq!(found("t.csv", "", None), None);
+    }
+
+    #[test]
+    fn a_file_that_is_gone_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t.csv").to_str().unwrap().to_owned();
+        let row = DatasetRow {
+            name: "d".into(),
+            path: path.clone(),
+            declared_records: 1,
+            content: None,
+            source: Default::default(),
+        };
+        assert!(unreadable(&row).unwrap().contains("t.csv cannot be read"));
+        std::fs::write(&path, "x\n1\n").unwrap();
+        assert_eq!(unreadable(&row), None);
     }
 }

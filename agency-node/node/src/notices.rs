@@ -1,12 +1,10 @@
 //! Tells the targets of `[[follow]]` what the audit record says, and writes into it when the certificate is about to end.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use tokio::task::JoinSet;
-use tributary_daemon::follow::{self, FollowMetrics, Follower, Meaning, Sender, Source, Target};
-use tributary_ledger::Entry;
+use tributary_daemon::follow::{self, FollowMetrics, Follower, Sender, Target};
 use tributary_transport::certificate::{leaf_from_pem, utc, validity};
 
 use crate::audit::{Event, meaning};
@@ -52,29 +50,6 @@ pub(crate) fn sender(config: &Config) -> Sender {
     Sender { program: "tributary-node", name: config.agency.clone() }
 }
 
-impl Source for Storage {
-    async fn length(&self) -> anyhow::Result<u64> {
-        Ok(self.audit_length().await?)
-    }
-
-    async fn lines(&self, first: u64, most: u32) -> anyhow::Result<Vec<String>> {
-        let part = self.audit_part(i64::try_from(first)?, most).await?;
-        Ok(part.into_iter().map(|(_, line)| line).collect())
-    }
-
-    async fn places(&self) -> anyhow::Result<BTreeMap<String, u64>> {
-        Ok(self.follow_places().await?)
-    }
-
-    async fn keep(&self, name: &str, place: Option<u64>) -> anyhow::Result<()> {
-        Ok(self.set_follow_place(name, place).await?)
-    }
-
-    fn meaning(entry: &Entry) -> Meaning {
-        meaning::of(entry)
-    }
-}
-
 async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
     let mut noted = None;
     loop {
@@ -110,6 +85,10 @@ async fn note_end(storage: &Storage, ends: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use tributary_daemon::follow::Source as _;
+
     use super::*;
 
     #[tokio::test]

@@ -1,65 +1,38 @@
 //! The policy's file: why it cannot be used, and what it said when it was last seen. A change counts from the moment that
 //! it is saved.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use tributary_daemon::shell::quoted;
 
 use crate::policy::Policy;
 
-/// The policy file cannot be used; nothing runs until it can.
+/// Why the policy file cannot be used; nothing runs until it can.
 #[derive(Debug, thiserror::Error)]
-pub enum PolicyError {
-    /// No file, no work.
-    #[error(
-        "no policy at {path}: without one nothing may run; \
-         start from `agency-node policy example > {}`",
-        quoted(path)
-    )]
-    Missing {
-        /// Where it should be.
-        path: PathBuf,
-    },
-    /// Not readable.
-    #[error("policy {path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// Not valid.
-    #[error("policy {path}: {problem}")]
-    Invalid {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        problem: String,
-    },
-}
-
-impl PolicyError {
-    /// Why a file cannot be read.
-    fn of_file(path: &Path, source: std::io::Error) -> Self {
-        match source.kind() {
-            std::io::ErrorKind::NotFound => Self::Missing { path: path.to_owned() },
-            _ => Self::Io { path: path.to_owned(), source },
-        }
-    }
-}
+#[error("{0}")]
+pub struct PolicyError(String);
 
 /// Reads the policy.
 ///
 /// # Errors
 /// If the file is missing, unreadable, has unknown fields or impossible numbers.
 pub fn load(path: &Path) -> Result<Policy, PolicyError> {
-    let text = std::fs::read_to_string(path);
-    read(path, &text.map_err(|source| PolicyError::of_file(path, source))?)
+    read(path, std::fs::read_to_string(path))
 }
 
-/// The policy in the text of a file.
-fn read(path: &Path, text: &str) -> Result<Policy, PolicyError> {
-    Policy::parse(text).map_err(|problem| PolicyError::Invalid { path: path.to_owned(), problem })
+/// The policy in what was read from its file.
+fn read(path: &Path, text: io::Result<String>) -> Result<Policy, PolicyError> {
+    let wrong = |problem: String| PolicyError(format!("policy {}: {problem}", path.display()));
+    match text {
+        Ok(text) => Policy::parse(&text).map_err(wrong),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(PolicyError(format!(
+            "no policy at {}: without one nothing may run; start from `agency-node policy example > {}`",
+            path.display(),
+            quoted(path)
+        ))),
+        Err(error) => Err(wrong(error.to_string())),
+    }
 }
 
 /// A policy file that is looked at again and again.
@@ -93,8 +66,7 @@ impl SavedPolicy {
             return None;
         }
         self.seen = said.cloned();
-        let text = text.map_err(|source| PolicyError::of_file(&self.path, source));
-        Some(text.and_then(|text| read(&self.path, &text)))
+        Some(read(&self.path, text))
     }
 }
 

@@ -160,11 +160,7 @@ async fn step(
     }
     if let Some(ca_pem) = refreshed.ca_pem {
         credentials.ca_pem = ca_pem;
-        if own {
-            tributary_files::save(&dir.path().join(CA), credentials.ca_pem.as_bytes(), false)?;
-        } else {
-            credentials.save(dir.path())?;
-        }
+        dir.save_credentials(config, &credentials)?;
         tracing::info!("the authorities of the federation have changed; taken over");
         // The aggregator waits to hear it.
         refresh(channel.clone(), &credentials).await?;

@@ -155,14 +155,16 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn open_jobs(&self) -> Result<Vec<StoredJob>, StorageError> {
+        self.jobs(None).await
+    }
+
+    /// The job with this hash, hex; without one, those in progress.
+    async fn jobs(&self, hash: Option<&str>) -> Result<Vec<StoredJob>, StorageError> {
         // One moment, also beside a daemon that writes the next state.
         let mut all = self.pool.begin().await?;
-        let rows = sqlx::query(
-            "SELECT manifest, epoch, state, certificate, answered_epoch, answered_restart, own, \
-             hash, start, held_out FROM job WHERE outcome IS NULL ORDER BY rowid",
-        )
-        .fetch_all(&mut *all)
-        .await?;
+        let select = "SELECT manifest, epoch, state, certificate, answered_epoch, answered_restart, own, hash, start, \
+                      held_out FROM job WHERE coalesce(hash = ?, outcome IS NULL) ORDER BY rowid";
+        let rows = sqlx::query(select).bind(hash).fetch_all(&mut *all).await?;
         let mut jobs = Vec::with_capacity(rows.len());
         for row in rows {
             let job: String = row.try_get(7)?;
@@ -186,6 +188,11 @@ impl Storage {
         }
         Ok(jobs)
     }
+}
+
+/// A number as SQLite takes it.
+fn signed(number: u64, what: &str) -> Result<i64, StorageError> {
+    i64::try_from(number).map_err(|_| StorageError::Corrupt(what.to_owned()))
 }
 
 /// The value behind a first piece, if there is one.

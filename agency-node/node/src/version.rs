@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -118,7 +119,8 @@ pub fn of_content(content: &str, salt: &[u8]) -> String {
 
 impl FileStamp {
     fn of(meta: &Metadata) -> Self {
-        Self { length: meta.len(), modified: meta.modified().ok(), system: system(meta) }
+        let system = (meta.dev(), meta.ino(), meta.ctime(), meta.ctime_nsec());
+        Self { length: meta.len(), modified: meta.modified().ok(), system }
     }
 
     /// Whether a change from now on has another time than the last one, which may also be from the future, by a clock that
@@ -130,17 +132,6 @@ impl FileStamp {
         let apart = |changed| now.duration_since(changed).unwrap_or_else(|early| early.duration());
         changed.is_some_and(|changed| apart(changed) >= TICK)
     }
-}
-
-#[cfg(unix)]
-fn system(meta: &Metadata) -> (u64, u64, i64, i64) {
-    use std::os::unix::fs::MetadataExt;
-    (meta.dev(), meta.ino(), meta.ctime(), meta.ctime_nsec())
-}
-
-#[cfg(not(unix))]
-fn system(_: &Metadata) -> (u64, u64, i64, i64) {
-    (0, 0, 0, 0)
 }
 
 #[cfg(test)]

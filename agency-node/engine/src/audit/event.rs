@@ -332,37 +332,10 @@ pub struct Study {
 }
 
 impl Event {
-    /// Kind in the record.
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Enrolled { .. } => "enrolled",
-            Self::PolicyLoaded { .. } => "policy-loaded",
-            Self::OfferSeen { .. } => "offer-seen",
-            Self::RequestOpened { .. } => "request-opened",
-            Self::JobRefused { .. } => "job-refused",
-            Self::JobAccepted { .. } => "job-accepted",
-            Self::JobPaused { .. } => "job-paused",
-            Self::JobResumed { .. } => "job-resumed",
-            Self::Release { .. } => "release",
-            Self::RoundCertified { .. } => "round-certified",
-            Self::JobEnded { .. } => "job-ended",
-            Self::Approved { .. } => "approved",
-            Self::Denied { .. } => "denied",
-            Self::Revoked { .. } => "revoked",
-            Self::StudyOffered { .. } => "study-offered",
-            Self::StudyApproved { .. } => "study-approved",
-            Self::StudyDenied { .. } => "study-denied",
-            Self::StudyRevoked { .. } => "study-revoked",
-            Self::DatasetAdded { .. } => "dataset-added",
-            Self::DatasetChanged { .. } => "dataset-changed",
-            Self::DatasetMapped { .. } => "dataset-mapped",
-            Self::DatasetWithdrawn { .. } => "dataset-withdrawn",
-            Self::Steward { .. } => "steward",
-            Self::Peer { .. } => "peer",
-            Self::CertificateEnds { .. } => "certificate-ends",
-            Self::Operator { .. } => "operator",
-            Self::RecordGap { .. } => GAP,
-        }
+    /// Kind in the record: the name of its variant, as the body has it.
+    pub fn kind(&self) -> String {
+        let body = self.to_body().unwrap_or_default();
+        body.get("event").and_then(|kind| kind.as_str()).unwrap_or_default().to_owned()
     }
 
     /// As the body of an entry.

@@ -17,7 +17,7 @@ fn record(n: u32, key: &Identity) -> (Vec<String>, Head) {
         };
         let body = event.to_body().unwrap();
         let sign = |bytes: &[u8]| key.sign(bytes);
-        let entry = chain.append("2026-01-01T00:00:00Z", event.kind(), body, sign).unwrap();
+        let entry = chain.append("2026-01-01T00:00:00Z", &event.kind(), body, sign).unwrap();
         lines.push(entry.to_line().unwrap());
     }
     (lines, chain.head().clone())

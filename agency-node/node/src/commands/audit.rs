@@ -14,10 +14,7 @@ use crate::data_dir::DataDir;
 #[derive(Debug, Subcommand)]
 pub enum Audit {
     /// Print the hash-chained record as JSON lines, for an auditor or for safekeeping.
-    Export {
-        #[command(flatten)]
-        dir: Dir,
-    },
+    Export(Dir),
     /// Check the record: chain and signatures, and that its end is not missing.
     Verify {
         /// The data directory; may be left out for a file with --key.
@@ -52,7 +49,7 @@ pub enum Audit {
 impl Audit {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Export { dir } => {
+            Self::Export(dir) => {
                 let storage = dir.open()?.storage_as_it_is().await?;
                 if let Err(error) = storage.check_audit().await {
                     eprintln!("warning: {error}");

@@ -14,16 +14,16 @@ use tributary_daemon::shell::quoted;
 
 use super::{Dir, book, context};
 use crate::anchor::{Anchor, AnchorError};
-use crate::audit::{self, Event};
 use crate::book::Book;
-use crate::config;
 use crate::consent::Decision;
 use crate::data_dir::{DataDir, PENDING};
-use crate::engine::Record;
-use crate::halt;
 use crate::lock::DirLock;
 use crate::session::timestamp;
-use crate::storage::{self, Change, Durable as _, Storage, StorageError};
+use crate::storage::{self, Storage, StorageError};
+use crate::{audit, config, halt};
+
+/// Why jobs end when a backup is restored.
+const RESTORED: (&str, &str) = ("a backup was put back", "its keys are in no backup");
 
 /// Copy the state while the daemon runs, or restore a copy.
 #[derive(Debug, Subcommand)]
@@ -121,7 +121,7 @@ async fn create(dir: &DataDir, out: &Path, keys: bool) -> anyhow::Result<Content
     }
     let made = work.finish(out, &parts(dir.path()), &copy, (keys, now))?;
     let outcome = if keys { "made, with the keys" } else { "made, without the keys" };
-    note(&storage, "backup create", outcome).await?;
+    context::note_done(&storage, "backup create", outcome).await?;
     storage.close().await;
     Ok(made)
 }
@@ -224,7 +224,7 @@ async fn settle_book(
     later_charges: &LaterCharges,
 ) -> anyhow::Result<Option<StorageError>> {
     if !headed {
-        end_job(dir, storage, false).await?;
+        book::end_jobs(dir, storage, None, RESTORED).await?;
         match &later_charges.book {
             Some(file) => bring_forward(dir, storage, file).await?,
             None => give_up(dir, storage).await?,
@@ -233,7 +233,10 @@ async fn settle_book(
         deny_open_jobs(storage).await?;
     } else {
         match (storage.check_anchor().await, &later_charges.book) {
-            (Ok(()), _) => end_job(dir, storage, true).await?,
+            (Ok(()), _) => {
+                let mut complete = Book::replay(&storage.book().await?)?;
+                book::end_jobs(dir, storage, Some(&mut complete), RESTORED).await?;
+            }
             (Err(StorageError::Anchor(AnchorError::Behind { .. })), Some(file)) => {
                 book::recover_from(dir, file).await?;
             }
@@ -250,15 +253,13 @@ async fn settle_book(
         }
     }
     context::go_on_with_record(storage).await?;
-    note(storage, "backup restore", "put back").await?;
+    context::note_done(storage, "backup restore", "put back").await?;
     Ok(None)
 }
 
 /// Takes over what an export has beyond this book. One that is a part of it says that it is not older.
 async fn bring_forward(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow::Result<()> {
-    let text = std::fs::read_to_string(file);
-    let text = text.with_context(|| format!("reading {}", file.display()))?;
-    let (kept, own): (Vec<&str>, _) = (text.lines().collect(), storage.book_lines().await?);
+    let (kept, own) = (book::read_lines(file)?, storage.book_lines().await?);
     ensure!(!kept.is_empty(), "{} is empty", file.display());
     ensure!(
         kept.len() >= own.len(),
@@ -267,7 +268,7 @@ async fn bring_forward(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow:
         file.display()
     );
     let ends = where_it_ends(&kept)?;
-    if kept.len() > own.len() || kept.iter().zip(&own).any(|(kept, own)| kept != own) {
+    if kept != own {
         book::recover_from(dir, file).await?;
     } else {
         let book = Book::replay(&storage.book().await?)?;
@@ -278,8 +279,8 @@ async fn bring_forward(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow:
 }
 
 /// Without a head nobody but the operator can tell whether an export is from after the last job.
-fn where_it_ends(export: &[&str]) -> anyhow::Result<String> {
-    let last: Entry = serde_json::from_str(export.last().copied().unwrap_or_default())
+fn where_it_ends(export: &[String]) -> anyhow::Result<String> {
+    let last: Entry = serde_json::from_str(export.last().map_or("", String::as_str))
         .context("the last line of the export is not an entry of a budget book")?;
     Ok(format!(
         "ATTENTION: the export of the budget book ends with entry {}, of {}. If this node took part in a job or \
@@ -300,24 +301,6 @@ async fn give_up(dir: &DataDir, storage: &Storage) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Ends the jobs in progress, whose keys are gone. Where the book is `complete`, what they did not use is free again.
-async fn end_job(dir: &DataDir, storage: &Storage, complete: bool) -> anyhow::Result<()> {
-    for job in storage.open_jobs().await? {
-        let hex = hex::encode(job.hash());
-        let entry = match complete {
-            true => {
-                let mut book = Book::replay(&storage.book().await?)?;
-                book.close(&hex, &timestamp(), &dir.identity()?)?
-            }
-            false => None,
-        };
-        let outcome = "ended because a backup was put back".to_owned();
-        storage.persist(&Record::Ended { entry, job: hex, outcome, keeps: job.keeps() }).await?;
-        println!("the job in progress was ended here: its keys are in no backup");
-    }
-    Ok(())
-}
-
 /// Jobs that the book has as open may have spent more than it knows. What they had reserved stays reserved for good, and
 /// they are not resumed.
 async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
@@ -325,9 +308,7 @@ async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
     for job in book.datasets().values().flat_map(|account| account.open.keys()) {
         let (by, at) = (audit::operator(), context::now(storage).await?.0);
         let reason = "a backup was restored, and what this job has spent is not known".to_owned();
-        let event = Event::Denied { job: job.clone(), by: by.clone(), reason: reason.clone() };
-        let decision = Decision::Denied { by, at: at.clone(), reason };
-        storage.record(&at, &event, Change::Decide { job, decision: &decision }).await?;
+        context::record_no(storage, job, false, &Decision::Denied { by, at, reason }).await?;
         println!(
             "job {job}: what it had reserved stays reserved, since nobody knows what of it was spent"
         );
@@ -335,15 +316,13 @@ async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn note(storage: &Storage, command: &str, outcome: &str) -> anyhow::Result<()> {
-    context::note(storage, &context::done(command, outcome)).await
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::book::BudgetLimit;
+    use crate::engine::Record;
     use crate::fixtures::{charge, cost, enrolled};
+    use crate::storage::Durable as _;
     use tributary_job::Operation;
 
     /// Charges rounds of job `j` from the next one up to this many; opens the account if there is none.
@@ -432,12 +411,12 @@ mod tests {
     async fn a_restore_says_where_the_export_ends_and_what_to_do_if_there_were_later_jobs() {
         let (_root, _dir, _file, newest) = older_and_newer().await;
         let export = std::fs::read_to_string(newest.book.unwrap()).unwrap();
-        let lines: Vec<&str> = export.lines().collect();
-        let last: Entry = serde_json::from_str(lines[lines.len() - 1]).unwrap();
+        let lines: Vec<String> = export.lines().map(str::to_owned).collect();
+        let last: Entry = serde_json::from_str(&lines[lines.len() - 1]).unwrap();
         let said = where_it_ends(&lines).unwrap();
         let ends = format!("ends with entry {}, of {}.", lines.len(), last.at);
         assert!(said.contains(&ends) && said.contains("--write-off"), "{said}");
-        assert!(where_it_ends(&["{}"]).is_err());
+        assert!(where_it_ends(&["{}".to_owned()]).is_err());
     }
 
     #[tokio::test]

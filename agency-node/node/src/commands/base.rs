@@ -15,7 +15,6 @@ use tributary_training::Assets;
 
 use super::Dir;
 use super::context::{self, CommandContext};
-use crate::audit::{self, Event};
 
 /// Longest tokenizer that is taken: their files are a few MB.
 const MAX_TOKENIZER: u64 = 256 << 20;
@@ -99,8 +98,7 @@ pub(super) async fn fetch(dir: &Dir, job: &str, from: Option<&Path>) -> anyhow::
         println!("{}: as the job says", to.display());
     }
     let outcome = format!("{}: {} files, for job {}", base.name, missing.len(), job.hash());
-    let event = Event::Operator { command: "model fetch".into(), outcome, by: audit::operator() };
-    context::note(&context.storage, &event).await?;
+    context::note_done(&context.storage, "model fetch", &outcome).await?;
     println!("{} is here", base.name);
     Ok(())
 }

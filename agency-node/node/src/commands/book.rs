@@ -9,13 +9,18 @@ use anyhow::{Context, bail, ensure};
 use tributary_ledger::{Entry, Head};
 use tributary_secagg::VerifyingKey;
 
-use crate::anchor::head_after;
+use super::io::{print_json, read_text};
+use crate::anchor::contains;
 use crate::book::{Book, BudgetStatus};
 use crate::data_dir::DataDir;
 use crate::engine::Record;
 use crate::halt;
 use crate::session::timestamp;
 use crate::storage::{Durable as _, Storage};
+
+/// Why jobs end when the book is mended.
+const OLDER_STATE: (&str, &str) =
+    ("an older state was put back", "its keys belong to the lost state");
 
 /// Spent, reserved and left, per dataset, and the book's head.
 pub(super) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
@@ -24,8 +29,7 @@ pub(super) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let book = Book::replay(&storage.book().await?)?;
     let head = head_text(book.head());
     if json {
-        println!("{}", serde_json::to_string_pretty(&as_json(&book, &head)?)?);
-        return Ok(());
+        return print_json(&as_json(&book, &head)?);
     }
     print_accounts(&book);
     println!(
@@ -223,7 +227,7 @@ pub(super) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
     let mut book = Book::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
     storage.append_all(missing).await?;
-    end_job(&storage, &mut book, dir).await?;
+    end_jobs(dir, &storage, Some(&mut book), OLDER_STATE).await?;
     if headed {
         // Jobs that began after this state was written: it lacks what they need to go on.
         let open = book.datasets().values().flat_map(|account| account.open.keys());
@@ -259,7 +263,7 @@ pub(super) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     };
     let entry = book.write_off(&lost, &timestamp(), &dir.identity()?)?;
     storage.append_all(&[entry]).await?;
-    end_job(&storage, &mut book, dir).await?;
+    end_jobs(dir, &storage, Some(&mut book), OLDER_STATE).await?;
     halt::settle(&storage, None).await?;
     println!(
         "entries up to {} are given up; every budget of this book counts as spent. New records can \
@@ -301,15 +305,23 @@ pub(super) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Keys and rounds of a job belong to the state that was lost: it is not resumed.
-async fn end_job(storage: &Storage, book: &mut Book, dir: &DataDir) -> anyhow::Result<()> {
+/// Ends the jobs in progress, whose keys and rounds belong to a state that is lost. With a `book` what they did not use
+/// is free again. `cause` is for their records, and `why` for whoever sits here.
+pub(super) async fn end_jobs(
+    dir: &DataDir,
+    storage: &Storage,
+    mut book: Option<&mut Book>,
+    (cause, why): (&str, &str),
+) -> anyhow::Result<()> {
     for job in storage.open_jobs().await? {
         let hex = hex::encode(job.hash());
-        let entry = book.close(&hex, &timestamp(), &dir.identity()?)?;
-        let outcome = "ended because an older state was put back".to_owned();
-        let ended = Record::Ended { entry, job: hex, outcome, keeps: job.keeps() };
-        storage.persist(&ended).await?;
-        println!("the job in progress was ended here: its keys belong to the lost state");
+        let entry = match &mut book {
+            Some(book) => book.close(&hex, &timestamp(), &dir.identity()?)?,
+            None => None,
+        };
+        let outcome = format!("ended because {cause}");
+        storage.persist(&Record::Ended { entry, job: hex, outcome, keeps: job.keeps() }).await?;
+        println!("the job in progress was ended here: {why}");
     }
     Ok(())
 }
@@ -324,10 +336,8 @@ fn check_lines(lines: &[String], key: &VerifyingKey) -> anyhow::Result<Head> {
     Ok(tributary_ledger::verify_lines(lines.join("\n").as_bytes(), &key.0, |_| {})?)
 }
 
-fn read_lines(path: &Path) -> anyhow::Result<Vec<String>> {
-    let text = std::fs::read_to_string(path);
-    let text = text.with_context(|| format!("reading {}", path.display()))?;
-    Ok(text.lines().map(str::to_owned).collect())
+pub(super) fn read_lines(path: &Path) -> anyhow::Result<Vec<String>> {
+    Ok(read_text(path)?.lines().map(str::to_owned).collect())
 }
 
 fn parse(lines: &[String]) -> anyhow::Result<Vec<Entry>> {
@@ -335,14 +345,6 @@ fn parse(lines: &[String]) -> anyhow::Result<Vec<Entry>> {
         serde_json::from_str(line).with_context(|| format!("line {} is not an entry", i + 1))
     };
     lines.iter().enumerate().map(entry).collect()
-}
-
-fn contains(book: &[Entry], head: &Head) -> bool {
-    let at = usize::try_from(head.length).ok().and_then(|length| length.checked_sub(1));
-    match at {
-        Some(at) => book.get(at).is_some_and(|entry| head_after(entry) == *head),
-        None => *head == Head::default(),
-    }
 }
 
 fn head_text(head: &Head) -> String {

@@ -4,21 +4,15 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::context::{self, done};
+use super::context::{self, note_done};
 use super::plan::PlanArgs;
-use super::{Dir, book};
+use super::{Dir, Listing, book};
 
 /// Look at what has been spent of each dataset's privacy budget.
 #[derive(Debug, Subcommand)]
 pub enum Budget {
     /// Spent, reserved and left, per dataset, and the head of the book.
-    Show {
-        #[command(flatten)]
-        dir: Dir,
-        /// As JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    Show(Listing),
     /// Show whether a job would fit into the remaining budget, and what would. Changes nothing.
     Plan(PlanArgs),
     /// Lower the limit of a dataset's budget, for good. A running daemon pauses for it.
@@ -51,10 +45,7 @@ pub enum Budget {
         key: Option<String>,
     },
     /// Print the hash-chained book as JSON lines, for an auditor or for safekeeping.
-    Export {
-        #[command(flatten)]
-        dir: Dir,
-    },
+    Export(Dir),
     /// Check the book's chain, signatures and sums, and that it is the newest.
     Verify {
         #[command(flatten)]
@@ -105,21 +96,20 @@ pub struct Recover {
 impl Budget {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Show { dir, json } => book::show(&dir.open()?, json).await,
+            Self::Show(Listing { dir, json }) => book::show(&dir.open()?, json).await,
             Self::Plan(args) => args.run().await,
             Self::Tighten { dir, dataset, epsilon_limit } => {
                 let (dir, _lock) = dir.with_book("budget tighten").await?;
                 book::tighten(&dir, &dataset, epsilon_limit).await?;
-                let event = done("budget tighten", format!("{dataset}: epsilon {epsilon_limit}"));
-                context::note(&dir.storage().await?, &event).await
+                let outcome = format!("{dataset}: epsilon {epsilon_limit}");
+                note_done(&dir.storage().await?, "budget tighten", &outcome).await
             }
             Self::Absorb { dir, file, key } => {
                 let (dir, _lock) = dir.with_book("budget absorb").await?;
                 book::absorb(&dir, &file, key.as_deref()).await?;
-                let event = done("budget absorb", file.display().to_string());
-                context::note(&dir.storage().await?, &event).await
+                note_done(&dir.storage().await?, "budget absorb", &file.to_string_lossy()).await
             }
-            Self::Export { dir } => book::export(&dir.open()?).await,
+            Self::Export(dir) => book::export(&dir.open()?).await,
             Self::Verify { dir, export, head } => {
                 let dir = dir.open()?;
                 book::verify(&dir, export.as_deref(), head.as_deref()).await
@@ -141,10 +131,9 @@ impl Budget {
                         "every budget counts as spent"
                     }
                 };
-                let event = done("budget recover", what);
                 let storage = dir.storage_as_it_is().await?;
                 context::go_on_with_record(&storage).await?;
-                context::note(&storage, &event).await
+                note_done(&storage, "budget recover", what).await
             }
         }
     }

@@ -2,7 +2,6 @@
 //!
 //! Whatever would keep the daemon from starting is an error, the rest a warning. Nothing is changed.
 
-use std::fs::File;
 use std::path::Path;
 
 use tributary_daemon::file_modes::{self, FoundFile};
@@ -11,12 +10,13 @@ use tributary_daemon::{follow, observe};
 use tributary_transport::TrustDomain;
 
 use super::daemon::Daemon;
+use super::status::DatasetState;
 use crate::book::Book;
 use crate::config::Config;
 use crate::data_dir::DataDir;
+use crate::notices;
 use crate::records::{Kind, postgres};
 use crate::storage::DatasetRow;
-use crate::{declared, header, notices};
 
 /// Checks a data directory.
 pub(super) async fn check(dir: &DataDir) -> anyhow::Result<()> {
@@ -35,19 +35,12 @@ pub(super) async fn check(dir: &DataDir) -> anyhow::Result<()> {
              together reveal. `agency-node dataset share-budget --name {b} --with {a}` makes them one"
         );
     }
-    let (retired, withdrawn) = (storage.retired().await?, storage.withdrawn().await?);
-    let is_over = |name: &String| retired.contains_key(name) || withdrawn.contains_key(name);
-    let (rows, cards) = (declared::noted(dir.path()), storage.cards().await?);
-    for row in datasets.iter().filter(|row| !is_over(&row.name)) {
-        // Reading the tables themselves could take longer than a service may take to start.
-        let beyond = declared::beyond(
-            &row.name,
-            row.declared_records,
-            rows.get(&row.name).copied().unwrap_or_default(),
-        );
-        let card = cards.get(&row.name).map(String::as_str);
-        let unfit = unreadable(row).or_else(|| header::problem(row, card));
-        for problem in unfit.into_iter().chain(beyond).chain(exposed_key(row)) {
+    // Reading the tables themselves could take longer than a service may take to start.
+    let states = DatasetState::all(dir, &storage, &book).await?;
+    for DatasetState { row, problem, beyond, .. } in
+        states.into_iter().filter(DatasetState::is_offered)
+    {
+        for problem in problem.into_iter().chain(beyond).chain(exposed_key(&row)) {
             eprintln!("warning: dataset {}: {problem}", row.name);
         }
     }
@@ -70,11 +63,6 @@ pub(super) async fn check(dir: &DataDir) -> anyhow::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Why a registered file or folder cannot be read, with its path.
-pub(super) fn unreadable(row: &DatasetRow) -> Option<String> {
-    File::open(&row.path).err().map(|error| format!("{} cannot be read: {error}", row.path))
 }
 
 /// A warning if others may read the key with which a dataset's database is asked.
@@ -163,21 +151,5 @@ mod tests {
         assert_eq!(exposed_key(&row), None);
         std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
         assert!(exposed_key(&row).unwrap().contains("client.key is a secret but its mode is 644"));
-    }
-
-    #[test]
-    fn a_file_that_is_gone_is_named() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("t.csv").to_str().unwrap().to_owned();
-        let row = DatasetRow {
-            name: "d".into(),
-            path: path.clone(),
-            declared_records: 1,
-            content: None,
-            source: Default::default(),
-        };
-        assert!(unreadable(&row).unwrap().contains("t.csv cannot be read"));
-        std::fs::write(&path, "x\n1\n").unwrap();
-        assert_eq!(unreadable(&row), None);
     }
 }

@@ -11,28 +11,22 @@ use crate::storage::Change;
 #[derive(Debug, Subcommand)]
 pub enum Clock {
     /// Show the system's time and the highest time that this node has seen.
-    Show {
-        #[command(flatten)]
-        dir: Dir,
-    },
+    Show(Dir),
     /// Accept the system's time although the node has seen a later one, because the clock was wrong.
     /// The daemon must not run meanwhile. Approvals that have ended in that wrong time are valid again.
-    Accept {
-        #[command(flatten)]
-        dir: Dir,
-    },
+    Accept(Dir),
 }
 
 impl Clock {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Show { dir } => {
+            Self::Show(dir) => {
                 let storage = dir.open()?.storage_as_it_is().await?;
                 println!("the system's clock: {}", timestamp());
                 println!("this node goes by:  {}", context::now(&storage).await?.0);
                 Ok(())
             }
-            Self::Accept { dir } => {
+            Self::Accept(dir) => {
                 let dir = dir.open()?;
                 let _lock = dir.lock("clock accept")?;
                 let storage = dir.storage_as_it_is().await?;

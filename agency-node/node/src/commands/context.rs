@@ -12,6 +12,7 @@ use tributary_secagg::VerifyingKey;
 use zeroize::Zeroizing;
 
 use super::Dir;
+use super::io::read_secret;
 use crate::audit::{self, Event};
 use crate::book::Book;
 use crate::clock::Clock;
@@ -19,7 +20,7 @@ use crate::config::Config;
 use crate::consent::brief::{Brief, Sources};
 use crate::consent::studies::card_of;
 use crate::consent::unseen::with_made;
-use crate::consent::{Case, Consent, RequestRow, Verdict, judge};
+use crate::consent::{Case, Consent, Decision, RequestRow, Verdict, judge};
 use crate::data_dir::DataDir;
 use crate::engine::{Now, job_cost};
 use crate::policy::Policy;
@@ -43,11 +44,7 @@ impl Passphrase {
     /// The passphrase, if one is given.
     pub fn read(&self) -> anyhow::Result<Option<Zeroizing<String>>> {
         let Some(path) = &self.passphrase_file else { return Ok(None) };
-        let text = Zeroizing::new(match path.as_os_str() == "-" {
-            true => std::io::read_to_string(std::io::stdin()).context("reading the passphrase")?,
-            false => std::fs::read_to_string(path)
-                .with_context(|| format!("passphrase file {}", path.display()))?,
-        });
+        let text = read_secret(path, "passphrase")?;
         let line = text.lines().next().unwrap_or_default();
         ensure!(!line.is_empty(), "the passphrase is empty");
         Ok(Some(Zeroizing::new(line.to_owned())))
@@ -163,10 +160,7 @@ impl CommandContext {
     }
 
     fn row(&self, dataset: &str) -> Result<&DatasetRow, String> {
-        let row = self.datasets.iter().find(|row| row.name == dataset);
-        row.ok_or_else(|| {
-            format!("no dataset {dataset} is registered; see `agency-node dataset list`")
-        })
+        registered(&self.datasets, dataset).map_err(|error| error.to_string())
     }
 
     /// What the node would say about a job now, were this decided.
@@ -249,6 +243,13 @@ impl CommandContext {
         Ok(())
     }
 
+    /// What is decided once this is, too.
+    pub fn consent_with(&self, hash: &str, decision: &Decision) -> Consent {
+        let mut consent = self.consent.clone();
+        consent.decide(hash, decision.clone());
+        consent
+    }
+
     /// An entry of the audit record with the change that it is about.
     pub async fn record(&self, event: &Event, change: Change<'_>) -> anyhow::Result<()> {
         Ok(self.storage.record(&self.now.0, event, change).await?)
@@ -294,4 +295,48 @@ pub fn done(command: &str, outcome: impl Into<String>) -> Event {
 /// An entry of the audit record about a command.
 pub async fn note(storage: &Storage, event: &Event) -> anyhow::Result<()> {
     Ok(storage.record(&now(storage).await?.0, event, Change::None).await?)
+}
+
+/// An entry of the audit record that says what came of a command.
+pub async fn note_done(storage: &Storage, command: &str, outcome: &str) -> anyhow::Result<()> {
+    note(storage, &done(command, outcome)).await
+}
+
+/// Keeps somebody's no to a job or a study, with the entry of the audit record that says so.
+pub async fn record_no(
+    storage: &Storage,
+    hash: &str,
+    is_study: bool,
+    decision: &Decision,
+) -> anyhow::Result<()> {
+    let (by, at, reason) = match decision.clone() {
+        Decision::Denied { by, at, reason } | Decision::Revoked { by, at, reason } => {
+            (by, at, reason)
+        }
+        Decision::Withdrawn { steward, by, at, reason } => {
+            (by, at, format!("the approval by {steward} alone: {reason}"))
+        }
+        Decision::Approved { .. } => bail!("an approval is no refusal"),
+    };
+    let event = match (is_study, matches!(decision, Decision::Denied { .. })) {
+        (false, true) => Event::Denied { job: hash.to_owned(), by, reason },
+        (false, false) => Event::Revoked { job: hash.to_owned(), by, reason },
+        (true, true) => Event::StudyDenied { study: hash.to_owned(), by, reason },
+        (true, false) => Event::StudyRevoked { study: hash.to_owned(), by, reason },
+    };
+    Ok(storage.record(&at, &event, Change::Decide { job: hash, decision }).await?)
+}
+
+/// A reason of at most so many characters, as the record keeps it.
+pub fn checked_reason(reason: &str, most: usize) -> anyhow::Result<String> {
+    let fits = !reason.trim().is_empty() && reason.chars().count() <= most;
+    ensure!(fits, "--reason: 1 to {most} characters");
+    Ok(reason.chars().map(|c| if c.is_control() { ' ' } else { c }).collect())
+}
+
+/// The dataset of this name.
+pub fn registered<'a>(datasets: &'a [DatasetRow], name: &str) -> anyhow::Result<&'a DatasetRow> {
+    let found = datasets.iter().find(|row| row.name == name);
+    found
+        .with_context(|| format!("no dataset {name} is registered; see `agency-node dataset list`"))
 }

@@ -1,19 +1,18 @@
 //! `agency-node enrol`: keys are made here and never leave; a token brings the certificate.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use clap::Args;
 use tributary_ledger::Entry;
 use tributary_secagg::{Identity, VerifyingKey};
-use tributary_training::TrainerKind;
-use tributary_training::compute::{Device, Precision};
 use tributary_transport::{
     ClientOptions, Enrolment, EnrolmentToken, Member, OwnCertificate, Proxy, enrol_with,
 };
 
 use super::context;
 use super::given_settings::GivenSettings;
+use super::io::read_secret;
 use crate::audit::{self, Event};
 use crate::config::{Config, OwnTls};
 use crate::data_dir::DataDir;
@@ -67,7 +66,7 @@ impl Enrol {
             let own = config.tls.map(|own| (within(own.certificate), within(own.key)));
             (self.own_certificate, self.own_key) = own.unzip();
         }
-        let token = EnrolmentToken::parse(&read_token(&self.token_file)?)?;
+        let token = EnrolmentToken::parse(&read_secret(&self.token_file, "token")?)?;
         let dir = DataDir::create(&self.data_dir)?;
         check_owner(&dir, &token.member().to_string(), self.formerly.as_deref()).await?;
         // A signing key from an attempt that failed is used again: nobody has accepted it yet.
@@ -88,38 +87,11 @@ impl Enrol {
         };
         let (way, to) = (self.proxy.as_deref(), &self.aggregator);
         let enrolment = with_token((to, way), &token, own.as_ref(), &identity).await?;
-        match &own {
-            None => enrolment.credentials.save(dir.path())?,
-            Some(_) => {
-                let ca = enrolment.credentials.ca_pem.as_bytes();
-                tributary_files::save(&dir.path().join("ca.pem"), ca, false)?;
-            }
-        }
         let pinned = VerifyingKey(enrolment.aggregator_signing_key);
-        let config = Config {
-            aggregator: self.aggregator,
-            agency: enrolment.member.to_string(),
-            aggregator_key: pinned.to_string(),
-            trainer: TrainerKind::default(),
-            trainer_program: None,
-            trainer_seconds: 3600,
-            policy: "policy.toml".into(),
-            log_json: false,
-            require_fips: false,
-            max_backoff_seconds: 30,
-            heartbeat_seconds: 15,
-            renewal_check_seconds: 3600,
-            metrics: None,
-            proxy: self.proxy,
-            drain_seconds: 10,
-            threads: None,
-            device: Device::default(),
-            precision: Precision::default(),
-            microbatch: None,
-            tls: own,
-            on_request: Vec::new(),
-            follow: Vec::new(),
-        };
+        let (agency, key) = (enrolment.member.to_string(), pinned.to_string());
+        let defaults: Config = Config::enrolled([&self.aggregator, &agency, &key]).try_into()?;
+        let config = Config { proxy: self.proxy, tls: own, ..defaults };
+        dir.save_credentials(&config, &enrolment.credentials)?;
         let storage = dir.storage().await?;
         let event = Event::Enrolled {
             agency: config.agency.clone(),
@@ -204,15 +176,6 @@ pub(super) async fn with_token(
         }
     };
     Ok(enrolment)
-}
-
-pub(super) fn read_token(file: &Path) -> anyhow::Result<zeroize::Zeroizing<String>> {
-    let text = if file.as_os_str() == "-" {
-        std::io::read_to_string(std::io::stdin()).context("reading the token")?
-    } else {
-        std::fs::read_to_string(file).with_context(|| format!("token file {}", file.display()))?
-    };
-    Ok(zeroize::Zeroizing::new(text))
 }
 
 #[cfg(test)]

@@ -58,10 +58,7 @@ impl Fairness {
 
 async fn records(dir: &DataDir, job: &str, by: &[String], top: usize) -> anyhow::Result<Report> {
     let storage = dir.storage_as_it_is().await?;
-    let row = model::find(&storage, job).await?;
-    let stored = storage.model(&row.job).await?;
-    let stored = stored.with_context(|| format!("job {} is not here any more", row.job))?;
-    let AgencyModel { job, state, .. } = AgencyModel::of(&stored).map_err(anyhow::Error::msg)?;
+    let (row, AgencyModel { job, state, .. }) = model::load(&storage, job).await?;
     let said = attribution(&job, &state)?;
     let spec = job.spec();
     let datasets = storage.datasets().await?;

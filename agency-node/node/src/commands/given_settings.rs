@@ -7,11 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use tributary_secagg::Identity;
 
-use crate::config::Config;
+use crate::config::{Config, ENROLLED};
 use crate::data_dir::DataDir;
-
-/// The settings that the file must leave out.
-const ENROLLED: [&str; 3] = ["aggregator", "agency", "aggregator_key"];
 
 /// A file with the other settings.
 pub(super) struct GivenSettings {
@@ -58,9 +55,7 @@ impl GivenSettings {
 
     /// `node.toml` with these values of [`ENROLLED`].
     fn whole(&self, values: [&str; 3]) -> anyhow::Result<(String, Config)> {
-        let head: toml::Table =
-            ENROLLED.into_iter().zip(values).map(|(key, is)| (key.to_owned(), is.into())).collect();
-        let text = format!("{}{}", toml::to_string(&head)?, self.text);
+        let text = format!("{}{}", toml::to_string(&Config::enrolled(values))?, self.text);
         let config = Config::parse(&text).map_err(anyhow::Error::msg).with_context(|| {
             format!("settings {}, after three lines from the enrolment", self.path.display())
         })?;

@@ -9,6 +9,7 @@ use tributary_job::JobHash;
 use tributary_ledger::verify_lines;
 use tributary_secagg::VerifyingKey;
 
+use super::io::read_text;
 use crate::data_dir::DataDir;
 use crate::engine::StoredCheckpoint;
 
@@ -16,7 +17,7 @@ use crate::engine::StoredCheckpoint;
 pub(super) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyhow::Result<()> {
     let storage = dir.storage_as_it_is().await?;
     if let Some(folder) = evidence {
-        let manifest = read(&folder.join("manifest.json"))?;
+        let manifest = read_text(&folder.join("manifest.json"))?;
         let job = JobHash::of(manifest.trim_end().as_bytes()).to_string();
         let key = VerifyingKey::from_hex(&dir.config()?.aggregator_key)?;
         let kept = storage.checkpoints(&job).await?;
@@ -81,10 +82,6 @@ fn check(
         }
     }
     Ok(hashes.len() as u64)
-}
-
-fn read(path: &Path) -> anyhow::Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))
 }
 
 #[cfg(test)]

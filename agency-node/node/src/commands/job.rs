@@ -17,10 +17,7 @@ const SHORTEST: usize = 8;
 #[derive(Debug, Subcommand)]
 pub enum Job {
     /// Show the jobs in progress: what each is for, and what it has charged.
-    Show {
-        #[command(flatten)]
-        dir: Dir,
-    },
+    Show(Dir),
     /// End a job in progress at this agency, for good. The daemon must not run meanwhile.
     ///
     /// What it has charged stays charged, its reservation is released, its keys are erased,
@@ -46,7 +43,7 @@ pub enum Job {
 impl Job {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Show { dir } => show(&dir.open()?).await,
+            Self::Show(dir) => show(&dir.open()?).await,
             Self::Checkpoints { dir, evidence } => {
                 let dir = dir.open()?;
                 super::history::checkpoints(&dir, evidence.as_deref()).await

@@ -16,6 +16,7 @@ mod fairness;
 mod follow;
 mod given_settings;
 mod history;
+mod io;
 mod job;
 mod lineage;
 mod model;
@@ -62,6 +63,16 @@ pub(crate) struct Dir {
     /// Directory with keys, state and configuration, made by `agency-node enrol`.
     #[arg(long, env = "TRIBUTARY_NODE_DIR", value_name = "DIR")]
     data_dir: PathBuf,
+}
+
+// The options of a command that shows something and changes nothing.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Listing {
+    #[command(flatten)]
+    dir: Dir,
+    /// As JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 impl Dir {
@@ -143,13 +154,7 @@ enum Command {
     },
     /// Show the daemon, identity, datasets, the jobs in progress and what waits. Fails if the daemon does not run, or
     /// has no session with the aggregator or no policy.
-    Status {
-        #[command(flatten)]
-        dir: Dir,
-        /// As JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    Status(Listing),
     /// Report with the exit code alone whether the daemon runs and has a session with the aggregator and a policy:
     /// for containers and monitoring.
     Health {
@@ -219,7 +224,7 @@ impl Cli {
             Command::Clock(clock) => clock.run().await,
             Command::Backup(backup) => backup.run().await,
             Command::Serve { dir, trainer } => crate::serve::serve(&dir.open()?, trainer).await,
-            Command::Status { dir, json } => status::status(&dir.open()?, json).await,
+            Command::Status(Listing { dir, json }) => status::status(&dir.open()?, json).await,
             Command::Health { dir, alive } => daemon::health(&dir.open()?, alive),
             Command::Budget(budget) => budget.run().await,
             Command::Policy(Policy::Example) => {

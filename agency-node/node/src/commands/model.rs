@@ -11,14 +11,11 @@ use tributary_job::fairness::Verdict;
 use tributary_job::{Job, Manifest, ModelState};
 use tributary_training::hugging_face::write_config;
 
+use super::context::LEAST_PREFIX;
 use super::{Dir, base, context};
-use crate::audit::{self, Event};
 use crate::data_dir::DataDir;
 use crate::engine::AgencyModel;
 use crate::storage::{Change, ModelRow, Storage};
-
-/// Fewest characters of a hash that name a job.
-const LEAST_PREFIX: usize = 6;
 
 /// Export this agency's model of a job; bring the pretrained one that a job needs.
 #[derive(Debug, Subcommand)]
@@ -74,15 +71,13 @@ impl Model {
 
 async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
     let storage = dir.storage_as_it_is().await?;
-    let row = find(&storage, job).await?;
-    let stored = storage.model(&row.job).await?;
-    let stored = stored.with_context(|| format!("job {} is not here any more", row.job))?;
-    let model = AgencyModel::of(&stored).map_err(anyhow::Error::msg)?;
+    let (row, model) = load(&storage, job).await?;
     let bytes = model.encode(&dir.config()?.agency).map_err(anyhow::Error::msg)?;
     let (spec, own) = (model.job.spec(), model.job.plan().personal_names());
     let what = if own.is_empty() { "what is shared" } else { "with this agency's own tensors" };
     // Before the file: who took it is in the record, whatever happens next.
-    note(&storage, "model export", format!("the model of job {}, {what}", row.job)).await?;
+    let outcome = format!("the model of job {}, {what}", row.job);
+    context::note_done(&storage, "model export", &outcome).await?;
     tributary_files::save(out, &bytes, true)
         .with_context(|| format!("writing {}", out.display()))?;
     write_config(out, &spec.model, &spec.data)?;
@@ -130,15 +125,26 @@ async fn forget(dir: &DataDir, job: &str) -> anyhow::Result<()> {
         "job {} is in progress and needs them; `agency-node job abandon` ends it here",
         row.job
     );
-    let event = event("model forget", format!("own tensors of job {}", row.job));
+    let event = context::done("model forget", format!("own tensors of job {}", row.job));
     let now = context::now(&storage).await?;
     storage.record(&now.0, &event, Change::Forget(&row.job)).await?;
     println!("what this agency kept for itself in job {} is deleted", row.job);
     Ok(())
 }
 
+/// The one job that is called like this, with this agency's model.
+pub(super) async fn load(
+    storage: &Storage,
+    wanted: &str,
+) -> anyhow::Result<(ModelRow, AgencyModel)> {
+    let row = find(storage, wanted).await?;
+    let stored = storage.model(&row.job).await?;
+    let stored = stored.with_context(|| format!("job {} is not here any more", row.job))?;
+    Ok((row, AgencyModel::of(&stored).map_err(anyhow::Error::msg)?))
+}
+
 /// The one job that is called like this.
-pub(super) async fn find(storage: &Storage, wanted: &str) -> anyhow::Result<ModelRow> {
+async fn find(storage: &Storage, wanted: &str) -> anyhow::Result<ModelRow> {
     let mut rows = storage.models().await?;
     // A question has a certified state and no model.
     let asks = |manifest: Manifest| manifest.spec.is_question();
@@ -166,14 +172,6 @@ fn name(row: &ModelRow) -> String {
 
 fn listed<'a>(rows: impl IntoIterator<Item = &'a ModelRow>) -> String {
     rows.into_iter().map(|row| format!("\n  {} {}", row.job, name(row))).collect()
-}
-
-fn event(command: &str, outcome: String) -> Event {
-    Event::Operator { command: command.into(), outcome, by: audit::operator() }
-}
-
-async fn note(storage: &Storage, command: &str, outcome: String) -> anyhow::Result<()> {
-    context::note(storage, &event(command, outcome)).await
 }
 
 #[cfg(test)]

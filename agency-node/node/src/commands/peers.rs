@@ -6,8 +6,9 @@ use anyhow::{Context, bail};
 use clap::Subcommand;
 use tributary_wire::AgencyName;
 
-use super::Dir;
 use super::context::CommandContext;
+use super::io::{print_json, read_text};
+use super::{Dir, Listing};
 use crate::audit::{self, Event};
 use crate::consent::PeerRow;
 use crate::consent::pins::parse_fingerprint;
@@ -17,18 +18,9 @@ use crate::storage::Change;
 #[derive(Debug, Subcommand)]
 pub enum Peers {
     /// List the pinned keys.
-    List {
-        #[command(flatten)]
-        dir: Dir,
-        /// As JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    List(Listing),
     /// Print this agency's name and fingerprint, as one line for the others' `peers import`.
-    Fingerprint {
-        #[command(flatten)]
-        dir: Dir,
-    },
+    Fingerprint(Dir),
     /// Pin an agency's signing key by its fingerprint, as that agency itself has given it to you.
     Add {
         #[command(flatten)]
@@ -59,8 +51,10 @@ pub enum Peers {
 impl Peers {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::List { dir, json } => list(&CommandContext::open(&dir).await?, json).await,
-            Self::Fingerprint { dir } => {
+            Self::List(Listing { dir, json }) => {
+                list(&CommandContext::open(&dir).await?, json).await
+            }
+            Self::Fingerprint(dir) => {
                 let dir = dir.open()?;
                 let key = dir.identity()?.verifying_key();
                 println!("{} {}", dir.config()?.agency, key.fingerprint());
@@ -71,8 +65,7 @@ impl Peers {
                 pin(&CommandContext::open(&dir).await?, &[(agency, fingerprint)]).await
             }
             Self::Import { dir, file } => {
-                let text = std::fs::read_to_string(&file)
-                    .with_context(|| format!("reading {}", file.display()))?;
+                let text = read_text(&file)?;
                 let context = CommandContext::open(&dir).await?;
                 let named = || format!("{}, nothing was changed", file.display());
                 let pairs = parse(&text, &context.config.agency).with_context(named)?;
@@ -147,8 +140,7 @@ async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
             serde_json::json!({ "agency": row.agency, "fingerprint": row.fingerprint,
                 "how": row.how, "added": row.added })
         };
-        println!("{}", serde_json::to_string_pretty(&rows.iter().map(row).collect::<Vec<_>>())?);
-        return Ok(());
+        return print_json(&rows.iter().map(row).collect::<Vec<_>>());
     }
     println!("roster = {:?} in the policy", context.policy.roster.name());
     for row in &rows {

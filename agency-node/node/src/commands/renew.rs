@@ -8,7 +8,8 @@ use tributary_secagg::VerifyingKey;
 use tributary_transport::{ClientOptions, EnrolmentToken, certificate, renew};
 
 use super::Dir;
-use super::enrol::{read_token, with_token};
+use super::enrol::with_token;
+use super::io::read_secret;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 
@@ -31,7 +32,7 @@ impl Renew {
         let _lock = dir.lock("renew")?;
         let config = dir.config()?;
         match self.token_file {
-            Some(file) => by_token(&dir, &config, &read_token(&file)?).await?,
+            Some(file) => by_token(&dir, &config, &read_secret(&file, "token")?).await?,
             None => by_certificate(&dir, &config).await?,
         }
         let end = dir.credentials(&config)?.not_after()?;
@@ -78,17 +79,7 @@ async fn by_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result
          changed. Ask the central team by telephone",
         key.fingerprint()
     );
-    match config.tls {
-        None => done.credentials.save(dir.path())?,
-        Some(_) => {
-            tributary_files::save(
-                &dir.path().join("ca.pem"),
-                done.credentials.ca_pem.as_bytes(),
-                false,
-            )?;
-        }
-    }
-    Ok(())
+    dir.save_credentials(config, &done.credentials)
 }
 
 /// `agency-node fingerprint`: the same strings that `aggregator node list` and `status` show.

@@ -2,27 +2,27 @@
 //!
 //! Works beside the running daemon: it looks at what was decided once a second and before every round.
 
+pub(crate) mod approval;
 pub(crate) mod decide;
 pub(crate) mod studies;
 
 use std::path::PathBuf;
 
-use anyhow::ensure;
 use clap::Subcommand;
+use serde::Serialize;
 use time::Duration;
 use tributary_job::Job;
 use tributary_pages::in_lines;
 use tributary_training::records::Inspection;
 
-use self::decide::{Approved, approve, record_refusal, span, take_back};
-use self::studies::Approving;
+use self::approval::{Approved, Approving};
+use self::decide::{approve_request, record_refusal, span, take_back};
 use super::Dir;
 use super::context::{CommandContext, Passphrase};
-use crate::audit;
-use crate::briefs;
+use super::io::print_json;
 use crate::consent::{RequestRow, Verdict};
-use crate::declared;
 use crate::steward_key::StewardKey;
+use crate::{audit, briefs, declared};
 
 /// Jobs and studies that wait for a data steward's approval, and the decision.
 #[derive(Debug, Subcommand)]
@@ -136,23 +136,16 @@ impl Requests {
             } => {
                 let passphrase = passphrase.read()?;
                 let key = StewardKey::load(&key, passphrase.as_deref().map(String::as_str))?;
-                let (context, seen) =
-                    (CommandContext::open(&dir).await?, dataset_version.as_deref());
-                let approved = match studies::find(&context, &job).await? {
-                    Some(study) => {
-                        let terms = Approving { expires, any_version, own_networks, seen };
-                        studies::approve(&context, &study, &key, terms).await?
-                    }
-                    None => {
-                        let problem = "--any-version is for studies: a job is approved for one";
-                        ensure!(!any_version, problem);
-                        let problem =
-                            "--own-networks is for studies: a job has one network at most";
-                        ensure!(!own_networks, problem);
-                        approve(&context, &job, &key, expires, seen).await?
-                    }
+                let terms = Approving {
+                    expires,
+                    any_version,
+                    own_networks,
+                    seen: dataset_version.as_deref(),
                 };
-                tell(&approved);
+                let context = CommandContext::open(&dir).await?;
+                let Approved { words, note } = approve_request(&context, &job, &key, terms).await?;
+                note.iter().for_each(|note| println!("note: {note}"));
+                println!("{words}; `agency-node requests revoke` revokes it");
                 Ok(())
             }
             Self::Deny { dir, job, reason } => refuse(&dir, &job, &reason, false).await,
@@ -168,38 +161,17 @@ impl Requests {
     }
 }
 
-fn tell(Approved { words, note }: &Approved) {
-    if let Some(note) = note {
-        println!("note: {note}");
-    }
-    println!("{words}; `agency-node requests revoke` revokes it");
-}
-
 async fn refuse(dir: &Dir, job: &str, reason: &str, revoke: bool) -> anyhow::Result<()> {
     let context = CommandContext::open(dir).await?;
     println!("{}", record_refusal(&context, job, reason, revoke).await?);
     Ok(())
 }
 
-/// A request as it is listed.
-pub(crate) struct Listed {
-    /// `job`, `study` or `project`.
-    pub(crate) kind: &'static str,
-    /// Hash, hex.
-    pub(crate) hash: String,
-    /// When it was first offered, RFC 3339.
-    pub(crate) first_seen: String,
-    /// Where it stands.
-    pub(crate) state: State,
-}
-
 /// Jobs and studies that wait and those that are approved, or all that are known, the oldest first.
-pub(crate) async fn listed(context: &CommandContext, all: bool) -> anyhow::Result<Vec<Listed>> {
+pub(crate) async fn listed(context: &CommandContext, all: bool) -> anyhow::Result<Vec<State>> {
     let mut rows = studies::list(context, all).await?;
-    for request in context.storage.requests().await?.iter().filter(|r| all || r.outcome.is_none()) {
-        let (hash, first_seen) = (request.job.clone(), request.first_seen.clone());
-        rows.push(Listed { kind: "job", hash, first_seen, state: state_of(context, request) });
-    }
+    let jobs = context.storage.requests().await?.into_iter().filter(|r| all || r.outcome.is_none());
+    rows.extend(jobs.map(|request| state_of(context, &request)));
     rows.sort_by_key(|row| row.first_seen.clone());
     Ok(rows)
 }
@@ -207,20 +179,12 @@ pub(crate) async fn listed(context: &CommandContext, all: bool) -> anyhow::Resul
 async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result<()> {
     let rows = listed(context, all).await?;
     if json {
-        let row = |Listed { kind, hash, first_seen, state }: &Listed| {
-            serde_json::json!({
-                "kind": kind, "job": hash, "name": state.name, "dataset": state.dataset,
-                "first_seen": first_seen, "state": state.state, "why": state.why, "asks": state.asks,
-            })
-        };
-        println!("{}", serde_json::to_string_pretty(&rows.iter().map(row).collect::<Vec<_>>())?);
-        return Ok(());
+        return print_json(&serde_json::to_value(rows)?);
     }
     if rows.is_empty() {
         println!("no job waits for approval; `requests list --all` shows those that are over");
     }
-    for Listed { kind, hash, first_seen, state } in &rows {
-        let State { name, dataset, state, why, asks } = state;
+    for State { kind, hash, name, dataset, first_seen, state, why, asks } in &rows {
         let short = hash.get(..12).unwrap_or(hash);
         let what = if *kind == "job" { String::new() } else { format!("{kind} ") };
         println!("{short}  {state:<9} {what}{name} on {dataset}, since {first_seen}: {why}");
@@ -230,11 +194,19 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
 }
 
 /// Where a request stands.
+#[derive(Serialize)]
 pub(crate) struct State {
+    /// `job`, `study` or `project`.
+    pub(crate) kind: &'static str,
+    /// Its hash, hex.
+    #[serde(rename = "job")]
+    pub(crate) hash: String,
     /// Its name or title.
     pub(crate) name: String,
     /// The dataset that it is about.
     pub(crate) dataset: String,
+    /// When it was first offered, RFC 3339.
+    pub(crate) first_seen: String,
     /// In a word.
     pub(crate) state: &'static str,
     /// In words for the operator.
@@ -245,15 +217,22 @@ pub(crate) struct State {
 
 /// Where a job stands.
 pub(crate) fn state_of(context: &CommandContext, request: &RequestRow) -> State {
-    let job = match context.read(request) {
-        Ok(read) => read,
-        Err(error) => {
-            let (name, dataset) = ("?".to_owned(), "?".to_owned());
-            let why = error.to_string();
-            return State { name, dataset, state: "unreadable", why, asks: None };
-        }
+    let read = context.read(request);
+    let (state, why) = match &read {
+        Ok(job) => stands(context, request, job),
+        Err(error) => ("unreadable", error.to_string()),
     };
-    let (state, why) = match (&request.outcome, context.verdict(&job, &context.consent)) {
+    let spec = read.as_ref().ok().map(Job::spec);
+    let [name, dataset] =
+        spec.map_or(["?"; 2], |spec| [&*spec.name, &*spec.dataset]).map(str::to_owned);
+    let asks = spec.filter(|spec| spec.query.is_some()).map(|spec| spec.purpose().into_owned());
+    let (hash, first_seen) = (request.job.clone(), request.first_seen.clone());
+    State { kind: "job", hash, name, dataset, first_seen, state, why, asks }
+}
+
+/// The same in a word, and why.
+fn stands(context: &CommandContext, request: &RequestRow, job: &Job) -> (&'static str, String) {
+    match (&request.outcome, context.verdict(job, &context.consent)) {
         (Some(outcome), _) => ("over", outcome.clone()),
         (None, Verdict::Granted(grounds)) => ("approved", grounds.to_string()),
         (None, Verdict::Waits(why)) => ("waits", why),
@@ -266,18 +245,14 @@ pub(crate) fn state_of(context: &CommandContext, request: &RequestRow) -> State 
             | Verdict::Outside(why)
             | Verdict::Concealed(why),
         ) => ("refused", why),
-    };
-    let spec = job.spec();
-    let asks = spec.query.is_some().then(|| spec.purpose().into_owned());
-    State { name: spec.name.clone(), dataset: spec.dataset.clone(), state, why, asks }
+    }
 }
 
 async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result<()> {
     let request = context.request(job).await?;
     let job = context.read(&request)?;
     if json {
-        println!("{}", serde_json::to_string_pretty(&context.brief(&job))?);
-        return Ok(());
+        return print_json(&context.brief(&job));
     }
     let Look { rows, warnings } = look(context, &job);
     let brief = context.brief_with(&job, rows);

@@ -7,7 +7,6 @@ mod waiting;
 use tributary_pages::in_lines;
 use tributary_transport::{NodeCredentials, certificate};
 
-use self::waiting::Request;
 use super::context;
 use super::daemon::Daemon;
 use crate::config::Config;
@@ -53,7 +52,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "jobs": overview.jobs.iter().map(|job| &job.spec.name).collect::<Vec<_>>(),
             "question": overview.questions.first().map(|job| &job.spec.name),
             "requests_waiting": overview.for_steward(),
-            "waiting": overview.requests.iter().map(Request::json).collect::<Vec<_>>(),
+            "waiting": overview.requests,
             "larger_models": crate::trainers::noted(dir.path()),
             "last_refusal": overview.refused, "record_conflicts": overview.contradictions,
             "roster": overview.roster, "policy_problem": overview.no_policy,

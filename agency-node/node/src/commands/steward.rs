@@ -6,8 +6,9 @@ use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
 use tributary_secagg::{Identity, VerifyingKey};
 
-use super::Dir;
-use super::context::{CommandContext, Passphrase};
+use super::context::{CommandContext, Passphrase, record_no};
+use super::io::print_json;
+use super::{Dir, Listing};
 use crate::audit::{self, Event};
 use crate::consent::{Decision, StewardRow, check_name};
 use crate::steward_key::StewardKey;
@@ -57,13 +58,7 @@ pub enum Steward {
         no_passphrase: bool,
     },
     /// List the registered stewards and what the policy lets each approve.
-    List {
-        #[command(flatten)]
-        dir: Dir,
-        /// As JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    List(Listing),
     /// Remove a steward. Every approval that they gave becomes void at once, and stays so if they are registered again.
     Remove {
         #[command(flatten)]
@@ -108,7 +103,9 @@ impl Steward {
                 println!("{public}");
                 Ok(())
             }
-            Self::List { dir, json } => list(&CommandContext::open(&dir).await?, json).await,
+            Self::List(Listing { dir, json }) => {
+                list(&CommandContext::open(&dir).await?, json).await
+            }
             Self::Remove { dir, name } => remove(&CommandContext::open(&dir).await?, &name).await,
         }
     }
@@ -164,13 +161,8 @@ async fn void_approvals(context: &CommandContext, name: &str) -> anyhow::Result<
         }
         let (steward, by, at) = (name.to_owned(), audit::operator(), context.now.0.clone());
         let reason = "the steward was removed".to_owned();
-        let (said, job) = (format!("the approval by {name} alone: {reason}"), hash.clone());
-        let event = match is_study {
-            true => Event::StudyRevoked { study: job, by: by.clone(), reason: said },
-            false => Event::Revoked { job, by: by.clone(), reason: said },
-        };
         let decision = Decision::Withdrawn { steward, by, at, reason };
-        context.record(&event, Change::Decide { job: hash, decision: &decision }).await?;
+        record_no(&context.storage, hash, is_study, &decision).await?;
         taken_back += 1;
     }
     Ok(taken_back)
@@ -195,8 +187,7 @@ async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
             serde_json::json!({ "name": row.name, "fingerprint": row.key.fingerprint(),
                 "key": row.key.to_string(), "added": row.added, "may_approve": may(&row.name) })
         };
-        println!("{}", serde_json::to_string_pretty(&rows.iter().map(row).collect::<Vec<_>>())?);
-        return Ok(());
+        return print_json(&rows.iter().map(row).collect::<Vec<_>>());
     }
     if rows.is_empty() {
         println!("no data steward is registered; see `agency-node steward add --help`");

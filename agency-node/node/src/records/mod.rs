@@ -5,12 +5,12 @@
 mod kind;
 pub mod postgres;
 
-use std::path::PathBuf;
+use std::path::Path;
 
 pub use tributary_training::records::{ColumnContent, Records};
 
 pub use self::kind::Kind;
-use crate::storage::DatasetRow;
+use crate::storage::{DatasetRow, Source};
 
 impl DatasetRow {
     /// The records as they are registered.
@@ -18,8 +18,17 @@ impl DatasetRow {
     /// # Errors
     /// If the stored kind or mapping is not one of this version.
     pub fn records(&self) -> Result<Records, String> {
-        let kind = Kind::parse(&self.source.kind)?;
-        Records::new(PathBuf::from(&self.path), kind, self.source.mapping.as_deref())
+        self.source.records(Path::new(&self.path))
+    }
+}
+
+impl Source {
+    /// The records of a file that is read in this way.
+    ///
+    /// # Errors
+    /// As [`DatasetRow::records`].
+    pub fn records(&self, path: &Path) -> Result<Records, String> {
+        Records::new(path.to_owned(), Kind::parse(&self.kind)?, self.mapping.as_deref())
     }
 }
 

@@ -3,14 +3,15 @@
 //! Daemon and commands write to one record, so an entry is made under a lock of the data directory, from
 //! the last line in the database, and its head is written outside before the lock ends.
 
+use sqlx::QueryBuilder;
 use sqlx::sqlite::SqliteConnection;
-use sqlx::{QueryBuilder, Row};
 use tributary_files::Flush;
 use tributary_ledger::{Chain, Entry, Head};
 use tributary_secagg::Identity;
 
 use super::consent::{Change, apply};
-use super::{Storage, StorageError};
+use super::{Storage, StorageError, signed};
+use crate::anchor::head_after;
 use crate::audit::Event;
 use crate::audit::head::{HeadError, HeadFile};
 
@@ -74,8 +75,8 @@ impl Storage {
     /// From the database.
     pub async fn audit_tail(&self, most: u32) -> Result<Vec<String>, StorageError> {
         let select = "SELECT line FROM audit ORDER BY sequence DESC LIMIT ?";
-        let rows = sqlx::query(select).bind(most).fetch_all(&self.pool).await?;
-        Ok(rows.iter().rev().map(|row| row.try_get(0)).collect::<Result<_, _>>()?)
+        let rows = sqlx::query_scalar(select).bind(most).fetch_all(&self.pool).await?;
+        Ok(rows.into_iter().rev().collect())
     }
 
     /// Whether the audit record is the newest, as far as its head outside the database can tell.
@@ -110,11 +111,6 @@ impl Storage {
         self.record(at, &gap, Change::None).await?;
         Ok(lost)
     }
-
-    /// The audit record's head outside the database.
-    pub fn audit_head(&self) -> &HeadFile {
-        &self.audit_head
-    }
 }
 
 /// Holds the lock while entries are appended in one transaction.
@@ -146,7 +142,7 @@ impl<'a> Appender<'a> {
         };
         let at = later(to, at).await?;
         let body = event.to_body().map_err(StorageError::Corrupt)?;
-        let entry = chain.append(&at, event.kind(), body, |bytes| self.signer.sign(bytes));
+        let entry = chain.append(&at, &event.kind(), body, |bytes| self.signer.sign(bytes));
         insert(to, &entry.map_err(|e| StorageError::Corrupt(e.to_string()))?).await
     }
 
@@ -171,14 +167,8 @@ async fn locked(head: &HeadFile) -> Result<std::fs::File, StorageError> {
 /// Where the record ends, if it is the newest.
 async fn newest(from: &mut SqliteConnection, file: &HeadFile) -> Result<Head, StorageError> {
     let last = "SELECT line FROM audit ORDER BY sequence DESC LIMIT 1";
-    let last = sqlx::query(last).fetch_optional(&mut *from).await?;
-    let head = match last {
-        None => Head::default(),
-        Some(row) => {
-            let entry = parse(&row.try_get::<String, _>(0)?)?;
-            Head { length: entry.sequence + 1, hash: entry.hash }
-        }
-    };
+    let last = sqlx::query_scalar(last).fetch_optional(&mut *from).await?;
+    let head = head_of(last)?.unwrap_or_default();
     let kept = file.read()?;
     let at = match &kept {
         Some(kept) if *kept == head => Some(kept.hash.clone()),
@@ -193,34 +183,28 @@ async fn hash_at(from: &mut SqliteConnection, length: u64) -> Result<Option<Stri
     let Some(sequence) = length.checked_sub(1).and_then(|at| i64::try_from(at).ok()) else {
         return Ok(None);
     };
-    let select = sqlx::query("SELECT line FROM audit WHERE sequence = ?").bind(sequence);
-    match select.fetch_optional(from).await? {
-        Some(row) => Ok(Some(parse(&row.try_get::<String, _>(0)?)?.hash)),
-        None => Ok(None),
-    }
+    let select = sqlx::query_scalar("SELECT line FROM audit WHERE sequence = ?").bind(sequence);
+    Ok(head_of(select.fetch_optional(from).await?)?.map(|head| head.hash))
 }
 
-fn parse(line: &str) -> Result<Entry, StorageError> {
-    serde_json::from_str(line).map_err(|e| StorageError::Corrupt(format!("audit record: {e}")))
+/// The head after a line.
+fn head_of(line: Option<String>) -> Result<Option<Head>, StorageError> {
+    let entry = line.map(|line| serde_json::from_str(&line)).transpose();
+    let entry = entry.map_err(|e| StorageError::Corrupt(format!("audit record: {e}")))?;
+    Ok(entry.as_ref().map(head_after))
 }
 
 async fn insert(to: &mut SqliteConnection, entry: &Entry) -> Result<(), StorageError> {
-    let corrupt = |what: String| StorageError::Corrupt(what);
-    let sequence = i64::try_from(entry.sequence).map_err(|e| corrupt(e.to_string()))?;
-    let line = entry.to_line().map_err(|e| corrupt(e.to_string()))?;
-    sqlx::query("INSERT INTO audit (sequence, line) VALUES (?, ?)")
-        .bind(sequence)
-        .bind(line)
-        .execute(to)
-        .await?;
+    let line = entry.to_line().map_err(|e| StorageError::Corrupt(e.to_string()))?;
+    let insert = sqlx::query("INSERT INTO audit (sequence, line) VALUES (?, ?)");
+    insert.bind(signed(entry.sequence, "audit sequence")?).bind(line).execute(to).await?;
     Ok(())
 }
 
 /// The later of a time and the highest that was seen; both are in one form and compare as text.
 async fn later(to: &mut SqliteConnection, at: &str) -> Result<String, StorageError> {
     super::consent::saw(to, at).await?;
-    let row = sqlx::query("SELECT highest FROM clock").fetch_one(to).await?;
-    Ok(row.try_get(0)?)
+    Ok(sqlx::query_scalar("SELECT highest FROM clock").fetch_one(to).await?)
 }
 
 #[cfg(test)]
@@ -258,12 +242,12 @@ mod tests {
         storage.check_audit().await.unwrap();
         let key = dir.identity().unwrap().verifying_key();
         let lines = storage.audit_lines().await.unwrap();
-        let checked = audit::check(&lines, &key, storage.audit_head().read().unwrap().as_ref());
+        let checked = audit::check(&lines, &key, storage.audit_head.read().unwrap().as_ref());
         assert_eq!(checked.unwrap().gaps, 1);
         // A head that was noted before the cut is not in it.
         assert!(audit::check(&lines, &key, Some(&lost)).is_err());
         // Without the head file nobody can tell.
-        std::fs::remove_file(storage.audit_head().path()).unwrap();
+        std::fs::remove_file(storage.audit_head.path()).unwrap();
         let error = storage.check_audit().await.unwrap_err().to_string();
         assert!(error.contains("audit recover"), "{error}");
         storage.record_gap(AT, "audit.head was deleted", "root").await.unwrap();
@@ -275,12 +259,12 @@ mod tests {
         let (_root, dir) = enrolled();
         let storage = dir.storage().await.unwrap();
         storage.record(AT, &event(0), Change::None).await.unwrap();
-        let before = storage.audit_head().read().unwrap().unwrap();
+        let before = storage.audit_head.read().unwrap().unwrap();
         storage.record(AT, &event(1), Change::None).await.unwrap();
-        storage.audit_head().set(&before).unwrap();
+        storage.audit_head.set(&before).unwrap();
         storage.check_audit().await.unwrap();
         storage.record(AT, &event(2), Change::None).await.unwrap();
-        assert_eq!(storage.audit_head().read().unwrap().unwrap().length, 3);
+        assert_eq!(storage.audit_head.read().unwrap().unwrap().length, 3);
     }
 
     #[tokio::test]
@@ -302,7 +286,7 @@ mod tests {
         let lines = storage.audit_lines().await.unwrap();
         assert_eq!(lines.len(), 45);
         let key = dir.identity().unwrap().verifying_key();
-        audit::check(&lines, &key, storage.audit_head().read().unwrap().as_ref()).unwrap();
+        audit::check(&lines, &key, storage.audit_head.read().unwrap().as_ref()).unwrap();
     }
 
     #[tokio::test]

@@ -1,11 +1,10 @@
 //! The budget book: its entries in the database, and its head outside, which follows after each of them.
 
-use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
 use tributary_ledger::Entry;
 
-use super::{Storage, StorageError};
+use super::{Storage, StorageError, signed};
 use crate::anchor::{self, Anchor};
 
 impl Storage {
@@ -15,8 +14,8 @@ impl Storage {
     /// [`StorageError::Anchor`] says what to do.
     pub async fn check_anchor(&self) -> Result<(), StorageError> {
         let head = self.anchor.read()?;
-        let since = sqlx::query("SELECT since FROM anchor").fetch_optional(&self.pool).await?;
-        let since = since.map(|row| row.try_get::<i64, _>(0)).transpose()?;
+        let select = sqlx::query_scalar("SELECT since FROM anchor");
+        let since: Option<i64> = select.fetch_optional(&self.pool).await?;
         let since = since.map(u64::try_from).transpose();
         let since = since.map_err(|_| StorageError::Corrupt("anchor".into()))?;
         Ok(self.anchor.check(head, &self.book().await?, since)?)
@@ -81,8 +80,7 @@ pub(super) async fn insert_entry(
     to: &mut SqliteConnection,
     entry: &Entry,
 ) -> Result<(), StorageError> {
-    let corrupt = |what: &str| StorageError::Corrupt(what.to_owned());
-    let sequence = i64::try_from(entry.sequence).map_err(|_| corrupt("book sequence"))?;
+    let sequence = signed(entry.sequence, "book sequence")?;
     let line = entry.to_line().map_err(|e| StorageError::Corrupt(e.to_string()))?;
     sqlx::query("INSERT INTO book (sequence, line) VALUES (?, ?)")
         .bind(sequence)

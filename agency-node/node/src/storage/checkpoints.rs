@@ -2,32 +2,10 @@
 //! those of jobs that are over.
 
 use sqlx::Row;
-use sqlx::sqlite::{SqliteConnection, SqliteRow};
+use sqlx::sqlite::SqliteRow;
 
 use super::{Storage, StorageError};
 use crate::engine::StoredCheckpoint;
-
-/// Keeps one. The same one again changes nothing.
-pub(super) async fn keep(
-    to: &mut SqliteConnection,
-    job: &str,
-    kept: &StoredCheckpoint,
-) -> Result<(), StorageError> {
-    let length = i64::try_from(kept.length)
-        .map_err(|_| StorageError::Corrupt("length of a checkpoint".into()))?;
-    sqlx::query(
-        "INSERT OR IGNORE INTO checkpoint (job, length, head, signature, conflict) \
-         VALUES (?, ?, ?, ?, ?)",
-    )
-    .bind(job)
-    .bind(length)
-    .bind(kept.head.as_slice())
-    .bind(kept.signature.as_slice())
-    .bind(&kept.conflict)
-    .execute(to)
-    .await?;
-    Ok(())
-}
 
 impl Storage {
     /// The checkpoints of a job (its hash, hex), shortest record first.
@@ -35,13 +13,8 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn checkpoints(&self, job: &str) -> Result<Vec<StoredCheckpoint>, StorageError> {
-        let rows = sqlx::query(
-            "SELECT length, head, signature, conflict FROM checkpoint WHERE job = ? \
-             ORDER BY length, rowid",
-        )
-        .bind(job)
-        .fetch_all(&self.pool)
-        .await?;
+        let select = "SELECT length, head, signature, conflict FROM checkpoint WHERE job = ? ORDER BY length, rowid";
+        let rows = sqlx::query(select).bind(job).fetch_all(&self.pool).await?;
         rows.iter().map(kept).collect()
     }
 

@@ -3,12 +3,11 @@
 //! Opaque to meaning like the rest of the storage: whether an approval holds is
 //! [`judge`](crate::consent::judge)'s to say.
 
-use sqlx::Row;
-use sqlx::sqlite::{SqliteConnection, SqliteRow};
+use sqlx::sqlite::SqliteConnection;
 use tributary_secagg::VerifyingKey;
 use tributary_training::mapping::Mapping;
 
-use super::{DatasetRow, Storage, StorageError, WithdrawnRow, withdrawn};
+use super::{DatasetRow, Storage, StorageError, WithdrawnRow, signed};
 use crate::consent::{
     Consent, Decision, MAX_WAITING, MadeColumns, PeerRow, RequestRow, StewardRow,
 };
@@ -59,7 +58,12 @@ pub(super) async fn apply(
 ) -> Result<(), StorageError> {
     let query = match change {
         Change::None => return Ok(()),
-        Change::Withdraw(row) => return withdrawn::insert(to, row).await,
+        Change::Withdraw(WithdrawnRow { withdrawal, reason }) => {
+            let seconds = signed(withdrawal.unix_seconds, "time of a withdrawal")?;
+            let insert = "INSERT INTO withdrawal (dataset, unix_seconds, signature, reason) VALUES (?, ?, ?, ?)";
+            let insert = sqlx::query(insert).bind(withdrawal.dataset.as_str()).bind(seconds);
+            insert.bind(withdrawal.signature.as_slice()).bind(reason)
+        }
         Change::AddSteward(row) => {
             sqlx::query("INSERT INTO steward (name, key, added) VALUES (?, ?, ?)")
                 .bind(&row.name)
@@ -86,10 +90,8 @@ pub(super) async fn apply(
             sqlx::query(update).bind(mapping).bind(dataset)
         }
         Change::Declare { dataset, records } => {
-            let records = i64::try_from(records)
-                .map_err(|_| StorageError::Corrupt("declared records".into()))?;
             let update = "UPDATE dataset SET declared_records = ? WHERE name = ?";
-            sqlx::query(update).bind(records).bind(dataset)
+            sqlx::query(update).bind(signed(records, "declared records")?).bind(dataset)
         }
         Change::Unpin(agency) => sqlx::query("DELETE FROM peer WHERE agency = ?").bind(agency),
         Change::Decide { job, decision } => {
@@ -136,29 +138,6 @@ pub(super) async fn open_request(
     Ok(())
 }
 
-/// Notes how a job ended that somebody may have been asked about.
-pub(super) async fn close_request(
-    to: &mut SqliteConnection,
-    job: &str,
-    outcome: &str,
-) -> Result<(), StorageError> {
-    let update = "UPDATE request SET outcome = ? WHERE job = ?";
-    sqlx::query(update).bind(outcome).bind(job).execute(to).await?;
-    Ok(())
-}
-
-/// The same of a job of which this node hears that it is over; of one that has ended here the outcome is known.
-pub(super) async fn close_other_request(
-    to: &mut SqliteConnection,
-    job: &str,
-    outcome: &str,
-) -> Result<(), StorageError> {
-    let update = "UPDATE request SET outcome = ? WHERE job = ? AND (outcome IS NULL OR \
-                  NOT EXISTS (SELECT 1 FROM job WHERE job.hash = request.job))";
-    sqlx::query(update).bind(outcome).bind(job).execute(to).await?;
-    Ok(())
-}
-
 /// The columns that a dataset's mapping makes, if it makes any. One that cannot be read serves no job either.
 fn made_columns(row: &DatasetRow) -> Option<(String, MadeColumns)> {
     let text = row.source.mapping.as_deref().filter(|text| text.contains("columns"))?;
@@ -166,6 +145,12 @@ fn made_columns(row: &DatasetRow) -> Option<(String, MadeColumns)> {
     let made = mapping.columns().map(|name| (name.to_owned(), mapping.inputs(name)));
     let made: MadeColumns = made.collect();
     (!made.is_empty()).then(|| (row.name.clone(), made))
+}
+
+fn requests(rows: Vec<(String, String, String, Option<String>)>) -> Vec<RequestRow> {
+    let row =
+        |(job, manifest, first_seen, outcome)| RequestRow { job, manifest, first_seen, outcome };
+    rows.into_iter().map(row).collect()
 }
 
 impl Storage {
@@ -186,7 +171,7 @@ impl Storage {
     /// From the database, or if a row was not written by this software.
     pub async fn consent(&self) -> Result<Consent, StorageError> {
         let select = "SELECT job, decision FROM decision ORDER BY sequence";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
+        let rows: Vec<(String, String)> = sqlx::query_as(select).fetch_all(&self.pool).await?;
         let stewards = self.stewards().await?.into_iter().map(|row| (row.name, row.key));
         let peers = self.peers().await?.into_iter().map(|row| (row.agency, row.fingerprint));
         let mut consent = Consent {
@@ -196,8 +181,7 @@ impl Storage {
             made: self.datasets().await?.iter().filter_map(made_columns).collect(),
             ..Consent::default()
         };
-        for row in &rows {
-            let (job, text): (String, String) = (row.try_get(0)?, row.try_get(1)?);
+        for (job, text) in rows {
             let decision: Decision = serde_json::from_str(&text)
                 .map_err(|e| StorageError::Corrupt(format!("decision: {e}")))?;
             consent.decide(&job, decision);
@@ -210,8 +194,7 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn data_version(&self) -> Result<i64, StorageError> {
-        let row = sqlx::query("PRAGMA data_version").fetch_one(&self.pool).await?;
-        Ok(row.try_get(0)?)
+        Ok(sqlx::query_scalar("PRAGMA data_version").fetch_one(&self.pool).await?)
     }
 
     /// Registered data stewards by name.
@@ -220,14 +203,13 @@ impl Storage {
     /// From the database, or if a key is not valid.
     pub async fn stewards(&self) -> Result<Vec<StewardRow>, StorageError> {
         let select = "SELECT name, key, added FROM steward ORDER BY name";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        let steward = |row: &SqliteRow| {
-            let key: String = row.try_get(1)?;
+        let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        let steward = |(name, key, added): (String, String, String)| {
             let key = VerifyingKey::from_hex(&key);
             let key = key.map_err(|_| StorageError::Corrupt("key of a steward".into()))?;
-            Ok(StewardRow { name: row.try_get(0)?, key, added: row.try_get(2)? })
+            Ok(StewardRow { name, key, added })
         };
-        rows.iter().map(steward).collect()
+        rows.into_iter().map(steward).collect()
     }
 
     /// Pinned keys by agency.
@@ -236,16 +218,9 @@ impl Storage {
     /// From the database.
     pub async fn peers(&self) -> Result<Vec<PeerRow>, StorageError> {
         let select = "SELECT agency, fingerprint, how, added FROM peer ORDER BY agency";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        let peer = |row: &SqliteRow| {
-            Ok(PeerRow {
-                agency: row.try_get(0)?,
-                fingerprint: row.try_get(1)?,
-                how: row.try_get(2)?,
-                added: row.try_get(3)?,
-            })
-        };
-        rows.iter().map(peer).collect()
+        let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        let peer = |(agency, fingerprint, how, added)| PeerRow { agency, fingerprint, how, added };
+        Ok(rows.into_iter().map(peer).collect())
     }
 
     /// Jobs that were offered and waited for an approval, the oldest first.
@@ -255,16 +230,7 @@ impl Storage {
     pub async fn requests(&self) -> Result<Vec<RequestRow>, StorageError> {
         let select =
             "SELECT job, manifest, first_seen, outcome FROM request ORDER BY first_seen, job";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        let request = |row: &SqliteRow| {
-            Ok(RequestRow {
-                job: row.try_get(0)?,
-                manifest: row.try_get(1)?,
-                first_seen: row.try_get(2)?,
-                outcome: row.try_get(3)?,
-            })
-        };
-        rows.iter().map(request).collect()
+        Ok(requests(sqlx::query_as(select).fetch_all(&self.pool).await?))
     }
 
     /// Jobs that ran here whose requests have made room for newer ones, by the beginning of their hashes. Nobody knows any
@@ -273,14 +239,9 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn earlier_jobs(&self, prefix: &str) -> Result<Vec<RequestRow>, StorageError> {
-        let select = "SELECT hash, manifest, outcome FROM job WHERE substr(hash, 1, length(?)) = ? AND \
+        let select = "SELECT hash, manifest, '', outcome FROM job WHERE substr(hash, 1, length(?)) = ? AND \
                       hash NOT IN (SELECT job FROM request) ORDER BY rowid";
-        let rows = sqlx::query(select).bind(prefix).bind(prefix).fetch_all(&self.pool).await?;
-        let job = |row: &SqliteRow| {
-            let (job, manifest, outcome) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
-            Ok(RequestRow { job, manifest, first_seen: String::new(), outcome })
-        };
-        rows.iter().map(job).collect()
+        Ok(requests(sqlx::query_as(select).bind(prefix).bind(prefix).fetch_all(&self.pool).await?))
     }
 
     /// The highest time that this node has seen, RFC 3339.
@@ -314,7 +275,6 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn salt(&self) -> Result<Vec<u8>, StorageError> {
-        let row = sqlx::query("SELECT bytes FROM salt").fetch_one(&self.pool).await?;
-        Ok(row.try_get(0)?)
+        Ok(sqlx::query_scalar("SELECT bytes FROM salt").fetch_one(&self.pool).await?)
     }
 }

@@ -1,11 +1,10 @@
 //! Registered datasets: which file, and how its records are read, as text that only `records` understands.
 
-use sqlx::Row;
 use tributary_files::Flush;
 use tributary_ledger::Entry;
 
 use super::book::insert_entry;
-use super::{Storage, StorageError};
+use super::{Storage, StorageError, signed};
 
 /// A registered dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,8 +42,7 @@ impl Storage {
         row: &DatasetRow,
         entry: Option<&Entry>,
     ) -> Result<(), StorageError> {
-        let declared = i64::try_from(row.declared_records)
-            .map_err(|_| StorageError::Corrupt("declared records".into()))?;
+        let declared = signed(row.declared_records, "declared records")?;
         let mut both = self.pool.begin().await?;
         let insert = "INSERT INTO dataset (name, path, declared_records, content, source, mapping) \
                       VALUES (?, ?, ?, ?, ?, ?)";
@@ -71,18 +69,18 @@ impl Storage {
     pub async fn datasets(&self) -> Result<Vec<DatasetRow>, StorageError> {
         let select = "SELECT name, path, declared_records, content, source, mapping FROM dataset \
                       ORDER BY name";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        rows.iter()
-            .map(|row| {
-                Ok(DatasetRow {
-                    name: row.try_get(0)?,
-                    path: row.try_get(1)?,
-                    declared_records: u64::try_from(row.try_get::<i64, _>(2)?)
-                        .map_err(|_| StorageError::Corrupt("declared records".into()))?,
-                    content: row.try_get(3)?,
-                    source: Source { kind: row.try_get(4)?, mapping: row.try_get(5)? },
-                })
+        let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        let dataset = |(name, path, declared, content, kind, mapping): (_, _, i64, _, _, _)| {
+            let corrupt = |_| StorageError::Corrupt("declared records".into());
+            let declared_records = u64::try_from(declared).map_err(corrupt)?;
+            Ok(DatasetRow {
+                name,
+                path,
+                declared_records,
+                content,
+                source: Source { kind, mapping },
             })
-            .collect()
+        };
+        rows.into_iter().map(dataset).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! For which requests a data steward's approval was asked, and which jobs still wait.
 
-use sqlx::Row;
+use hex::FromHex as _;
 use tributary_wire::limits::MAX_WAITING_JOBS;
 
 use super::{Storage, StorageError};
@@ -48,8 +48,7 @@ impl Storage {
     pub async fn waiting_for_steward(&self) -> Result<Vec<String>, StorageError> {
         let select = "SELECT job FROM request WHERE asked = 1 AND outcome IS NULL \
                       UNION ALL SELECT hash FROM waiting_study";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+        Ok(sqlx::query_scalar(select).fetch_all(&self.pool).await?)
     }
 
     /// Jobs that wait for a data steward and of which the operator's program has yet to hear, the oldest first: hash
@@ -79,8 +78,7 @@ impl Storage {
     /// From the database.
     pub async fn unanswered(&self) -> Result<u64, StorageError> {
         let select = "SELECT count(*) FROM request WHERE asked = 1 AND outcome IS NULL";
-        let row = sqlx::query(select).fetch_one(&self.pool).await?;
-        Ok(u64::try_from(row.try_get::<i64, _>(0)?).unwrap_or(0))
+        Ok(sqlx::query_scalar(select).fetch_one(&self.pool).await?)
     }
 
     /// Hashes of the jobs that were offered, were never accepted and are not known to be over: the newest, as many as
@@ -92,15 +90,12 @@ impl Storage {
         let select = "SELECT job FROM request WHERE outcome IS NULL AND job NOT IN (SELECT hash FROM job) \
                       ORDER BY first_seen DESC, job LIMIT ?";
         let most = i64::try_from(MAX_WAITING_JOBS).unwrap_or(i64::MAX);
-        let rows = sqlx::query(select).bind(most).fetch_all(&self.pool).await?;
-        let mut jobs = Vec::with_capacity(rows.len());
-        for row in &rows {
-            let (text, mut job): (String, _) = (row.try_get(0)?, [0_u8; 32]);
-            let read = hex::decode_to_slice(&text, &mut job);
-            read.map_err(|_| StorageError::Corrupt(format!("hash of a request: {text}")))?;
-            jobs.push(job);
-        }
-        Ok(jobs)
+        let rows = sqlx::query_scalar(select).bind(most).fetch_all(&self.pool).await?;
+        let hash = |text: String| {
+            let corrupt = |_| StorageError::Corrupt(format!("hash of a request: {text}"));
+            <[u8; 32]>::from_hex(&text).map_err(corrupt)
+        };
+        rows.into_iter().map(hash).collect()
     }
 }
 

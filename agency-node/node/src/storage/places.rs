@@ -1,47 +1,42 @@
-//! How far each target of `[[follow]]` has been told of the audit record.
+//! The audit record as the source of `[[follow]]`, and how far each target has been told of it.
 
 use std::collections::BTreeMap;
 
-use super::{Storage, StorageError};
+use tributary_daemon::follow::{Meaning, Source};
+use tributary_ledger::Entry;
 
-impl Storage {
-    /// How many entries the audit record has.
-    ///
-    /// # Errors
-    /// From the database.
-    pub async fn audit_length(&self) -> Result<u64, StorageError> {
+use super::{Storage, StorageError, signed};
+use crate::audit::meaning;
+
+impl Source for Storage {
+    async fn length(&self) -> anyhow::Result<u64> {
         let select = sqlx::query_scalar("SELECT coalesce(max(sequence), -1) + 1 FROM audit");
-        Ok(select.fetch_one(&self.pool).await?)
+        Ok(select.fetch_one(&self.pool).await.map_err(StorageError::from)?)
     }
 
-    /// The number of the next entry for each target.
-    ///
-    /// # Errors
-    /// From the database.
-    pub async fn follow_places(&self) -> Result<BTreeMap<String, u64>, StorageError> {
-        let select = sqlx::query_as("SELECT target, place FROM follow_place");
-        let rows: Vec<(String, u64)> = select.fetch_all(&self.pool).await?;
-        Ok(rows.into_iter().collect())
+    async fn lines(&self, first: u64, most: u32) -> anyhow::Result<Vec<String>> {
+        let part = self.audit_part(i64::try_from(first)?, most).await?;
+        Ok(part.into_iter().map(|(_, line)| line).collect())
     }
 
-    /// Keeps a target's place, or forgets it.
-    ///
-    /// # Errors
-    /// From the database.
-    pub async fn set_follow_place(
-        &self,
-        target: &str,
-        place: Option<u64>,
-    ) -> Result<(), StorageError> {
+    async fn places(&self) -> anyhow::Result<BTreeMap<String, u64>> {
+        let select = sqlx::query_as::<_, (String, u64)>("SELECT target, place FROM follow_place");
+        Ok(select.fetch_all(&self.pool).await.map_err(StorageError::from)?.into_iter().collect())
+    }
+
+    async fn keep(&self, target: &str, place: Option<u64>) -> anyhow::Result<()> {
         let set = match place {
             None => sqlx::query("DELETE FROM follow_place WHERE target = ?").bind(target),
             Some(place) => {
-                sqlx::query("INSERT OR REPLACE INTO follow_place (target, place) VALUES (?, ?)")
-                    .bind(target)
-                    .bind(i64::try_from(place).unwrap_or(i64::MAX))
+                let insert = "INSERT OR REPLACE INTO follow_place (target, place) VALUES (?, ?)";
+                sqlx::query(insert).bind(target).bind(signed(place, "place in the record")?)
             }
         };
-        set.execute(&self.pool).await?;
+        set.execute(&self.pool).await.map_err(StorageError::from)?;
         Ok(())
+    }
+
+    fn meaning(entry: &Entry) -> Meaning {
+        meaning::of(entry)
     }
 }

@@ -4,8 +4,8 @@ use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;
 
 use super::book::insert_entry;
-use super::{Change, OWN, START, STATE, StorageError, checkpoints, consent, studies};
-use crate::engine::{Record, StoredCheckpoint};
+use super::{Change, OWN, START, STATE, StorageError, consent, signed, studies};
+use crate::engine::Record;
 
 /// `piece`: bytes of the longest piece of a large value.
 pub(super) async fn apply(
@@ -54,9 +54,11 @@ pub(super) async fn apply(
             sqlx::query("UPDATE job SET held_out = ? WHERE hash = ?").bind(table).bind(job)
         }
         Record::Checkpoint { job, length, head, signature, conflict } => {
-            let (length, head, signature) = (*length, *head, *signature);
-            let kept = StoredCheckpoint { length, head, signature, conflict: conflict.clone() };
-            return checkpoints::keep(to, job, &kept).await;
+            // The same one again changes nothing.
+            let insert = "INSERT OR IGNORE INTO checkpoint (job, length, head, signature, conflict) VALUES (?, ?, ?, ?, ?)";
+            let insert =
+                sqlx::query(insert).bind(job).bind(signed(*length, "length of a checkpoint")?);
+            insert.bind(head.as_slice()).bind(signature.as_slice()).bind(conflict)
         }
         Record::Ended { entry, job, outcome, keeps } => {
             if let Some(entry) = entry {
@@ -67,7 +69,8 @@ pub(super) async fn apply(
                 pieces::forget(to, (job, OWN)).await?;
             }
             // No later hello names the job, so nobody would close its request.
-            consent::close_request(to, job, outcome).await?;
+            let close = sqlx::query("UPDATE request SET outcome = ? WHERE job = ?");
+            close.bind(outcome).bind(job).execute(&mut *to).await?;
             // The keys of a job that is over are of no further use to anybody honest, nor is what
             // it derived from records, unless that is this agency's part of the model.
             let over = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
@@ -78,7 +81,10 @@ pub(super) async fn apply(
             return consent::open_request(to, (job, manifest), at).await;
         }
         Record::RequestClosed { job, outcome } => {
-            return consent::close_other_request(to, job, outcome).await;
+            // Of a job that has ended here the outcome is known.
+            let update = "UPDATE request SET outcome = ? WHERE job = ? AND (outcome IS NULL OR \
+                          NOT EXISTS (SELECT 1 FROM job WHERE job.hash = request.job))";
+            sqlx::query(update).bind(outcome).bind(job)
         }
         Record::Pinned(row) => {
             // What the operator pinned meanwhile stays.

@@ -4,8 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use sqlx::Row;
-use sqlx::sqlite::{SqliteConnection, SqliteRow};
+use sqlx::sqlite::SqliteConnection;
 use tributary_job::catalogue::{Study, study_digest};
 
 use super::{Storage, StorageError};
@@ -69,12 +68,9 @@ impl Storage {
     /// From the database.
     pub async fn studies(&self) -> Result<Vec<StudyRow>, StorageError> {
         let select = "SELECT hash, text, first_seen FROM study ORDER BY first_seen, hash";
-        let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        let study = |row: &SqliteRow| {
-            let (hash, text) = (row.try_get(0)?, row.try_get(1)?);
-            Ok(StudyRow { hash, text, first_seen: row.try_get(2)? })
-        };
-        rows.iter().map(study).collect()
+        let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        let study = |(hash, text, first_seen)| StudyRow { hash, text, first_seen };
+        Ok(rows.into_iter().map(study).collect())
     }
 
     /// The same by their hashes. One that this software cannot read is not known: nothing runs under it.
@@ -99,9 +95,7 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn unanswered_studies(&self) -> Result<u64, StorageError> {
-        let select = sqlx::query("SELECT count(*) FROM waiting_study");
-        let row = select.fetch_one(&self.pool).await?;
-        Ok(u64::try_from(row.try_get::<i64, _>(0)?).unwrap_or(0))
+        Ok(sqlx::query_scalar("SELECT count(*) FROM waiting_study").fetch_one(&self.pool).await?)
     }
 }
 

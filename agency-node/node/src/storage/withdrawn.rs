@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use sqlx::Row;
-use sqlx::sqlite::{SqliteConnection, SqliteRow};
+use sqlx::sqlite::SqliteRow;
 use tributary_value::calendar::utc;
 use tributary_wire::DatasetName;
 use tributary_wire::session::Withdrawal;
@@ -48,19 +48,4 @@ fn row(row: &SqliteRow) -> Result<(String, WithdrawnRow), StorageError> {
         signature: signature.try_into().map_err(|_| corrupt())?,
     };
     Ok((name, WithdrawnRow { withdrawal, reason: row.try_get(3)? }))
-}
-
-/// Writes a row; a dataset is withdrawn once.
-pub(super) async fn insert(
-    to: &mut SqliteConnection,
-    row: &WithdrawnRow,
-) -> Result<(), StorageError> {
-    let Withdrawal { dataset, unix_seconds, signature } = &row.withdrawal;
-    let seconds = i64::try_from(*unix_seconds);
-    let seconds = seconds.map_err(|_| StorageError::Corrupt("time of a withdrawal".into()))?;
-    let insert =
-        "INSERT INTO withdrawal (dataset, unix_seconds, signature, reason) VALUES (?, ?, ?, ?)";
-    let insert = sqlx::query(insert).bind(dataset.as_str()).bind(seconds);
-    insert.bind(signature.as_slice()).bind(&row.reason).execute(to).await?;
-    Ok(())
 }

@@ -139,7 +139,7 @@ mod tests {
         let lengths = async || {
             let (book, audit) =
                 (storage.book().await.unwrap(), storage.audit_lines().await.unwrap());
-            let heads = (storage.anchor().read().unwrap(), storage.audit_head().read().unwrap());
+            let heads = (storage.anchor().read().unwrap(), storage.audit_head.read().unwrap());
             let key = dir.identity().unwrap().verifying_key();
             crate::audit::check(&audit, &key, heads.1.as_ref()).unwrap();
             (book.len(), heads.0.unwrap().length, audit.len(), heads.1.unwrap().length)

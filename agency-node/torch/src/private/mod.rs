@@ -35,13 +35,6 @@ mod probe;
 pub mod step;
 mod sums;
 mod tape;
-
-/// The inputs of a network that takes so many.
-pub(crate) fn exactly<const N: usize>(inputs: &[Tensor]) -> Result<&[Tensor; N], PrivateError> {
-    let other = |_| PrivateError::Examples(format!("{} inputs, not {N}", inputs.len()));
-    inputs.try_into().map_err(other)
-}
-
 #[cfg(test)]
 mod tests;
 
@@ -63,8 +56,13 @@ pub enum PrivateError {
     /// The examples do not fit.
     #[error("examples: {0}")]
     Examples(String),
-
     /// libtorch failed.
     #[error("libtorch: {0}")]
     Torch(#[from] TchError),
+}
+
+/// The inputs of a network that takes so many.
+pub(crate) fn exactly<const N: usize>(inputs: &[Tensor]) -> Result<&[Tensor; N], PrivateError> {
+    let other = |_| PrivateError::Examples(format!("{} inputs, not {N}", inputs.len()));
+    inputs.try_into().map_err(other)
 }

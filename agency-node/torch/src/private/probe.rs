@@ -49,7 +49,6 @@ pub fn independence(
         let picked = picked?;
         let mut all = flattened(row_forms(network, parameters, &picked, microbatch)?)?;
         // What a row's clip factor is made of.
-
         let mut norms = Vec::with_capacity(microbatch);
         let mut gradients = gradients(network, parameters, &picked, microbatch)?;
         gradients.add_to(&mut Sums::zeros(parameters), |_, squared| {

@@ -3,7 +3,7 @@
 //! It checks what it is asked before anything crosses, and what comes back before anybody counts on it: a sum
 //! of clipped gradients can be no longer than its units and the clip norm allow. Knows no process.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
@@ -98,7 +98,6 @@ impl RemoteTrainer {
             bytemuck::cast_slice(labels),
             bytemuck::cast_slice(units.unwrap_or_default()),
         ];
-
         let given = self.process.ask(|stream, threads| {
             frame::write(stream, &call(threads), &numbers)?;
             self.read(stream, rows.len())

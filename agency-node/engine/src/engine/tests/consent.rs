@@ -95,7 +95,12 @@ impl Scene {
     }
 
     pub(super) fn kinds(&self) -> Vec<&'static str> {
-        self.federation.audits.iter().filter(|(i, _)| *i == 0).map(|(_, e)| e.kind()).collect()
+        self.federation
+            .audits
+            .iter()
+            .filter(|(i, _)| *i == 0)
+            .map(|(_, e)| &*e.kind().leak())
+            .collect()
     }
 }
 

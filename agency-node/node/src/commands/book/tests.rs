@@ -3,6 +3,7 @@
 use tributary_job::Operation;
 
 use super::*;
+use crate::anchor::head_after;
 use crate::book::BudgetLimit;
 use crate::fixtures::{charge, cost, enrolled};
 

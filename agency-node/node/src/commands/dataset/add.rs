@@ -1,18 +1,106 @@
 //! `agency-node dataset add`: one table has one name and one budget, whose terms are for good.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use tributary_wire::DatasetName;
 
-use super::written;
+use super::{check, written};
 use crate::audit::{self, Event};
-use crate::book::{Book, BudgetLimit, MIN_DELTA};
-use crate::commands::context;
+use crate::book::{Book, BudgetLimit, MIN_DELTA, ProtectedUnit};
+use crate::commands::{Dir, context};
 use crate::data_dir::DataDir;
 use crate::records::{Kind, Records};
 use crate::session::timestamp;
 use crate::storage::{DatasetRow, Source};
 use crate::{aside, declared, duplicates, version};
+
+// The options of `dataset add`.
+#[derive(Debug, clap::Args)]
+pub struct AddArgs {
+    #[command(flatten)]
+    dir: Dir,
+    /// The name that jobs use.
+    #[arg(long)]
+    name: String,
+    /// The file. It is read in place and never copied.
+    #[arg(long)]
+    path: PathBuf,
+    /// What the file is, if neither its name (.csv, .jsonl, .parquet) nor the mapping says.
+    #[arg(long, value_parser = Kind::NAMES)]
+    format: Option<String>,
+    /// How its columns become those that jobs use: a TOML file, which is checked and stored.
+    /// `dataset map` replaces it later.
+    #[arg(long, value_name = "MAPPING.toml")]
+    mapping: Option<PathBuf>,
+    /// The number of records to publish, a constant that scales averages.
+    /// Without this flag it is the next round number above the table's rows that leaves room for growth. It becomes
+    /// public outside any privacy budget: if even its size matters, give a number that is known anyway.
+    #[arg(long)]
+    declared_records: Option<u64>,
+    /// Most epsilon that all jobs together may ever spend on this dataset.
+    #[arg(long, default_value_t = 4.0)]
+    epsilon_limit: f64,
+    /// Delta that this limit is stated for, at least 1e-9.
+    #[arg(long, default_value_t = 1e-6)]
+    delta: f64,
+    /// The unit of privacy, which the budget protects: one record, all records of a person, or all that this
+    /// agency holds. Jobs that protect less are refused.
+    #[arg(long, value_enum, default_value_t)]
+    unit: ProtectedUnit,
+    /// Pay from the budget of this registered dataset instead: for copies, parts and extracts
+    /// of it, and wherever the same people may be in both.
+    #[arg(
+            long,
+            value_name = "NAME",
+            conflicts_with_all = ["epsilon_limit", "delta", "unit"]
+        )]
+    shares_budget_with: Option<String>,
+}
+
+impl AddArgs {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let name = DatasetName::new(self.name)?;
+        let budget = match self.shares_budget_with {
+            Some(other) => BudgetSource::SharedWith(other),
+            None => BudgetSource::Own(terms(self.epsilon_limit, self.delta)?.for_unit(self.unit)),
+        };
+        let dir = self.dir.open()?;
+        let path = std::fs::canonicalize(&self.path)
+            .with_context(|| format!("dataset file {}", self.path.display()))?;
+        let mapping = self.mapping.as_deref().map(check::read_mapping).transpose()?;
+        let mut source = Source { kind: self.format.unwrap_or_default(), mapping };
+        let refused = || format!("{} is not registered", path.display());
+        let counted = written::complete(&path, &mut source).with_context(refused)?;
+        let mut records = source.records(&path).map_err(anyhow::Error::msg)?;
+        if !dir.storage().await?.datasets().await?.is_empty() {
+            // They are compared with it.
+            records = records.snapshot().with_context(refused)?;
+        }
+        let rows = records.check_after(counted, self.declared_records.unwrap_or(0));
+        let rows = rows.with_context(refused)?;
+        let declared = match self.declared_records {
+            Some(0) => bail!("--declared-records must be at least 1"),
+            Some(declared) => declared,
+            None => declared(&dir, name.as_str(), rows).await?,
+        };
+        let named = self.declared_records.and_then(|n| remark_on(name.as_str(), n, rows));
+        if let Some(remark) = named {
+            eprintln!("warning: {remark}");
+        }
+        let name = name.as_str();
+        if add(&dir, name, &path, &source, declared, &budget).await? {
+            warn_of_overlaps(&dir, name, &records).await?;
+        }
+        if self.declared_records.is_none() {
+            println!(
+                "{name}: {declared} is published as its number of records, a round one with room for growth; \
+                 --declared-records sets another one"
+            );
+        }
+        Ok(())
+    }
+}
 
 /// From which account a new dataset pays.
 #[derive(Debug, Clone)]
@@ -144,11 +232,7 @@ fn shares(book: &Book, terms: &BudgetSource, other: &str) -> bool {
 }
 
 /// Tables with rows in common and budgets apart: perhaps the same people, perhaps chance.
-pub(super) async fn warn_of_overlaps(
-    dir: &DataDir,
-    name: &str,
-    records: &Records,
-) -> anyhow::Result<()> {
+async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let book = Book::replay(&storage.book().await?)?;
     let account = book.account_of(name);
@@ -170,13 +254,6 @@ pub(super) async fn warn_of_overlaps(
         }
     }
     Ok(())
-}
-
-/// The records of a table that is to be registered.
-pub(super) fn records(path: &Path, source: &Source) -> anyhow::Result<Records> {
-    let kind = Kind::parse(&source.kind).map_err(anyhow::Error::msg)?;
-    let records = Records::new(path.to_owned(), kind, source.mapping.as_deref());
-    records.map_err(anyhow::Error::msg)
 }
 
 /// What to say of a declared count that does not fit the table's. It is allowed, and more is usual: tables grow.
@@ -211,7 +288,7 @@ pub(super) fn terms(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
 }
 
 /// What is declared for a table where nobody names a number: what was declared for it before, or a round number.
-pub(super) async fn declared(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
+async fn declared(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
     let known = dir.storage().await?.datasets().await?;
     let known = known.iter().find(|row| row.name == name).map(|row| row.declared_records);
     Ok(known.unwrap_or_else(|| declared::default_for(rows)))

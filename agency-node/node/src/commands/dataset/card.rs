@@ -45,9 +45,7 @@ pub(super) async fn card(dir: &DataDir, name: &str, action: &CardAction) -> anyh
     // A daemon may be writing the book just now: its newest head is the daemon's to check.
     let storage = dir.storage_as_it_is().await?;
     let datasets = storage.datasets().await?;
-    let row = datasets.iter().find(|row| row.name == name).with_context(|| {
-        format!("no dataset {name} is registered; see `agency-node dataset list`")
-    })?;
+    let row = context::registered(&datasets, name)?;
     if let Some(file) = &action.set {
         return publish(dir, &storage, row, file).await;
     }

@@ -10,6 +10,7 @@ use tributary_training::Assets;
 
 use crate::audit::{self, Event};
 use crate::commands::context;
+use crate::commands::context::registered;
 use crate::data_dir::DataDir;
 use crate::storage::{Change, DatasetRow, Source};
 use crate::{duplicates, version};
@@ -29,7 +30,7 @@ pub(super) struct Check<'a> {
 /// Reads the table as the job describes it and prints what it says.
 pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Result<()> {
     let name = check.name;
-    let mut row = find(datasets, name)?.clone();
+    let mut row = registered(datasets, name)?.clone();
     let text = std::fs::read_to_string(check.job)
         .with_context(|| format!("reading the job file {}", check.job.display()))?;
     let spec = JobSpec::from_toml(&text)?;
@@ -75,7 +76,7 @@ pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Resul
 /// Stores another mapping for a registered dataset, if it fits the file, together with its entry of the audit record.
 pub(super) async fn map(dir: &DataDir, name: &str, file: Option<&Path>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let before = find(&storage.datasets().await?, name)?.clone();
+    let before = registered(&storage.datasets().await?, name)?.clone();
     let mut row = before.clone();
     row.source.mapping = file.map(read_mapping).transpose()?;
     let stays = || format!("the mapping of {name} stays as it was");
@@ -87,7 +88,7 @@ pub(super) async fn map(dir: &DataDir, name: &str, file: Option<&Path>) -> anyho
         let content = duplicates::content_hash(Path::new(&row.path));
         let content = content.with_context(|| row.path.clone()).with_context(stays)?;
         let _book = crate::aside::take_book(dir.path(), "dataset map").await?;
-        if *find(&storage.datasets().await?, name)? != before {
+        if *registered(&storage.datasets().await?, name)? != before {
             anyhow::bail!("somebody else has just changed {name}; nothing was changed");
         }
         let (salt, at) = (storage.salt().await?, context::now(&storage).await?.0);
@@ -136,11 +137,6 @@ fn remark_on_loss(name: &str, before: &Source) -> Option<String> {
 /// The text of a mapping file.
 pub(super) fn read_mapping(file: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(file).with_context(|| format!("reading the mapping {}", file.display()))
-}
-
-pub(super) fn find<'a>(datasets: &'a [DatasetRow], name: &str) -> anyhow::Result<&'a DatasetRow> {
-    let found = datasets.iter().find(|d| d.name == name);
-    found.with_context(|| format!("no dataset {name} is registered; see `dataset list`"))
 }
 
 /// What reading took: seconds, and the most memory that this process had at a time, where the system

@@ -9,9 +9,9 @@ use tributary_job::Manifest;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::plan::MAX_RECORDS_PER_NODE;
 
-use super::check::find;
 use super::{add, card};
 use crate::commands::context;
+use crate::commands::context::registered;
 use crate::data_dir::DataDir;
 use crate::storage::{Change, Storage};
 
@@ -23,14 +23,14 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
         i64::MAX
     );
     let storage = dir.storage().await?;
-    let known = find(&storage.datasets().await?, name)?.clone();
+    let known = registered(&storage.datasets().await?, name)?.clone();
     // Jobs could train on it from now on, and would not read all of a larger table.
     if records <= MAX_RECORDS_PER_NODE && known.declared_records > MAX_RECORDS_PER_NODE {
         let table = known.records().map_err(anyhow::Error::msg)?;
         table.check().with_context(|| format!("{name} keeps its declared records"))?;
     }
     let book = crate::aside::take_book(dir.path(), "dataset declare").await?;
-    let mut row = find(&storage.datasets().await?, name)?.clone();
+    let mut row = registered(&storage.datasets().await?, name)?.clone();
     ensure!(row == known, "somebody else has just changed {name}; nothing was changed");
     if let Some(withdrawn) = storage.withdrawn().await?.get(name) {
         bail!("{name} is withdrawn since {}: no job uses it again", withdrawn.since());

@@ -1,6 +1,6 @@
 //! `agency-node dataset retire`: no new job may use a dataset. Nothing of it is deleted.
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
 
 use crate::commands::context;
 use crate::data_dir::DataDir;
@@ -9,10 +9,7 @@ use crate::data_dir::DataDir;
 pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Result<()> {
     // A daemon may be writing the book just now: its newest head is the daemon's to check.
     let storage = dir.storage_as_it_is().await?;
-    ensure!(
-        storage.datasets().await?.iter().any(|row| row.name == name),
-        "no dataset {name} is registered; see `agency-node dataset list`"
-    );
+    context::registered(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         bail!("{name} is withdrawn since {}: no job uses it again, for good", row.since());
     }
@@ -32,7 +29,7 @@ pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Res
         true => format!("new jobs may use {name} again"),
     };
     let at = context::now(&storage).await?.0;
-    context::note(&storage, &context::done("dataset retire", outcome.as_str())).await?;
+    context::note_done(&storage, "dataset retire", &outcome).await?;
     storage.retire(name, (!undo).then_some(&*at)).await?;
     println!("{outcome}; a job in progress goes on, and budget and history stay");
     Ok(())

@@ -32,7 +32,7 @@ pub(super) async fn share(
     storage.append_all(&[entry]).await?;
     let outcome =
         format!("{name} pays from the budget of {}", accounts.account_of(name).unwrap_or(with));
-    context::note(&storage, &context::done("dataset share-budget", outcome)).await?;
+    context::note_done(&storage, "dataset share-budget", &outcome).await?;
     book::print_accounts(&accounts);
     Ok(())
 }

@@ -23,19 +23,12 @@ pub(super) async fn withdraw(
 ) -> anyhow::Result<()> {
     // A daemon may be writing the book just now: its newest head is the daemon's to check.
     let storage = dir.storage_as_it_is().await?;
-    ensure!(
-        storage.datasets().await?.iter().any(|row| row.name == name),
-        "no dataset {name} is registered; see `agency-node dataset list`"
-    );
+    context::registered(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         println!("{name} is withdrawn since {}", row.since());
         return Ok(());
     }
-    ensure!(
-        !reason.trim().is_empty() && reason.chars().count() <= MAX_TEXT_CHARS,
-        "--reason: 1 to {MAX_TEXT_CHARS} characters"
-    );
-    let reason: String = reason.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let reason = context::checked_reason(reason, MAX_TEXT_CHARS)?;
     if !is_sure {
         let input = std::io::stdin();
         ensure!(

@@ -29,8 +29,7 @@ const NAMED: usize = 20;
 /// known.
 pub(super) fn complete(path: &Path, source: &mut Source) -> anyhow::Result<Option<u64>> {
     let kind = Kind::parse(&source.kind).map_err(anyhow::Error::msg)?;
-    let records = Records::new(path.to_owned(), kind, source.mapping.as_deref());
-    let records = records.map_err(anyhow::Error::msg)?;
+    let records = source.records(path).map_err(anyhow::Error::msg)?;
     let mapping = source.mapping.clone().unwrap_or_default();
     // What somebody has said counts.
     let said = Mapping::parse(&mapping)?;

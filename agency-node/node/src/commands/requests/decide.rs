@@ -1,29 +1,44 @@
 //! Decisions about jobs and studies: judged as the node will judge them, then recorded and stored. Prints nothing:
 //! commands and the desk say in their own way what came of it.
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use time::Duration;
-use time::format_description::well_known::Rfc3339;
 use tributary_job::{JobSpec, Manifest};
 
+use super::approval::{Approved, Approving, Effect, draft, store};
 use super::studies::{self, OfferedStudy};
-use crate::audit::{self, Event};
-use crate::commands::context::CommandContext;
-use crate::consent::statement::parse_time;
+use crate::audit;
+use crate::commands::context::{CommandContext, checked_reason, record_no};
 use crate::consent::{Approval, Decision, Grounds, Standing, Verdict};
 use crate::steward_key::StewardKey;
-use crate::storage::Change;
 
 /// Longest reason, characters.
 pub(crate) const MAX_REASON: usize = 300;
 
-/// An approval that holds.
-#[derive(Debug)]
-pub(crate) struct Approved {
-    /// Who has approved what until when.
-    pub(crate) words: String,
-    /// That it would run without this approval, and why.
-    pub(crate) note: Option<String>,
+/// Approves the job or the study whose hash begins like this.
+pub(crate) async fn approve_request(
+    context: &CommandContext,
+    prefix: &str,
+    key: &StewardKey,
+    terms: Approving<'_>,
+) -> anyhow::Result<Approved> {
+    if let Some(study) = studies::find(context, prefix).await? {
+        return studies::approve(context, &study, key, terms).await;
+    }
+    ensure!(!terms.any_version, "--any-version is for studies: a job is approved for one");
+    ensure!(!terms.own_networks, "--own-networks is for studies: a job has one network at most");
+    approve(context, prefix, key, terms.expires, terms.seen).await
+}
+
+/// The whole hash of the one request that begins like this, and the study if it is one.
+pub(crate) async fn resolve(
+    context: &CommandContext,
+    prefix: &str,
+) -> anyhow::Result<(String, Option<OfferedStudy>)> {
+    Ok(match studies::find(context, prefix).await? {
+        Some(study) => (study.hash.clone(), Some(study)),
+        None => (context.request(prefix).await?.job, None),
+    })
 }
 
 /// Approves a job. What would not hold is not stored.
@@ -48,88 +63,33 @@ pub(crate) async fn approve(
     if let Err(refusal) = context.policy.check(&requested_job) {
         bail!("the policy refuses this job, and no approval changes that: {refusal}");
     }
-    check_withdrawn(context, &spec.dataset).await?;
-    if let Some(since) = context.storage.retired().await?.get(&spec.dataset)
-        && !context.storage.open_jobs().await?.iter().any(|open| hex::encode(open.hash()) == job)
-    {
-        bail!(
-            "the dataset {0} is retired since {since}, and no new job may use it: `agency-node dataset retire \
-             --name {0} --undo` takes that back",
-            spec.dataset
-        );
-    }
-    let version = context.version(&spec.dataset).map_err(anyhow::Error::msg)?;
-    if let Some(seen) = seen.filter(|seen| *seen != version) {
-        bail!("the dataset {} is version {version} now, not {seen}: look again", spec.dataset);
-    }
-    let issued = parse_time(&context.now.0).context("this node does not know the time")?;
-    let expires = issued.checked_add(expires).context("--expires is too far away")?;
-    let expires = expires.format(&Rfc3339)?;
-    let dataset = (spec.dataset.as_str(), version.as_str());
-    let times = (context.now.0.as_str(), expires.as_str());
-    let approval = Approval::new((&context.config.agency, job), dataset, &key.name, times);
-    let hidden =
-        context.with_case(&requested_job, |case| case.hidden(&context.policy, &context.consent));
-    let approval = Approval { hidden: Some(hidden), ..approval };
-    let signed = approval.sign(&key.identity)?;
-    // As the node will judge it: what does not hold is not stored.
-    let holds = context
-        .with_case(&requested_job, |case| case.check(&context.policy, &context.consent, &signed));
-    let decision = Decision::Approved { approval: signed };
-    let mut consent = context.consent.clone();
-    consent.decide(job, decision.clone());
-    let mut lacks_people = false;
-    let note = match context.verdict(&requested_job, &consent) {
-        Verdict::Granted(Grounds::Steward { .. }) => None,
-        Verdict::Granted(grounds) => Some(format!("it runs without this approval: {grounds}")),
-        Verdict::Waits(why) if holds.is_ok() => {
-            lacks_people = true;
-            Some(why)
-        }
-        Verdict::Waits(why)
-        | Verdict::Unreadable(why)
-        | Verdict::Refused(why)
-        | Verdict::Excluded(why)
-        | Verdict::NotCovered(why)
-        | Verdict::Outside(why)
-        | Verdict::Concealed(why) => {
-            bail!("this approval would not hold: {}", holds.err().unwrap_or(why))
-        }
-    };
-    let event = Event::Approved {
-        job: job.to_owned(),
-        dataset: spec.dataset.clone(),
-        dataset_version: version.clone(),
-        steward: key.name.clone(),
-        steward_key: key.identity.verifying_key().fingerprint(),
-        expires: expires.clone(),
-        by: audit::operator(),
-    };
-    // To read the dataset may have taken long.
-    context.ensure_no_new_refusal(job).await?;
-    context.record(&event, Change::Decide { job, decision: &decision }).await?;
-    if lacks_people {
-        context.storage.mark_steward_asked(job).await?;
-    }
+    let terms = Approving { expires, any_version: false, own_networks: false, seen };
+    let approval = draft(context, key, (job, &spec.dataset), terms, None).await?;
+    let Approval { steward, dataset, dataset_version: version, expires, .. } = &approval;
+    let (name, short) = (&spec.name, job.get(..12).unwrap_or(job));
     let words = format!(
-        "{} approved {} ({}) on {} version {version} until {expires}",
-        key.name,
-        spec.name,
-        job.get(..12).unwrap_or(job),
-        spec.dataset
+        "{steward} approved {name} ({short}) on {dataset} version {version} until {expires}"
     );
-    Ok(Approved { words, note })
-}
-
-/// Refuses to approve what uses a withdrawn dataset.
-pub(super) async fn check_withdrawn(context: &CommandContext, dataset: &str) -> anyhow::Result<()> {
-    match context.storage.withdrawn().await?.get(dataset) {
-        Some(row) => bail!(
-            "the dataset {dataset} is withdrawn since {}, and no job uses it again",
-            row.since()
-        ),
-        None => Ok(()),
-    }
+    let (policy, before) = (&context.policy, &context.consent);
+    let hidden = Some(context.with_case(&requested_job, |case| case.hidden(policy, before)));
+    let note = store(context, key, Approval { hidden, ..approval }, false, |signed, consent| {
+        let holds = context.with_case(&requested_job, |case| case.check(policy, before, signed));
+        Ok(match context.verdict(&requested_job, consent) {
+            Verdict::Granted(Grounds::Steward { .. }) => Effect::Decisive,
+            Verdict::Granted(grounds) => {
+                Effect::Needless(format!("it runs without this approval: {grounds}"))
+            }
+            Verdict::Waits(why) if holds.is_ok() => Effect::TooFew(why),
+            Verdict::Waits(why)
+            | Verdict::Unreadable(why)
+            | Verdict::Refused(why)
+            | Verdict::Excluded(why)
+            | Verdict::NotCovered(why)
+            | Verdict::Outside(why)
+            | Verdict::Concealed(why) => Effect::Void(holds.err().unwrap_or(why)),
+        })
+    });
+    Ok(Approved { words, note: note.await? })
 }
 
 /// Denies a job or a study, or revokes its approval. Says what follows.
@@ -150,12 +110,9 @@ pub(crate) async fn refuse_as(
     reason: &str,
     revoke: bool,
 ) -> anyhow::Result<&'static str> {
-    let reason = checked(reason)?;
-    let study = studies::find(context, job).await?;
-    let (what, job) = match &study {
-        Some(offered) => (offered.study.word(), offered.hash.clone()),
-        None => ("job", context.request(job).await?.job),
-    };
+    let reason = checked_reason(reason, MAX_REASON)?;
+    let (job, study) = resolve(context, job).await?;
+    let what = study.as_ref().map_or("job", |offered| offered.study.word());
     let at = context.now.0.clone();
     // What too few have approved can still be denied.
     let approvals = context.consent.approvals_of(&job).count();
@@ -163,21 +120,14 @@ pub(crate) async fn refuse_as(
         (approvals > 0, approvals >= context.policy.approval.people as usize);
     let decision = if revoke {
         ensure!(is_begun, "this {what} is not approved; `requests deny` denies it");
-        Decision::Revoked { by: by.clone(), at, reason: reason.clone() }
+        Decision::Revoked { by: by.clone(), at, reason }
     } else {
         ensure!(!approved, "this {what} is approved; `requests revoke` revokes that");
-        Decision::Denied { by: by.clone(), at, reason: reason.clone() }
+        Decision::Denied { by: by.clone(), at, reason }
     };
-    let by_whom = by.clone();
-    let event = match (study.as_ref().map(|offered| offered.hash.clone()), revoke) {
-        (None, true) => Event::Revoked { job: job.clone(), by, reason },
-        (None, false) => Event::Denied { job: job.clone(), by, reason },
-        (Some(study), true) => Event::StudyRevoked { study, by, reason },
-        (Some(study), false) => Event::StudyDenied { study, by, reason },
-    };
-    context.record(&event, Change::Decide { job: &job, decision: &decision }).await?;
+    record_no(&context.storage, &job, study.is_some(), &decision).await?;
     if let Some(study) = study {
-        end_jobs_of(context, &study, by_whom).await?;
+        end_jobs_of(context, &study, by).await?;
     }
     Ok(match (revoke, what) {
         (false, _) => "denied; the aggregator gets a code, not the reason",
@@ -194,37 +144,25 @@ pub(crate) async fn take_back(
     steward: &str,
     reason: &str,
 ) -> anyhow::Result<String> {
-    let reason = checked(reason)?;
-    let study = studies::find(context, hash).await?;
-    let request = if study.is_some() { None } else { Some(context.request(hash).await?) };
-    let hash = match (&study, &request) {
-        (Some(study), _) => study.hash.clone(),
-        (None, Some(request)) => request.job.clone(),
-        (None, None) => bail!("no request {hash}"),
-    };
+    let reason = checked_reason(reason, MAX_REASON)?;
+    let (hash, study) = resolve(context, hash).await?;
     let approvals = context.consent.approvals.get(&hash);
     ensure!(
         approvals.is_some_and(|approvals| approvals.contains_key(steward)),
         "there is no approval by {steward}; `agency-node requests show {}` names those that there are",
         hash.get(..12).unwrap_or(&hash)
     );
-    let (at, steward) = (context.now.0.clone(), steward.to_owned());
-    let said = format!("the approval by {steward} alone: {reason}");
-    let decision = Decision::Withdrawn { steward: steward.clone(), by: by.clone(), at, reason };
-    let mut consent = context.consent.clone();
-    consent.decide(&hash, decision.clone());
-    let goes_on = match (&study, &request) {
-        (Some(study), _) => matches!(study.standing(context, &consent), Standing::Approved { .. }),
-        (None, Some(request)) => {
-            matches!(context.verdict(&context.read(request)?, &consent), Verdict::Granted(_))
+    let at = context.now.0.clone();
+    let decision = Decision::Withdrawn { steward: steward.to_owned(), by, at, reason };
+    let consent = context.consent_with(&hash, &decision);
+    let goes_on = match &study {
+        Some(study) => matches!(study.standing(context, &consent), Standing::Approved { .. }),
+        None => {
+            let job = context.read(&context.request(&hash).await?)?;
+            matches!(context.verdict(&job, &consent), Verdict::Granted(_))
         }
-        (None, None) => false,
     };
-    let event = match study {
-        Some(_) => Event::StudyRevoked { study: hash.clone(), by, reason: said },
-        None => Event::Revoked { job: hash.clone(), by, reason: said },
-    };
-    context.record(&event, Change::Decide { job: &hash, decision: &decision }).await?;
+    record_no(&context.storage, &hash, study.is_some(), &decision).await?;
     if !goes_on {
         context.storage.mark_steward_asked(&hash).await?;
     }
@@ -252,21 +190,11 @@ async fn end_jobs_of(
             let (job, at) = (hex::encode(open.hash()), context.now.0.clone());
             let reason =
                 format!("its {} {} was refused", study.word(), hash.get(..12).unwrap_or(hash));
-            let event = Event::Revoked { job: job.clone(), by: by.clone(), reason: reason.clone() };
             let decision = Decision::Revoked { by: by.clone(), at, reason };
-            context.record(&event, Change::Decide { job: &job, decision: &decision }).await?;
+            record_no(&context.storage, &job, false, &decision).await?;
         }
     }
     Ok(())
-}
-
-/// A reason, as the record keeps it.
-fn checked(reason: &str) -> anyhow::Result<String> {
-    ensure!(
-        !reason.trim().is_empty() && reason.chars().count() <= MAX_REASON,
-        "--reason: 1 to {MAX_REASON} characters"
-    );
-    Ok(reason.chars().map(|c| if c.is_control() { ' ' } else { c }).collect())
 }
 
 /// `12h`, `30d`.

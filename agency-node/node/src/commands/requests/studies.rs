@@ -1,26 +1,19 @@
 //! Studies among the requests: somebody asks for access to a dataset, and a data steward decides once for many jobs.
 
 use anyhow::{Context, bail, ensure};
-use time::Duration;
-use time::format_description::well_known::Rfc3339;
 use tributary_job::catalogue::Study;
 use tributary_pages::in_lines;
 
-use super::decide::{Approved, check_withdrawn};
-use super::{Listed, State};
-use crate::audit::{self, Event};
-use crate::briefs;
+use super::State;
+use super::approval::{Approved, Approving, Effect, draft, store};
 use crate::commands::context::{CommandContext, LEAST_PREFIX};
+use crate::commands::io::print_json;
 use crate::consent::brief::StudyBrief;
-use crate::consent::statement::parse_time;
 use crate::consent::studies::{card_of, end_of, terms_of};
 use crate::consent::unseen::with_made;
-use crate::consent::{
-    ANY_VERSION, Approval, Consent, Decision, Grounds, Standing, StudyCase, standing,
-};
-use crate::header;
+use crate::consent::{Consent, Grounds, Standing, StudyCase, standing};
 use crate::steward_key::StewardKey;
-use crate::storage::Change;
+use crate::{briefs, header};
 
 /// A study that was offered here.
 pub struct OfferedStudy {
@@ -30,19 +23,6 @@ pub struct OfferedStudy {
     pub first_seen: String,
     /// The study.
     pub study: Study,
-}
-
-/// On which terms a steward approves.
-#[derive(Clone, Copy)]
-pub(crate) struct Approving<'a> {
-    /// How long.
-    pub(crate) expires: Duration,
-    /// For every version of the dataset.
-    pub(crate) any_version: bool,
-    /// Also for jobs that bring a network of their own.
-    pub(crate) own_networks: bool,
-    /// Only if the dataset is this version.
-    pub(crate) seen: Option<&'a str>,
 }
 
 impl OfferedStudy {
@@ -115,8 +95,9 @@ impl OfferedStudy {
             Some(project) => format!("{project} ({})", self.study.title),
             None => self.study.title.clone(),
         };
-        let dataset = self.study.dataset.clone();
-        State { name, dataset, state, why, asks: None }
+        let (hash, first_seen) = (self.hash.clone(), self.first_seen.clone());
+        let (kind, dataset) = (self.study.word(), self.study.dataset.clone());
+        State { kind, hash, name, dataset, first_seen, state, why, asks: None }
     }
 }
 
@@ -149,17 +130,9 @@ pub(crate) async fn find(
 }
 
 /// Studies for the list: those that wait or are approved, or all.
-pub(super) async fn list(context: &CommandContext, every: bool) -> anyhow::Result<Vec<Listed>> {
-    let listed = all(context).await?.into_iter().map(|offered| {
-        let state = offered.state(context);
-        Listed {
-            kind: offered.study.word(),
-            hash: offered.hash,
-            first_seen: offered.first_seen,
-            state,
-        }
-    });
-    Ok(listed.filter(|row| every || !["denied", "over"].contains(&row.state.state)).collect())
+pub(super) async fn list(context: &CommandContext, every: bool) -> anyhow::Result<Vec<State>> {
+    let listed = all(context).await?.into_iter().map(|offered| offered.state(context));
+    Ok(listed.filter(|row| every || !["denied", "over"].contains(&row.state)).collect())
 }
 
 /// Explains a study.
@@ -170,8 +143,7 @@ pub(super) fn show(
 ) -> anyhow::Result<()> {
     let brief = offered.brief(context);
     if json {
-        println!("{}", serde_json::to_string_pretty(&brief)?);
-        return Ok(());
+        return print_json(&brief);
     }
     let State { state, why, .. } = offered.state(context);
     println!("{}: {}", brief.asks.title, brief.asks.purpose);
@@ -186,80 +158,41 @@ pub(crate) async fn approve(
     context: &CommandContext,
     offered: &OfferedStudy,
     key: &StewardKey,
-    Approving { expires, any_version, own_networks, seen }: Approving<'_>,
+    terms: Approving<'_>,
 ) -> anyhow::Result<Approved> {
     let (study, hash) = (&offered.study, offered.hash.as_str());
     let dataset = &study.dataset;
     // An agency is in a project whatever becomes of its table: what runs in it has approvals of its own.
-    let (any_version, seen) = if study.charter { (true, None) } else { (any_version, seen) };
+    let terms =
+        if study.charter { Approving { any_version: true, seen: None, ..terms } } else { terms };
+    let Approving { any_version, own_networks, .. } = terms;
     ensure!(
         !(study.charter && own_networks),
         "--own-networks is for studies, and this is a project"
     );
-    check_withdrawn(context, dataset).await?;
-    if let Some(since) = context.storage.retired().await?.get(dataset) {
-        bail!(
-            "the dataset {dataset} is retired since {since}, and no new job may use it: `agency-node dataset retire \
-             --name {dataset} --undo` takes that back"
-        );
-    }
-    ensure!(
-        context.datasets.iter().any(|row| row.name == *dataset),
-        "no dataset {dataset} is registered; see `agency-node dataset list`"
-    );
-    let version = match any_version {
-        true => ANY_VERSION.to_owned(),
-        false => context.version(dataset).map_err(anyhow::Error::msg)?,
-    };
-    if let Some(seen) = seen.filter(|seen| *seen != version) {
-        bail!("the dataset {dataset} is version {version} now, not {seen}: look again");
-    }
-    let issued = parse_time(&context.now.0).context("this node does not know the time")?;
-    let end = end_of(study).context("the study has no end")?;
     // Nothing of a study holds longer than itself.
-    let expires = issued.checked_add(expires).map_or(end, |expires| expires.min(end));
-    let expires = expires.format(&Rfc3339)?;
-    let times = (context.now.0.as_str(), expires.as_str());
-    let approval =
-        Approval::new((&context.config.agency, hash), (dataset, &version), &key.name, times);
-    let approval = Approval { own_networks, ..approval };
-    let signed = approval.sign(&key.identity)?;
-    // As the node will judge it.
-    let holds = offered
-        .with_case(context, |case| case.check(&context.policy.approval, &context.consent, &signed));
-    let decision = Decision::Approved { approval: signed };
-    let mut consent = context.consent.clone();
-    consent.decide(hash, decision.clone());
-    let mut lacks_people = false;
-    let note = match offered.standing(context, &consent) {
-        Standing::Approved { grounds: Grounds::Study { .. }, .. } => None,
-        Standing::Approved { grounds, .. } => Some(format!("it needs no approval: {grounds}")),
-        Standing::Excluded(why) => bail!("{why}. No approval changes that, but another card does"),
-        Standing::Over(why) => bail!("the {} is over: {why}", study.word()),
-        Standing::Waits(why) if holds.is_ok() => {
-            lacks_people = true;
-            Some(why)
-        }
-        Standing::Waits(why) | Standing::Unreadable { why, .. } | Standing::Refused(why) => {
-            let why = holds.err().unwrap_or(why);
-            bail!("this approval would not hold: {why}")
-        }
-    };
-    let event = Event::StudyApproved {
-        study: hash.to_owned(),
-        dataset: dataset.clone(),
-        dataset_version: version.clone(),
-        own_networks,
-        steward: key.name.clone(),
-        steward_key: key.identity.verifying_key().fingerprint(),
-        expires: expires.clone(),
-        by: audit::operator(),
-    };
-    context.ensure_no_new_refusal(hash).await?;
-    context.record(&event, Change::Decide { job: hash, decision: &decision }).await?;
-    if lacks_people {
-        context.storage.mark_steward_asked(hash).await?;
-    }
+    let end = end_of(study).context("the study has no end")?;
+    let approval = draft(context, key, (hash, dataset), terms, Some(end)).await?;
+    let expires = approval.expires.clone();
+    let note = store(context, key, approval, true, |signed, consent| {
+        let (policy, before) = (&context.policy.approval, &context.consent);
+        let holds = offered.with_case(context, |case| case.check(policy, before, signed));
+        Ok(match offered.standing(context, consent) {
+            Standing::Approved { grounds: Grounds::Study { .. }, .. } => Effect::Decisive,
+            Standing::Approved { grounds, .. } => {
+                Effect::Needless(format!("it needs no approval: {grounds}"))
+            }
+            Standing::Excluded(why) => {
+                bail!("{why}. No approval changes that, but another card does")
+            }
+            Standing::Over(why) => bail!("the {} is over: {why}", study.word()),
+            Standing::Waits(why) if holds.is_ok() => Effect::TooFew(why),
+            Standing::Waits(why) | Standing::Unreadable { why, .. } | Standing::Refused(why) => {
+                Effect::Void(holds.err().unwrap_or(why))
+            }
+        })
+    });
+    let note = note.await?;
     if let Some(project) = study.charter_of() {
         let words = format!(
             "{} approved the project {project} ({}) with {dataset} until {expires}: its jobs may take epsilon {} together",

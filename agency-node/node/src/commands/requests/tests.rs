@@ -2,6 +2,7 @@
 
 use tributary_secagg::Identity;
 
+use super::decide::approve;
 use super::*;
 use crate::audit::Event;
 use crate::consent::brief::Brief;
@@ -216,11 +217,11 @@ async fn the_list_says_what_a_question_asks_in_a_line_that_steers_no_terminal() 
     let (_root, dir, _) =
         waiting_for(&questions::QUESTION.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
     let rows = listed(&context(&dir).await, true).await.unwrap();
-    let asks = rows[0].state.asks.as_ref().unwrap();
+    let asks = rows[0].asks.as_ref().unwrap();
     assert!(asks.starts_with("Of all rows, for each y (0, ") && asks.contains("number of rows"));
     assert!(!asks.contains(char::is_control), "{asks:?}");
     let (_root, dir, _) = waiting().await;
-    assert_eq!(listed(&context(&dir).await, true).await.unwrap()[0].state.asks, None);
+    assert_eq!(listed(&context(&dir).await, true).await.unwrap()[0].asks, None);
 }
 
 #[tokio::test]

@@ -6,7 +6,6 @@ use tributary_ledger::Entry;
 use super::waiting::{self, Request};
 use crate::audit::Event;
 use crate::book::{Book, BudgetStatus};
-use crate::commands::check::unreadable;
 use crate::commands::context::CommandContext;
 use crate::config::Config;
 use crate::data_dir::DataDir;
@@ -101,6 +100,11 @@ impl Overview {
 }
 
 impl DatasetState {
+    /// Whether new jobs may use it.
+    pub(crate) fn is_offered(&self) -> bool {
+        self.retired.is_none() && self.withdrawn.is_none()
+    }
+
     /// All of them.
     pub(crate) async fn all(
         dir: &DataDir,
@@ -121,7 +125,7 @@ impl DatasetState {
                 // Of a withdrawn dataset the file may be gone.
                 problem: match &withdrawn {
                     Some(_) => None,
-                    None => unreadable(&row).or_else(|| {
+                    None => header::unreadable(&row).or_else(|| {
                         header::problem(&row, cards.get(&row.name).map(String::as_str))
                     }),
                 },

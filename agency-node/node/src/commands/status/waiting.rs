@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use serde::Serialize;
 use time::format_description::well_known::Rfc3339;
 
 use crate::commands::context::CommandContext;
@@ -11,7 +12,7 @@ use crate::consent::{RequestRow, Standing, Verdict};
 use crate::policy::hours;
 
 /// A job or a study that waits.
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
 pub(crate) struct Request {
     /// `job`, `study` or `project`.
     pub(crate) kind: &'static str,
@@ -30,15 +31,6 @@ impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = if self.kind == "job" { String::new() } else { format!("{} ", self.kind) };
         write!(f, "{what}{} ({})", self.name, self.job.get(..12).unwrap_or(&self.job))
-    }
-}
-
-impl Request {
-    pub(super) fn json(&self) -> serde_json::Value {
-        serde_json::json!({
-            "kind": self.kind, "job": self.job, "name": self.name, "dataset": self.dataset,
-            "first_seen": self.first_seen, "for_steward": self.for_steward, "why": self.why,
-        })
     }
 }
 
@@ -110,8 +102,8 @@ mod tests {
     use time::Duration;
 
     use super::*;
+    use crate::commands::requests::approval::Approving;
     use crate::commands::requests::decide::approve;
-    use crate::commands::requests::studies::Approving;
     use crate::data_dir::DataDir;
     use crate::fixtures::steward::{offer, register, waiting};
 

@@ -7,7 +7,7 @@ use maud::{Markup, PreEscaped, html};
 use time::{Date, OffsetDateTime};
 use tributary_job::Manifest;
 use tributary_pages::levels::{self, Level};
-use tributary_pages::{Column, facts, scrolling, table};
+use tributary_pages::{Table, Text, facts, scrolling};
 
 use super::{Answer, Here, at_once};
 use crate::book::{Book, BudgetStatus, DatasetBook, Day, JobPart};
@@ -120,37 +120,24 @@ fn jobs(
     names: &BTreeMap<String, String>,
     unprotected: &BTreeSet<String>,
 ) -> Markup {
-    let columns = [
-        Column::Words("job"),
-        Column::Words("charged last"),
-        Column::Words("in progress"),
-        Column::Number("epsilon by itself"),
-        Column::Number("of the limit"),
-    ];
+    let headings = ["job", "charged last", "in progress", "epsilon by itself", "of the limit"];
     let row = |part: &JobPart| {
         let name = match names.get(&part.job) {
-            Some(name) => html! { a href={ "/requests/" (part.job) } { (name) } },
-            None => html! { (part.job.get(..12).unwrap_or(&part.job)) },
+            Some(name) => Text::link(name, format!("/requests/{}", part.job)),
+            None => Text::from(part.job.get(..12).unwrap_or(&part.job)),
         };
         let (epsilon, share) = match unprotected.contains(&part.job) {
             true => ("no bound".to_owned(), String::new()),
             false => (format!("{:.3}", part.epsilon), format!("{:.1} %", part.share * 100.0)),
         };
-        vec![
-            name,
-            html! { (part.last.map(|last| last.date().to_string()).unwrap_or_default()) },
-            html! { (if part.is_open { "yes" } else { "no" }) },
-            html! { (epsilon) },
-            html! { (share) },
-        ]
+        let last = part.last.map(|last| last.date().to_string()).unwrap_or_default();
+        let is_open = if part.is_open { "yes" } else { "no" };
+        [name, last.into(), is_open.into(), epsilon.into(), share.into()]
     };
-    let rows: Vec<Vec<Markup>> = parts.iter().take(NAMED).map(row).collect();
+    let table = Table { numbers: 3..5, ..Table::of_words("What each job has spent", headings) };
+    let table = table.rows(parts.iter().take(NAMED).map(row));
     html! {
-        @if rows.is_empty() {
-            p { "No job has spent anything." }
-        } @else {
-            (table("What each job has spent", &columns, &rows))
-        }
+        @if parts.is_empty() { p { "No job has spent anything." } } @else { (table) }
         @if parts.len() > NAMED { p.note { "The newest " (NAMED) " of " (parts.len()) " jobs." } }
     }
 }

@@ -14,10 +14,11 @@ use zeroize::Zeroizing;
 use super::{Answer, Here, at_once, in_a_page};
 use crate::audit;
 use crate::commands::context::CommandContext;
+use crate::commands::requests::State;
+use crate::commands::requests::approval::{Approved, Approving};
 use crate::commands::requests::decide::{
-    Approved, MAX_REASON, approve, refuse_as, span, take_back,
+    MAX_REASON, approve_request, refuse_as, resolve, span, take_back,
 };
-use crate::commands::requests::studies::{self, Approving};
 use crate::consent::ANY_VERSION;
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
@@ -31,26 +32,14 @@ const USUAL: u32 = 30;
 
 /// What is decided about.
 pub struct Subject<'a> {
-    /// Its hash, hex.
-    pub hash: &'a str,
-    /// Its dataset.
-    pub dataset: &'a str,
+    /// The request, and where it stands.
+    pub request: &'a State,
     /// The last day of a study; `None` for a job.
     pub last_day: Option<&'a str>,
-    /// Whether it is a project, which has a last day, too.
-    pub is_project: bool,
-    /// Where it stands, in a word.
-    pub state: &'a str,
     /// Whether it is a study whose jobs may bring networks of their own.
     pub may_bring_networks: bool,
     /// Why no approval would help.
     pub refused: Option<String>,
-}
-
-impl Subject<'_> {
-    fn address(&self) -> String {
-        format!("/requests/{}", self.hash)
-    }
 }
 
 /// What a form sends.
@@ -82,15 +71,16 @@ fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Zeroizing<String>, D::Er
 
 /// What can be decided now.
 pub fn section(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
-    let approvals = context.consent.approvals.get(subject.hash);
+    let &State { ref hash, state, .. } = subject.request;
+    let approvals = context.consent.approvals.get(hash);
     let is_approved = approvals.is_some_and(|approvals| !approvals.is_empty());
-    let is_denied = context.consent.refused(subject.hash).is_some();
+    let is_denied = context.consent.refused(hash).is_some();
     let many = approvals.is_some_and(|approvals| approvals.len() > 1);
     let own = own_name(here).filter(|own| approvals.is_some_and(|all| all.contains_key(own)));
     html! {
         section {
             h2 { "Your decision" }
-            @if subject.state == "over" {
+            @if state == "over" {
                 p { "It is over: nothing is left to decide." }
             } @else {
                 h3 { @if own.is_some() { "Approve it again" } @else { "Approve it" } }
@@ -113,11 +103,12 @@ pub fn section(here: &Visit, context: &CommandContext, subject: &Subject<'_>) ->
 }
 
 fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
+    let State { hash, dataset, .. } = subject.request;
     if let Some(problem) = &subject.refused {
         return html! { p.problem { "No approval changes this: " (problem) "." } };
     }
     let Some(key) = &here.desk.key else {
-        let short = subject.hash.get(..12).unwrap_or(subject.hash);
+        let short = hash.get(..12).unwrap_or(hash);
         return html! {
             p {
                 "That takes the steward's key. Open the desk with " code { "agency-node desk --key FILE" }
@@ -130,13 +121,13 @@ fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Ma
         Ok(key) => key,
         Err(error) => return html! { p.problem { (error.to_string()) } },
     };
-    let version = match (context.version(subject.dataset), subject.last_day) {
-        _ if subject.is_project => Markup::default(),
+    let version = match (context.version(dataset), subject.last_day) {
+        _ if subject.request.kind == "project" => Markup::default(),
         (Ok(version), Some(_)) => either(Some(&version)),
         (Err(_), Some(_)) => either(None),
         (Ok(version), None) => html! {
             input type="hidden" name="version" value=(version);
-            p { "For version " (version) " of " (subject.dataset) " alone: another file or mapping voids it." }
+            p { "For version " (version) " of " (dataset) " alone: another file or mapping voids it." }
         },
         (Err(problem), None) => {
             return html! { p.problem { "The dataset cannot be read now: " (problem) } };
@@ -146,7 +137,7 @@ fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Ma
     let passphrase = Field { name: "passphrase", label: "Passphrase", hint, value: "" };
     let fields = html! {
         input type="hidden" name="what" value="approve";
-        input type="hidden" name="before" value=(last_refusal(context, subject.hash));
+        input type="hidden" name="before" value=(last_refusal(context, hash));
         (valid(context.policy.approval.max_days, subject.last_day))
         (version)
         @if subject.may_bring_networks { (networks()) }
@@ -154,7 +145,7 @@ fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Ma
     };
     html! {
         p { "You sign as " strong { (key.name) } "." }
-        (forms::post(&subject.address(), &here.token, &fields, "Approve"))
+        (forms::post(&format!("/requests/{hash}"), &here.token, &fields, "Approve"))
     }
 }
 
@@ -208,7 +199,7 @@ fn networks() -> Markup {
 fn refusal(here: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Markup {
     let hint = match (what, subject.last_day) {
         ("deny" | "take-back", _) => "It stays in this agency's own record.",
-        _ if subject.is_project => {
+        _ if subject.request.kind == "project" => {
             "It stays in this agency's own record. The agency leaves the project, whose jobs end here."
         }
         (_, None) => "It stays in this agency's own record. The job ends here for good.",
@@ -218,7 +209,7 @@ fn refusal(here: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Mar
         input type="hidden" name="what" value=(what);
         (Field { name: "reason", label: "Why", hint, value: "" }.short_line(MAX_REASON))
     };
-    forms::post(&subject.address(), &here.token, &fields, button)
+    forms::post(&format!("/requests/{}", subject.request.hash), &here.token, &fields, button)
 }
 
 /// Carries a decision out.
@@ -303,26 +294,16 @@ async fn sign(
     let expires = span(&decided.valid).map_err(|problem| nothing(&problem))?;
     let any_version = decided.version == ANY_VERSION;
     let seen = Some(decided.version.as_str()).filter(|_| !any_version);
-    let study = studies::find(context, hash).await.map_err(refused)?;
-    let whole = match &study {
-        Some(study) => study.hash.clone(),
-        None => context.request(hash).await.map_err(refused)?.job,
-    };
+    let (whole, _) = resolve(context, hash).await.map_err(refused)?;
     let refusal = context.consent.refusal(&whole);
     // Another approval does no harm: some people press a button twice.
     if let Some(refusal) = refusal.filter(|_| decided.before != last_refusal(context, &whole)) {
         let text = format!("Since this page was opened: {refusal}. Look at the request again.");
         return Err(problem(StatusCode::CONFLICT, "Nothing was decided", &text));
     }
-    let approved = match study {
-        Some(study) => {
-            let own_networks = decided.own_networks == "yes";
-            let terms = Approving { expires, any_version, own_networks, seen };
-            studies::approve(context, &study, &key, terms).await
-        }
-        None => approve(context, hash, &key, expires, seen).await,
-    };
-    approved.map_err(refused)
+    let terms =
+        Approving { expires, any_version, own_networks: decided.own_networks == "yes", seen };
+    approve_request(context, hash, &key, terms).await.map_err(refused)
 }
 
 fn nothing(why: &str) -> PageContent {

@@ -96,8 +96,8 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
 
 /// That a dataset on offer has no budget for anything more.
 fn used_up(dataset: &DatasetState) -> Option<String> {
-    let is_offered = dataset.retired.is_none() && dataset.withdrawn.is_none();
-    let budget = dataset.budget.as_ref().filter(|budget| is_offered && !budget.unprotected)?;
+    let budget =
+        dataset.budget.as_ref().filter(|budget| dataset.is_offered() && !budget.unprotected)?;
     (budget.left <= 0.0).then(|| {
         format!(
             "dataset {}: its budget is used up or reserved, and new jobs are refused",

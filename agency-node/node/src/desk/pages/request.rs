@@ -32,17 +32,14 @@ pub async fn page(Extension(here): Here, Path(hash): Path<String>) -> Answer {
 fn of_study(here: &Visit, context: &CommandContext, offered: &OfferedStudy) -> PageContent {
     let (brief, state) = (offered.brief(context), offered.state(context));
     let subject = Subject {
-        hash: &offered.hash,
-        dataset: &offered.study.dataset,
+        request: &state,
         last_day: Some(&offered.study.until),
-        is_project: offered.study.charter,
-        state: state.state,
         may_bring_networks: brief.may_train() && context.policy.allows_networks(),
         refused: (state.state == "excluded").then(|| state.why.clone()),
     };
     let main = html! {
         p.lead { (offered.study.purpose) }
-        (stands(&state, &offered.first_seen, &offered.warnings(context)))
+        (stands(&state, &offered.warnings(context)))
         @for section in briefs::study(&brief) { (section) }
         (decision::section(here, context, &subject))
     };
@@ -60,18 +57,15 @@ async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
     let refusal = context.consent.refusal(&request.job);
     let by_policy = brief.policy.as_ref().map(|why| format!("the policy refuses the job: {why}"));
     let subject = Subject {
-        hash: &request.job,
-        dataset: &state.dataset,
+        request: &state,
         last_day: None,
-        is_project: false,
-        state: state.state,
         may_bring_networks: false,
         refused: refusal.map(|no| format!("{no}. That ended the job here for good")).or(by_policy),
     };
     let terms = terms(context, &brief).await.map_err(refused)?;
     let main = html! {
         p.lead { (brief.purpose) }
-        (stands(&state, &request.first_seen, &warnings))
+        (stands(&state, &warnings))
         @for section in briefs::job(&brief) { (section) }
         (terms)
         (decision::section(here, context, &subject))
@@ -80,8 +74,8 @@ async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
 }
 
 /// `warnings`: what is wrong with the table for a job.
-fn stands(state: &State, first_seen: &str, warnings: &[String]) -> Section {
-    briefs::stands(state.state, &in_a_page(&state.why), first_seen, warnings)
+fn stands(state: &State, warnings: &[String]) -> Section {
+    briefs::stands(state.state, &in_a_page(&state.why), &state.first_seen, warnings)
 }
 
 /// How a job fits the terms of its dataset: as the study that it names does.

@@ -8,7 +8,7 @@ use tributary_pages::{Column, table};
 
 use super::{Answer, Here, at_once, in_a_page};
 use crate::commands::context::CommandContext;
-use crate::commands::requests::{Listed, listed};
+use crate::commands::requests::{State, listed};
 use crate::desk::PageContent;
 use crate::desk::gate::refused;
 
@@ -37,14 +37,8 @@ pub async fn page(Extension(here): Here, Query(choice): Query<Choice>) -> Answer
 async fn list(context: &CommandContext, all: bool) -> anyhow::Result<Markup> {
     let mut requests = listed(context, all).await?;
     // Those first that somebody has to look at.
-    requests.sort_by_key(|request| request.state.state != "waits");
-    let columns = [
-        Column::Words("request"),
-        Column::Words("on"),
-        Column::Words("stands"),
-        Column::Words("since"),
-        Column::Words("why"),
-    ];
+    requests.sort_by_key(|request| request.state != "waits");
+    let columns = ["request", "on", "stands", "since", "why"].map(Column::Words);
     let rows: Vec<Vec<Markup>> = requests.iter().map(row).collect();
     Ok(html! {
         @if rows.is_empty() {
@@ -56,8 +50,8 @@ async fn list(context: &CommandContext, all: bool) -> anyhow::Result<Markup> {
     })
 }
 
-fn row(request: &Listed) -> Vec<Markup> {
-    let Listed { kind, hash, first_seen, state } = request;
+fn row(state: &State) -> Vec<Markup> {
+    let State { kind, hash, first_seen, .. } = state;
     let kind = if *kind == "job" { String::new() } else { format!("{kind}: ") };
     vec![
         html! {

@@ -122,7 +122,6 @@ pub(super) fn bounds(
     inputs: &[Tensor],
 ) -> Vec<f64> {
     let rows = inputs[0].size()[0] as usize;
-
     let mut found = gradients(network, parameters, inputs, rows).unwrap();
     let mut norms = Vec::new();
     let keep = |_, squared: f64| {

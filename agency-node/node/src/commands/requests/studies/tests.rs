@@ -1,8 +1,11 @@
 //! Studies on real files: shown in plain words, listed beside jobs, and approved for no longer than they last.
 
+use time::Duration;
+
 use super::*;
 use crate::commands::requests::tests::{context, days, said as said_of_job};
 use crate::commands::requests::{record_refusal, state_of};
+use crate::consent::Decision;
 use crate::data_dir::DataDir;
 use crate::engine::Record;
 use crate::fixtures::JOB;

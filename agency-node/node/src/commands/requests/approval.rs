@@ -1,0 +1,122 @@
+//! From a steward's yes to a stored approval, of a job as of a study. Whether it holds is its caller's to judge.
+
+use anyhow::{Context, bail};
+use time::format_description::well_known::Rfc3339;
+use time::{Duration, OffsetDateTime};
+
+use crate::audit::{self, Event};
+use crate::commands::context::{CommandContext, registered};
+use crate::consent::{ANY_VERSION, Approval, Consent, Decision, SignedApproval};
+use crate::steward_key::StewardKey;
+use crate::storage::Change;
+
+/// On which terms a steward approves.
+#[derive(Clone, Copy)]
+pub(crate) struct Approving<'a> {
+    /// How long.
+    pub(crate) expires: Duration,
+    /// For every version of the dataset.
+    pub(crate) any_version: bool,
+    /// Also for jobs that bring a network of their own.
+    pub(crate) own_networks: bool,
+    /// Only if the dataset is this version.
+    pub(crate) seen: Option<&'a str>,
+}
+
+/// An approval that holds.
+#[derive(Debug)]
+pub(crate) struct Approved {
+    /// Who has approved what until when.
+    pub(crate) words: String,
+    /// That it would run without this approval, and why.
+    pub(crate) note: Option<String>,
+}
+
+/// What an approval does to its request, with words for the steward.
+pub(super) enum Effect {
+    /// It lets it run.
+    Decisive,
+    /// That would run without it.
+    Needless(String),
+    /// It holds, and others have yet to approve.
+    TooFew(String),
+    /// It would not hold.
+    Void(String),
+}
+
+/// What a steward is to sign for a request on a dataset, which ends at `end` at the latest.
+pub(super) async fn draft(
+    context: &CommandContext,
+    key: &StewardKey,
+    (hash, dataset): (&str, &str),
+    Approving { expires, any_version, own_networks, seen }: Approving<'_>,
+    end: Option<OffsetDateTime>,
+) -> anyhow::Result<Approval> {
+    if let Some(row) = context.storage.withdrawn().await?.get(dataset) {
+        bail!("the dataset {dataset} is withdrawn since {}, and no job uses it again", row.since());
+    }
+    if let Some(since) = context.storage.retired().await?.get(dataset)
+        && !context.storage.open_jobs().await?.iter().any(|open| hex::encode(open.hash()) == hash)
+    {
+        bail!(
+            "the dataset {dataset} is retired since {since}, and no new job may use it: `agency-node dataset retire \
+             --name {dataset} --undo` takes that back"
+        );
+    }
+    registered(&context.datasets, dataset)?;
+    let version = match any_version {
+        true => ANY_VERSION.to_owned(),
+        false => context.version(dataset).map_err(anyhow::Error::msg)?,
+    };
+    if let Some(seen) = seen.filter(|seen| *seen != version) {
+        bail!("the dataset {dataset} is version {version} now, not {seen}: look again");
+    }
+    let issued = context.now.time().context("this node does not know the time")?;
+    let expires = issued.checked_add(expires).into_iter().chain(end).min();
+    let expires = expires.context("--expires is too far away")?.format(&Rfc3339)?;
+    let (of, times) = ((&*context.config.agency, hash), (&*context.now.0, &*expires));
+    Ok(Approval { own_networks, ..Approval::new(of, (dataset, &version), &key.name, times) })
+}
+
+/// Signs an approval and stores it, unless it is void: `judge` says so as the node will, by all that is decided with it.
+/// Returns what the steward should know.
+pub(super) async fn store(
+    context: &CommandContext,
+    key: &StewardKey,
+    approval: Approval,
+    is_study: bool,
+    judge: impl FnOnce(&SignedApproval, &Consent) -> anyhow::Result<Effect>,
+) -> anyhow::Result<Option<String>> {
+    let (signed, hash) = (approval.sign(&key.identity)?, &approval.job.clone());
+    let decision = Decision::Approved { approval: signed.clone() };
+    let (note, lacks_people) = match judge(&signed, &context.consent_with(hash, &decision))? {
+        Effect::Decisive => (None, false),
+        Effect::Needless(note) => (Some(note), false),
+        Effect::TooFew(why) => (Some(why), true),
+        Effect::Void(why) => bail!("this approval would not hold: {why}"),
+    };
+    let Approval { job, dataset, dataset_version, own_networks, steward, expires, .. } = approval;
+    let (steward_key, by) = (key.identity.verifying_key().fingerprint(), audit::operator());
+    let event = match is_study {
+        true => Event::StudyApproved {
+            study: job,
+            dataset,
+            dataset_version,
+            own_networks,
+            steward,
+            steward_key,
+            expires,
+            by,
+        },
+        false => {
+            Event::Approved { job, dataset, dataset_version, steward, steward_key, expires, by }
+        }
+    };
+    // To read the dataset may have taken long.
+    context.ensure_no_new_refusal(hash).await?;
+    context.record(&event, Change::Decide { job: hash, decision: &decision }).await?;
+    if lacks_people {
+        context.storage.mark_steward_asked(hash).await?;
+    }
+    Ok(note)
+}
