@@ -284,7 +284,10 @@ async fn exchange_frames(
                 tracing::warn!("{text}");
             }
         }
-        let now = operator.refresh(engine, storage).await?;
+        let now = match engine.needs_decisions(&frame) {
+            true => operator.refresh(engine, storage).await?,
+            false => operator.clock().now(),
+        };
         let is_step =
             matches!(frame, ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::StateChunk(_));
         let begun = Instant::now();

@@ -126,7 +126,8 @@ impl Storage {
         // One connection for good: `data_version` compares what one and the same connection has seen.
         let pool =
             SqlitePoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
-        let pool = pool.connect_with(options).await?;
+        // A file's connection does not break while it rests, and each test of it is two switches of threads.
+        let pool = pool.test_before_acquire(false).connect_with(options).await?;
         database::migrator(schema::STEPS).run(&pool).await?;
         let (anchor, audit_head) = (Anchor::in_dir(data_dir), HeadFile::in_dir(data_dir));
         Ok(Self { pool, anchor, audit_head, signer: None, piece: pieces::PIECE })

@@ -251,6 +251,11 @@ impl ActiveJob {
         self.running.as_ref().is_some_and(|running| !running.charged)
     }
 
+    /// Whether an attempt runs that is paid for.
+    pub(super) fn has_paid(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.charged)
+    }
+
     /// Drops the running attempt; its secrets are erased with it.
     pub(super) fn abandon_round(&mut self) {
         self.running = None;

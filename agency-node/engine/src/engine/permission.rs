@@ -6,7 +6,7 @@ mod reload;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::Job;
-use tributary_wire::session::{RefusalCode, ReportCode};
+use tributary_wire::session::{RefusalCode, ReportCode, ToNode};
 
 use super::deferral::{Deferral, does_not_fit};
 use super::job::ActiveJob;
@@ -40,6 +40,16 @@ impl Engine {
     pub fn suspend(&mut self, problem: &str) {
         self.setup.policy.approval.suspended = Some(problem.to_owned());
         self.told_studies.look_again();
+    }
+
+    /// Whether the driver has to read what people have decided before it hands this frame over. Not within an attempt that
+    /// is paid for: whatever begins with such a frame is judged again with the next one, before any record is read.
+    pub fn needs_decisions(&self, frame: &ToNode) -> bool {
+        match frame {
+            ToNode::Checkpoint(_) => false,
+            ToNode::Secagg(frame) => !self.jobs.get(&frame.job).is_some_and(ActiveJob::has_paid),
+            _ => true,
+        }
     }
 
     /// Why no job may run at the moment, whoever approves it.

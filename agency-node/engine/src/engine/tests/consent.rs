@@ -5,7 +5,7 @@ mod sources;
 mod withdrawn;
 
 use tributary_job::{JobSpec, MAX_WAITING_QUESTIONS, Manifest};
-use tributary_secagg::{Identity, NodeMessage, NodeSet, ServerMessage};
+use tributary_secagg::{EpochFacts, Identity, NodeMessage, NodeSet, ServerMessage, ServerRound};
 use tributary_wire::Text;
 use tributary_wire::session::{FromNode, JobAnswer, JobEnd, JobOutcome, RefusalCode, ToNode};
 
@@ -329,10 +329,17 @@ pub(super) fn up_to_the_charge(
     before_the_turn: impl FnOnce(&mut Scene),
 ) -> usize {
     let facts = scene.federation.agree(1);
+    attempt_up_to_the_charge(scene, &facts, before_the_turn)
+}
+
+fn attempt_up_to_the_charge(
+    scene: &mut Scene,
+    facts: &EpochFacts,
+    before_the_turn: impl FnOnce(&mut Scene),
+) -> usize {
     let config = scene.federation.server();
     let view = scene.federation.view(0);
-    let (mut server, out) =
-        tributary_secagg::ServerRound::open(&config, &facts, view, NodeSet::full(5)).unwrap();
+    let (mut server, out) = ServerRound::open(&config, facts, view, NodeSet::full(5)).unwrap();
     let mut queue: std::collections::VecDeque<_> = crate::fixtures::sends(out).into();
     let mut hold = Some(before_the_turn);
     let mut uploaded = 0;
@@ -389,6 +396,27 @@ fn a_round_of_an_approved_job_is_charged_and_recorded() {
     assert_eq!(operation, "statistics");
     let status = scene.federation.engines[0].book().status("d").unwrap();
     assert_eq!(spent, Some(status.spent));
+}
+
+#[test]
+fn decisions_are_needed_again_as_soon_as_an_attempt_begins_in_place_of_a_paid_one() {
+    let mut scene = Scene::new();
+    scene.approve("2026-01-31T00:00:00Z");
+    scene.everybody_accepts();
+    let needs = |scene: &Scene| {
+        let (job, frame) = (scene.federation.job.hash().0, Vec::new().into());
+        let frame = ToNode::Secagg(tributary_wire::session::Secagg { job, frame });
+        scene.federation.engines[0].needs_decisions(&frame)
+    };
+    assert!(needs(&scene));
+    let facts = scene.federation.agree(1);
+    assert_eq!(attempt_up_to_the_charge(&mut scene, &facts, |scene| assert!(needs(scene))), 1);
+    assert!(!needs(&scene));
+    let (config, view) = (scene.federation.server(), scene.federation.view(1));
+    let (_, out) = ServerRound::open(&config, &facts, view, NodeSet::full(5)).unwrap();
+    let start = crate::fixtures::sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
+    assert!(matches!(scene.federation.tell(0, &start)[..], [NodeMessage::RoundCommit(_)]));
+    assert!(needs(&scene));
 }
 
 #[test]
