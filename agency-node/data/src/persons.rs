@@ -51,7 +51,7 @@ const NAME: usize = 20;
 
 /// A person's text: as it is after its length if it is short, else so much of its SHA-256 that nobody finds two texts
 /// which would be taken for one.
-#[derive(PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Name([u8; NAME]);
 
 impl Name {

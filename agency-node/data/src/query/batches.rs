@@ -4,12 +4,14 @@
 //! What a cell is to the question is worked out once for its code. Whether it is, depends on the cells of the table and not
 //! on what a condition says of them; and no part of a file is left out because none of its rows can match.
 
-use rand_core::{CryptoRng, RngCore};
+use rand_core::CryptoRng;
 
 use super::cells::{CellValue, Cells, Counts};
+use super::draw::Who;
 use super::persons::Persons;
-use super::sums::{Sums, Vectors};
+use super::sums::{Columns, Placed, Sums, Vectors};
 use crate::error::DataError;
+use crate::persons::Name;
 use crate::source::batch::Coded;
 use crate::source::{Batch, Table};
 
@@ -17,15 +19,8 @@ use crate::source::{Batch, Table};
 struct Meanings {
     values: Vec<Vec<CellValue>>,
     counts: Vec<Vec<Counts>>,
-    names: Names,
-}
-
-/// The names of persons, by code.
-#[derive(Default)]
-struct Names {
-    bytes: Vec<u8>,
-    /// Where each begins and ends in `bytes`; `None` is nobody.
-    places: Vec<Option<(usize, usize)>>,
+    /// `None` is nobody. Who it is, is looked up for the first row that has the code.
+    names: Vec<(Option<Name>, Option<Who>)>,
 }
 
 /// Reads the batches of a table whose columns are chosen. Returns the number of their rows, and of those that cannot be
@@ -33,23 +28,27 @@ struct Names {
 ///
 /// # Errors
 /// If the file cannot be read on.
-pub(super) fn count<R: RngCore + CryptoRng + ?Sized>(
+pub(super) fn count(
     table: &mut dyn Table,
     cells: &mut Cells,
     (sums, mut persons): (&mut Sums<'_>, Option<&mut Persons>),
-    rng: &mut R,
+    rng: &mut dyn CryptoRng,
 ) -> Result<(u64, u64), DataError> {
     let values = vec![Vec::new(); cells.len()];
-    let mut meanings = Meanings { values, counts: Vec::new(), names: Names::default() };
+    let mut meanings = Meanings { values, counts: Vec::new(), names: Vec::new() };
     let (mut batch, mut vectors) = (Batch::default(), Vectors::of(sums));
     let (mut rows, mut read) = (0, 0);
     while table.next_batch(&mut batch)? {
         rows += batch.rows as u64 + batch.defective;
         meanings.take(&mut batch, cells);
+        let columns = Columns { batch: &batch, values: &meanings.values };
         read += match &mut persons {
-            Some(persons) => meanings.add_to(&batch, (sums, persons), rng),
+            Some(persons) => {
+                let placed = vectors.show(&columns, sums);
+                meanings.add_to((&batch, placed.as_slice()), (sums, persons), rng)
+            }
             None => {
-                vectors.add(&batch, &meanings.values, sums, rng);
+                vectors.add(&columns, sums, rng);
                 batch.rows as u64
             }
         };
@@ -59,6 +58,7 @@ pub(super) fn count<R: RngCore + CryptoRng + ?Sized>(
 
 impl Meanings {
     /// Works out the fresh cells, takes rows out of the batch that are not text, and counts the cells of the others.
+    #[inline(never)]
     fn take(&mut self, batch: &mut Batch, cells: &mut Cells) {
         self.counts.resize_with(batch.columns.len(), Vec::new);
         for (at, (column, counts)) in batch.columns.iter().zip(&mut self.counts).enumerate() {
@@ -73,7 +73,11 @@ impl Meanings {
                     });
                 }
                 None => {
-                    self.names.update(column);
+                    let mut scratch = Vec::new();
+                    column.update(&mut self.names, |at| {
+                        let name = || Name::of(fresh.cell(at).text(&mut scratch));
+                        (fresh.identifies(at).then(name), None)
+                    });
                     column.update(counts, |_| Counts::NONE);
                 }
             }
@@ -96,6 +100,7 @@ impl Meanings {
         totals.into_iter().enumerate().for_each(|(at, total)| cells.count(at, total));
     }
 
+    #[inline(never)]
     fn totals(&self, batch: &Batch) -> Vec<Counts> {
         let columns = batch.columns.iter().zip(&self.counts);
         let total = |(column, counts): (&Coded, &Vec<Counts>)| {
@@ -105,39 +110,29 @@ impl Meanings {
     }
 
     /// Hands the rows over one by one, since each is ranked among its person's own. Returns how many are somebody's.
-    fn add_to<R: RngCore + CryptoRng + ?Sized>(
-        &self,
-        batch: &Batch,
+    #[inline(never)]
+    fn add_to(
+        &mut self,
+        (batch, placed): (&Batch, &[Placed]),
         (sums, persons): (&mut Sums<'_>, &mut Persons),
-        rng: &mut R,
+        rng: &mut dyn CryptoRng,
     ) -> u64 {
         let Some((whose, columns)) = batch.columns.split_last() else { return 0 };
-        let (mut row, mut of_somebody) = (Vec::new(), 0);
-        for (at, place) in whose.each(&self.names.places, None).enumerate() {
-            row.clear();
-            row.extend(columns.iter().zip(&self.values).map(|(column, values)| {
+        let who = |code: &u32| match self.names.get_mut(*code as usize) {
+            Some((name, who)) => *who.get_or_insert_with(|| persons.find(*name)),
+            None => persons.find(None),
+        };
+        let whose: Vec<Who> = whose.codes.iter().map(who).collect();
+        persons.prefetch(&whose);
+        let mut row = vec![CellValue::Missing; columns.len()];
+        for (at, who) in whose.iter().enumerate() {
+            for (cell, (column, values)) in row.iter_mut().zip(columns.iter().zip(&self.values)) {
                 let value = column.codes.get(at).and_then(|code| values.get(*code as usize));
-                value.copied().unwrap_or(CellValue::Missing)
-            }));
-            let name = place.and_then(|(start, end)| self.names.bytes.get(start..end));
-            of_somebody += u64::from(name.is_some());
-            persons.add(name, &row, sums, rng);
+                *cell = value.copied().unwrap_or(CellValue::Missing);
+            }
+            let tables = placed.iter().map(|table| table.row(at));
+            persons.add(*who, (row.as_slice(), tables), sums, rng);
         }
-        of_somebody
-    }
-}
-
-impl Names {
-    fn update(&mut self, column: &Coded) {
-        let last = self.places.iter().take(column.known).rev().find_map(|place| *place);
-        self.bytes.truncate(last.map_or(0, |(_, end)| end));
-        let mut scratch = Vec::new();
-        column.update(&mut self.places, |at| {
-            column.fresh.identifies(at).then(|| {
-                let start = self.bytes.len();
-                self.bytes.extend_from_slice(column.fresh.cell(at).text(&mut scratch));
-                (start, self.bytes.len())
-            })
-        });
+        whose.iter().filter(|who| who.is_somebody).count() as u64
     }
 }

@@ -109,7 +109,7 @@ impl Cells {
     }
 
     /// What the cell at a place of a row is in a column, and what is to be counted for each row that has it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn cell(&mut self, column: usize, row: &Row, at: usize) -> (CellValue, Counts) {
         let Self { columns, zone, scratch, .. } = self;
         match columns.get_mut(column) {

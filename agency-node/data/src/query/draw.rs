@@ -15,15 +15,13 @@
 //! is kept at the end is added then. A row that does not match takes a place, too, until one that does needs it, and adds
 //! zeros if none does: so neither memory nor time tells how many rows match.
 
-use std::collections::HashMap;
 use std::ops::Range;
 
-use rand_core::{CryptoRng, RngCore};
+use rand_core::CryptoRng;
 
 use super::cells::CellValue;
 use super::persons::CELL;
 use super::sums::{Matching, Sums};
-use crate::persons::Name;
 
 /// The part of a ranked row that is its cell; above it is its rank.
 const CELLS: u64 = (1 << CELL) - 1;
@@ -37,18 +35,28 @@ const FREE: u64 = u64::MAX;
 /// The rows that count so far.
 pub(super) struct Draw {
     most: usize,
-    key: u64,
-    persons: HashMap<Name, Own>,
+    /// By their numbers.
+    persons: Vec<Own>,
     /// Places in each table.
     places: usize,
     tables: Vec<Drawn>,
 }
 
 /// What is known of a person. The place is in bytes, so that nothing is filled up: of millions of persons each one counts.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Own {
     first: [u8; size_of::<usize>()],
     rows: u32,
+}
+
+/// A person.
+#[derive(Clone, Copy)]
+pub(super) struct Who {
+    pub(super) number: u32,
+    /// Rows without a name are kept as those of one person, and count nowhere.
+    pub(super) is_somebody: bool,
+    /// Follows from name and key, and not from the number, which depends on others.
+    pub(super) seed: u64,
 }
 
 /// A row's person.
@@ -71,24 +79,36 @@ struct Drawn {
 
 impl Draw {
     /// Of each person up to `most` rows, in tables that sum these columns.
-    pub(super) fn new(most: u32, summed: impl Iterator<Item = Vec<usize>>, key: u64) -> Self {
+    pub(super) fn new(most: u32, summed: impl Iterator<Item = Vec<usize>>) -> Self {
         let tables =
             summed.map(|columns| Drawn { ranked: Vec::new(), columns, numbers: Vec::new() });
-        let (most, persons) = (most.max(1) as usize, HashMap::new());
-        Self { most, key, persons, places: 0, tables: tables.collect() }
+        let most = most.max(1) as usize;
+        Self { most, persons: Vec::new(), places: 0, tables: tables.collect() }
+    }
+
+    /// Brings what is kept of some persons into the cache: in so short a loop the processor waits for many at once.
+    pub(super) fn prefetch(&self, persons: &[Who]) {
+        for Drawn { ranked, columns, numbers } in &self.tables {
+            for own in persons.iter().filter_map(|who| self.persons.get(who.number as usize)) {
+                let first = usize::from_ne_bytes(own.first);
+                let kept = (ranked.get(first), numbers.get(first * columns.len()));
+                std::hint::black_box((kept.0.copied(), kept.1.copied()));
+            }
+        }
     }
 
     /// The person of the next row, with room for it.
-    pub(super) fn person(&mut self, name: &[u8]) -> Whose {
+    pub(super) fn person(&mut self, Who { number, seed, .. }: Who) -> Whose {
         let most = self.most;
         // Twice as much each time, whether rows match or not.
         let room = |rows: u32| match rows as usize {
             0 => 0,
             rows => rows.min(most).next_power_of_two().min(most),
         };
-        let name = Name::of(name);
-        let seed = name.numbers().fold(self.key, mixed);
-        let own = self.persons.entry(name).or_default();
+        self.persons.resize(self.persons.len().max(number as usize + 1), Own::default());
+        let Some(own) = self.persons.get_mut(number as usize) else {
+            return Whose { places: 0..0, seed, row: 0 };
+        };
         let before = room(own.rows);
         own.rows = own.rows.saturating_add(1);
         let (mut first, now) = (usize::from_ne_bytes(own.first), room(own.rows));
@@ -116,7 +136,7 @@ impl Draw {
     }
 
     /// Adds the rows that count.
-    pub(super) fn add_to<R: RngCore + CryptoRng + ?Sized>(self, sums: &mut Sums<'_>, rng: &mut R) {
+    pub(super) fn add_to(self, sums: &mut Sums<'_>, rng: &mut dyn CryptoRng) {
         for (table, Drawn { ranked, columns, numbers }) in self.tables.into_iter().enumerate() {
             let mut row = vec![CellValue::Missing; columns.last().map_or(0, |last| last + 1)];
             let mut numbers = numbers.into_iter();
@@ -176,7 +196,7 @@ impl Drawn {
 }
 
 /// A number that looks drawn and follows from two others (the steps of splitmix64).
-fn mixed(seed: u64, number: u64) -> u64 {
+pub(super) fn mixed(seed: u64, number: u64) -> u64 {
     let z = (seed ^ number).wrapping_add(0x9e37_79b9_7f4a_7c15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -25,6 +25,7 @@ use self::cells::Cells;
 use self::persons::Persons;
 use self::sums::Sums;
 use crate::error::DataError;
+use crate::persons::Name;
 use crate::source::{Row, Table};
 use tributary_value::matching::fold;
 
@@ -79,7 +80,17 @@ pub fn count<R: RngCore + CryptoRng + ?Sized>(
     table: &mut dyn Table,
     spec: &QuerySpec,
     grid: Grid,
-    rng: &mut R,
+    mut rng: &mut R,
+) -> Result<QuerySums, DataError> {
+    scan(table, spec, grid, &mut rng)
+}
+
+/// Not generic: its loops would be compiled with the caller's crate, and a daemon's is optimised for size.
+fn scan(
+    table: &mut dyn Table,
+    spec: &QuerySpec,
+    grid: Grid,
+    rng: &mut dyn CryptoRng,
 ) -> Result<QuerySums, DataError> {
     let sources = spec.columns.iter().map(|(name, column)| column.source(name).to_owned());
     let mut wanted: Vec<String> = sources.collect();
@@ -93,7 +104,7 @@ pub fn count<R: RngCore + CryptoRng + ?Sized>(
     let mut persons = persons.map(|person| Persons::new(person, spec, &sums, rng));
     let (mut rows, mut unread) =
         batches::count(table, &mut cells, (&mut sums, persons.as_mut()), rng)?;
-    let (mut row, mut scratch) = (Row::default(), Vec::new());
+    let (mut row, mut scratch, mut matchings) = (Row::default(), Vec::new(), Vec::new());
     while table.next(&mut row)? {
         rows += 1;
         if row.defect().is_some() || !row.is_text() {
@@ -102,13 +113,15 @@ pub fn count<R: RngCore + CryptoRng + ?Sized>(
         }
         let seen = cells.read(&row);
         let Some(persons) = &mut persons else {
-            sums.add(seen, rng, |matching| matching.holds);
+            sums.add(seen, rng);
             continue;
         };
         let is_somebody = row.identifies(whose);
         unread += u64::from(!is_somebody);
-        let name = is_somebody.then(|| row.cell(whose).text(&mut scratch));
-        persons.add(name, seen, &mut sums, rng);
+        let who = persons.find(is_somebody.then(|| Name::of(row.cell(whose).text(&mut scratch))));
+        matchings.clear();
+        sums.show(seen, |matching| matchings.push(matching));
+        persons.add(who, (seen, matchings.iter().copied()), &mut sums, rng);
     }
     if let Some(persons) = persons {
         persons.finish(&mut sums, rng);

@@ -5,11 +5,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use rand_core::{CryptoRng, RngCore};
+use rand_core::CryptoRng;
 use tributary_job::query::{MOST_SUMS, Person, QuerySpec};
 
 use super::cells::CellValue;
-use super::draw::Draw;
+use super::draw::{Draw, Who, mixed};
 use super::sums::{Matching, Sums};
 use crate::persons::Name;
 
@@ -17,76 +17,85 @@ use crate::persons::Name;
 pub(super) const CELL: u32 = usize::BITS - MOST_SUMS.leading_zeros();
 
 /// The persons of a table.
-pub(super) enum Persons {
-    /// All rows count.
-    All(Everybody),
-    /// So many of each.
-    Some(Draw),
+pub(super) struct Persons {
+    /// In the order of their first rows.
+    numbers: HashMap<Name, u32>,
+    /// What is drawn follows from it.
+    key: u64,
+    counted: Counted,
 }
 
-/// Persons of whom each is counted once in a cell.
-pub(super) struct Everybody {
-    tables: usize,
-    numbers: HashMap<Name, usize>,
-    /// Cells in which somebody has counted, of tables in which persons are counted.
-    cells: HashSet<u64>,
+/// Which rows of a person count.
+enum Counted {
+    /// All. Of tables in which persons are counted: the cells in which somebody has been.
+    All { tables: usize, cells: HashSet<u64> },
+    /// So many.
+    Some(Draw),
 }
 
 impl Persons {
     /// Nobody yet. What is drawn follows from a number of `rng`.
-    pub(super) fn new<R: RngCore + CryptoRng + ?Sized>(
+    pub(super) fn new(
         person: &Person,
         spec: &QuerySpec,
         sums: &Sums<'_>,
-        rng: &mut R,
+        rng: &mut dyn CryptoRng,
     ) -> Self {
-        if person.records == u32::MAX {
-            let (tables, numbers, cells) = (spec.tables.len(), HashMap::new(), HashSet::new());
-            return Self::All(Everybody { tables, numbers, cells });
-        }
-        Self::Some(Draw::new(person.records, sums.summed(), rng.next_u64()))
+        let (key, counted) = match person.records {
+            u32::MAX => (0, Counted::All { tables: spec.tables.len(), cells: HashSet::new() }),
+            most => (rng.next_u64(), Counted::Some(Draw::new(most, sums.summed()))),
+        };
+        Self { numbers: HashMap::new(), key, counted }
     }
 
-    /// Takes a row of the person with this name; of nobody it counts nowhere, and takes as long.
-    pub(super) fn add<R: RngCore + CryptoRng + ?Sized>(
+    /// The person with this name, or nobody, whose rows count nowhere and take as long.
+    #[inline]
+    pub(super) fn find(&mut self, name: Option<Name>) -> Who {
+        let (is_somebody, name) = (name.is_some(), name.unwrap_or_else(|| Name::of(b"")));
+        let next = self.numbers.len() as u32;
+        let number = *self.numbers.entry(name).or_insert(next);
+        Who { number, is_somebody, seed: name.numbers().fold(self.key, mixed) }
+    }
+
+    /// Says whose rows come next.
+    pub(super) fn prefetch(&self, persons: &[Who]) {
+        if let Counted::Some(draw) = &self.counted {
+            draw.prefetch(persons);
+        }
+    }
+
+    /// Takes a row of a person, as it stands in front of each table.
+    #[inline]
+    pub(super) fn add(
         &mut self,
-        name: Option<&[u8]>,
-        row: &[CellValue],
+        who: Who,
+        (row, tables): (&[CellValue], impl Iterator<Item = Matching>),
         sums: &mut Sums<'_>,
-        rng: &mut R,
+        rng: &mut dyn CryptoRng,
     ) {
-        let (is_somebody, name) = (name.is_some(), name.unwrap_or_default());
-        let of = |matching: Matching| Matching { holds: matching.holds & is_somebody, ..matching };
-        match self {
-            Self::All(all) => {
-                let person = all.number(name);
-                sums.add(row, rng, |matching| all.admits(person, of(matching)));
+        let of =
+            |matching: Matching| Matching { holds: matching.holds & who.is_somebody, ..matching };
+        let matchings = tables.map(of);
+        match &mut self.counted {
+            Counted::All { tables, cells } => {
+                for Matching { table, cell, once, holds } in matchings {
+                    // Of millions of persons each byte counts.
+                    let place =
+                        (((who.number as usize * *tables + table) as u64) << CELL) | cell as u64;
+                    sums.put((table, cell), row, holds && (!once || cells.insert(place)), rng);
+                }
             }
-            Self::Some(draw) => {
-                let person = draw.person(name);
-                sums.show(row, |matching| draw.take(&person, of(matching), row));
+            Counted::Some(draw) => {
+                let whose = draw.person(who);
+                matchings.for_each(|matching| draw.take(&whose, matching, row));
             }
         }
     }
 
     /// Adds what has not been added yet, once every row has been seen.
-    pub(super) fn finish<R: RngCore + CryptoRng + ?Sized>(self, sums: &mut Sums<'_>, rng: &mut R) {
-        if let Self::Some(draw) = self {
+    pub(super) fn finish(self, sums: &mut Sums<'_>, rng: &mut dyn CryptoRng) {
+        if let Counted::Some(draw) = self.counted {
             draw.add_to(sums, rng);
         }
-    }
-}
-
-impl Everybody {
-    fn number(&mut self, name: &[u8]) -> usize {
-        let next = self.numbers.len();
-        *self.numbers.entry(Name::of(name)).or_insert(next)
-    }
-
-    fn admits(&mut self, person: usize, matching: Matching) -> bool {
-        let Matching { table, cell, once, holds } = matching;
-        // Of millions of persons each byte counts.
-        let place = (((person * self.tables + table) as u64) << CELL) | cell as u64;
-        holds && (!once || self.cells.insert(place))
     }
 }

@@ -6,10 +6,11 @@ mod vectors;
 
 use std::collections::BTreeSet;
 
-use rand_core::{CryptoRng, RngCore};
+use rand_core::CryptoRng;
 use tributary_job::query::{Column, Grid, Key, Measure, QuerySpec, TableLayout, Tally, Truth};
 
-pub(super) use self::vectors::Vectors;
+pub(super) use self::by_code::Columns;
+pub(super) use self::vectors::{Placed, Vectors};
 use super::cells::CellValue;
 use super::condition::{Condition, UNLISTED, place, seen};
 
@@ -74,7 +75,7 @@ struct Factor {
     column: usize,
     middle: f64,
     half: f64,
-    power: i32,
+    power: u8,
 }
 
 impl<'a> Sums<'a> {
@@ -90,15 +91,10 @@ impl<'a> Sums<'a> {
         Some(Self { rows, grid, sums: vec![0; layout.len()] })
     }
 
-    /// Adds a row to each table where `counts` says that it does.
-    pub(super) fn add<R: RngCore + CryptoRng + ?Sized>(
-        &mut self,
-        row: &[CellValue],
-        rng: &mut R,
-        mut counts: impl FnMut(Matching) -> bool,
-    ) {
-        for (table, matching) in self.rows.matching(row) {
-            table.add(matching.cell, row, counts(matching), self.grid, rng, &mut self.sums);
+    /// Adds a row to each table whose conditions hold.
+    pub(super) fn add(&mut self, row: &[CellValue], rng: &mut dyn CryptoRng) {
+        for (table, Matching { cell, holds, .. }) in self.rows.matching(row) {
+            table.add(cell, row, holds, self.grid, rng, &mut self.sums);
         }
     }
 
@@ -109,12 +105,12 @@ impl<'a> Sums<'a> {
 
     /// Adds a row to a cell of one table if it `counts`. Its other columns than [those](Self::summed) of the table do not
     /// matter.
-    pub(super) fn put<R: RngCore + CryptoRng + ?Sized>(
+    pub(super) fn put(
         &mut self,
         (table, cell): (usize, usize),
         row: &[CellValue],
         counts: bool,
-        rng: &mut R,
+        rng: &mut dyn CryptoRng,
     ) {
         if let Some(table) = self.rows.tables.get(table) {
             table.add(cell, row, counts, self.grid, rng, &mut self.sums);
@@ -179,13 +175,13 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn add<R: RngCore + CryptoRng + ?Sized>(
+    fn add(
         &self,
         cell: usize,
         row: &[CellValue],
         counts: bool,
         grid: Grid,
-        rng: &mut R,
+        rng: &mut dyn CryptoRng,
         sums: &mut [i64],
     ) {
         let TableLayout { at, bands, measures } = self.place;
@@ -224,12 +220,7 @@ impl Add {
     }
 
     /// In steps of the grid. As much randomness is drawn whatever the row holds.
-    fn value<R: RngCore + CryptoRng + ?Sized>(
-        &self,
-        row: &[CellValue],
-        grid: Grid,
-        rng: &mut R,
-    ) -> i64 {
+    fn value(&self, row: &[CellValue], grid: Grid, rng: &mut dyn CryptoRng) -> i64 {
         match self {
             Self::Count { columns, missing } => {
                 let any = |any, column: &usize| any | (seen(row, *column) == CellValue::Missing);
@@ -250,14 +241,17 @@ impl Factor {
             Some((min, max)) => (f64::midpoint(min, max), (max - min) / 2.0),
             None => (0.0, f64::INFINITY),
         };
-        Self { column: place(name, spec), middle, half, power: i32::from(power) }
+        Self { column: place(name, spec), middle, half, power }
     }
 
     /// No number if the column is missing, even to the power of 0.
+    #[inline]
     fn value(&self, row: &[CellValue]) -> f64 {
         match seen(row, self.column) {
             CellValue::Number(number) => {
-                ((number - self.middle) / self.half).clamp(-1.0, 1.0).powi(self.power)
+                let scaled = ((number - self.middle) / self.half).clamp(-1.0, 1.0);
+                // `powi` is a call for each cell.
+                (0..self.power).fold(1.0, |product, _| product * scaled)
             }
             _ => f64::NAN,
         }

@@ -39,6 +39,8 @@ const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 pub(crate) struct Dictionary {
     /// Codes by the hash of their keys; [`MISSING`] is a free place.
     slots: Vec<u32>,
+    /// Codes by their keys, of small whole numbers: one look at memory, and not two.
+    small: Vec<u32>,
     /// By code: a number's bits, a short text, or where in `long` a longer one ends, above its hash.
     keys: Vec<u128>,
     /// Longer texts, each with its length behind it.
@@ -53,13 +55,15 @@ impl Dictionary {
     /// For one of so many columns.
     pub(crate) fn new(width: usize) -> Self {
         let most = if width <= FEW_COLUMNS { MOST_VALUES } else { BATCH };
-        Self { slots: vec![MISSING; FIRST_SLOTS], keys: Vec::new(), long: Vec::new(), most }
+        let (small, keys, long) = Default::default();
+        Self { slots: vec![MISSING; FIRST_SLOTS], small, keys, long, most }
     }
 
     /// Begins a batch; all codes are forgotten if there are too many, or if somebody asks for that.
     pub(crate) fn start(&mut self, column: &mut Coded, forget: bool) {
         if forget || self.is_full() {
             self.slots.fill(MISSING);
+            self.small.clear();
             self.keys.clear();
             self.long.clear();
         }
@@ -83,6 +87,10 @@ impl Dictionary {
         fresh: &mut Row,
         put: impl FnOnce(&mut Row, usize),
     ) -> u32 {
+        if bits < 2 * self.most as u128 {
+            let known = self.small.get(bits as usize).copied().filter(|code| *code != MISSING);
+            return known.unwrap_or_else(|| self.add(bits, None, fresh, put));
+        }
         match self.find(bits, |key| key == bits) {
             Ok(code) => code,
             Err(slot) => self.add(bits, slot, fresh, put),
@@ -163,6 +171,10 @@ impl Dictionary {
         let code = self.keys.len() as u32;
         self.keys.push(key);
         self.set(slot, code);
+        if key < 2 * self.most as u128 {
+            self.small.resize(self.small.len().max(key as usize + 1), MISSING);
+            self.small.get_mut(key as usize).into_iter().for_each(|small| *small = code);
+        }
         if 3 * self.keys.len() > self.slots.len() {
             self.grow();
         }
@@ -209,6 +221,7 @@ fn first_bytes(bytes: &[u8]) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::source::Number;
 
     #[test]
     fn a_code_stands_for_one_text_and_memory_is_bounded() {
@@ -239,5 +252,24 @@ mod tests {
             assert!(texts.len() <= BATCH + 1000);
         }
         assert!(restarts > 2, "{restarts}");
+    }
+
+    #[test]
+    fn small_and_large_numbers_are_found_again_until_it_begins_anew() {
+        let (mut dictionary, mut column) = (Dictionary::new(1000), Coded::default());
+        let (mut by_code, mut fresh) = (Vec::new(), Vec::new());
+        for values in [100, 100, BATCH, BATCH, 100, 100] {
+            dictionary.start(&mut column, false);
+            let numbers = (0..BATCH).map(|row| (row % values * 128) as i64);
+            for number in numbers.clone() {
+                let put = |row: &mut Row, at| row.set_integer(at, number);
+                column.codes.push(dictionary.code(number as u128, &mut column.fresh, put));
+            }
+            column.update(&mut by_code, |at| column.fresh.number(at));
+            let expected = numbers.map(|number| Number::Finite(number as f64));
+            assert!(column.each(&by_code, Number::Bad).eq(expected));
+            fresh.push(column.fresh.len());
+        }
+        assert_eq!(fresh, [101, 0, BATCH - 100, BATCH + 1, 101, 0]);
     }
 }

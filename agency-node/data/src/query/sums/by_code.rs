@@ -5,21 +5,20 @@ use tributary_job::query::Truth;
 use crate::query::cells::CellValue;
 use crate::query::condition::{Condition, UNLISTED};
 use crate::source::Batch;
-use crate::source::batch::Coded;
 
 /// The columns of a batch.
-pub(super) struct Columns<'a> {
-    batch: &'a Batch,
+pub(in crate::query) struct Columns<'a> {
+    pub(in crate::query) batch: &'a Batch,
     /// What the cells of each are, by code.
-    values: &'a [Vec<CellValue>],
-    /// Stands for one that the question does not list.
-    unlisted: &'a Coded,
+    pub(in crate::query) values: &'a [Vec<CellValue>],
 }
 
 /// Something that follows from the cell of one column.
 pub(super) struct ByCode<T> {
     column: usize,
     results: Vec<T>,
+    /// Of each row of the batch.
+    pub(super) rows: Vec<T>,
 }
 
 /// A condition, of which each largest part that reads one column is kept by code.
@@ -30,50 +29,33 @@ pub(super) enum Test {
     OfOne(Condition, ByCode<Truth>),
 }
 
-impl<'a> Columns<'a> {
-    /// `unlisted` is a buffer.
-    pub(super) fn of(
-        batch: &'a Batch,
-        values: &'a [Vec<CellValue>],
-        unlisted: &'a mut Coded,
-    ) -> Self {
-        unlisted.fill(batch.rows);
-        Self { batch, values, unlisted }
-    }
-
-    fn column(&self, at: usize) -> (&'a Coded, &'a [CellValue]) {
-        match (self.batch.columns.get(at), self.values.get(at)) {
-            (Some(column), Some(values)) => (column, values),
-            _ => (self.unlisted, &[CellValue::Missing]),
-        }
-    }
-}
-
 impl<T: Copy> ByCode<T> {
     pub(super) fn new(column: usize) -> Self {
-        Self { column, results: Vec::new() }
+        Self { column, results: Vec::new(), rows: Vec::new() }
     }
 
-    /// Asks `of` about each fresh cell, as that of a row whose other cells are missing. Once for every batch.
-    #[inline]
-    pub(super) fn update(&mut self, columns: &Columns<'_>, of: impl Fn(&[CellValue]) -> T) {
-        let (column, values) = columns.column(self.column);
-        let mut row = vec![CellValue::Missing; columns.values.len()];
-        self.results.truncate(column.known);
-        self.results.extend(values.get(column.known..).unwrap_or_default().iter().map(|value| {
-            row.get_mut(self.column).into_iter().for_each(|cell| *cell = *value);
-            of(&row)
-        }));
-    }
-
-    /// Of each row.
-    #[inline]
-    pub(super) fn each<'a>(
-        &'a self,
-        columns: &Columns<'a>,
-        none: T,
-    ) -> impl Iterator<Item = T> + 'a {
-        columns.column(self.column).0.each(&self.results, none)
+    /// Asks `of` about each fresh cell, as that of a row whose other cells are missing, and returns the result of each row.
+    /// Once for every batch.
+    #[inline(never)]
+    pub(super) fn update(&mut self, columns: &Columns<'_>, of: impl Fn(&[CellValue]) -> T) -> &[T] {
+        let Columns { batch, values } = columns;
+        let mut row = vec![CellValue::Missing; values.len()];
+        let none = of(&row);
+        self.rows.clear();
+        if let Some((column, values)) = batch.columns.get(self.column).zip(values.get(self.column))
+        {
+            self.results.truncate(column.known);
+            self.results.extend(values.get(column.known..).unwrap_or_default().iter().map(
+                |value| {
+                    row.get_mut(self.column).into_iter().for_each(|cell| *cell = *value);
+                    of(&row)
+                },
+            ));
+            self.rows.extend(column.each(&self.results, none));
+        }
+        // A column that the question does not list is missing.
+        self.rows.resize(batch.rows, none);
+        &self.rows
     }
 }
 
@@ -101,8 +83,7 @@ impl Test {
             Self::Any(parts) => joined(parts, columns, Truth::No, Ord::max),
             Self::Not(part) => part.holds(columns).into_iter().map(|truth| !truth).collect(),
             Self::OfOne(condition, truths) => {
-                truths.update(columns, |row| condition.holds(row));
-                truths.each(columns, Truth::Unknown).collect()
+                truths.update(columns, |row| condition.holds(row)).to_vec()
             }
         }
     }

@@ -1,8 +1,9 @@
-//! What each row of a batch adds to a sum, in steps of the grid, whether it counts or not.
+//! What each row of a batch adds to a sum, in steps of the grid.
 
 use std::collections::BTreeMap;
 
-use rand_core::{CryptoRng, RngCore, impls};
+use pulp::Arch;
+use rand_core::CryptoRng;
 use tributary_job::query::Grid;
 
 use super::by_code::{ByCode, Columns};
@@ -16,7 +17,7 @@ pub(super) struct Measures {
     /// By column.
     missing: BTreeMap<usize, ByCode<bool>>,
     /// By column and power.
-    factors: BTreeMap<(usize, i32), (Factor, ByCode<f64>)>,
+    factors: BTreeMap<(usize, u8), (Factor, ByCode<f64>)>,
     /// Roundings of one row.
     roundings: usize,
     /// Four bytes for each rounding, row after row, and how many of each row's are used up.
@@ -27,9 +28,6 @@ pub(super) struct Measures {
     products: Vec<f64>,
     drawn: Vec<u32>,
 }
-
-/// The randomness of one rounding, which was drawn before.
-struct Drawn(u32);
 
 impl Measures {
     /// Makes room for what a measure reads.
@@ -49,7 +47,7 @@ impl Measures {
     }
 
     /// Draws the randomness of a batch, in the order in which its rows would.
-    pub(super) fn draw<R: RngCore + CryptoRng + ?Sized>(&mut self, rows: usize, rng: &mut R) {
+    pub(super) fn draw(&mut self, rows: usize, rng: &mut dyn CryptoRng) {
         self.random.resize(rows * self.roundings * size_of::<u32>(), 0);
         rng.fill_bytes(&mut self.random);
         self.used = 0;
@@ -65,66 +63,114 @@ impl Measures {
         }
     }
 
-    /// Writes [`Add::value`] of each row. Is called for all measures in their order.
-    #[inline(always)]
+    /// Writes [`Add::value`] of each row times the weight where it `holds`, and else 0. Is called for all measures in their
+    /// order.
+    #[inline(never)]
     pub(super) fn steps(
         &mut self,
         add: &Add,
-        columns: &Columns<'_>,
+        (holds, weight): (&[bool], i64),
         grid: Grid,
-        steps: &mut [i64],
+        steps: &mut Vec<i64>,
     ) {
         let Self { missing, factors, roundings, random, used, any_missing, products, drawn } = self;
-        let rows = steps.len();
-        match add {
-            Add::Count { columns: read, missing: wanted } => {
-                any_missing.clear();
-                any_missing.resize(rows, false);
-                for missing in read.iter().filter_map(|column| missing.get(column)) {
-                    for (any, is) in any_missing.iter_mut().zip(missing.each(columns, true)) {
-                        *any |= is;
+        let rows = holds.len();
+        steps.resize(rows, 0);
+        let each = steps.iter_mut().zip(holds);
+        // All ones or none, so that nothing jumps by a row.
+        let mask = |counts: bool| -i64::from(counts);
+        // Compiled for each set of instructions: newer ones round, and take many rows at a time.
+        Arch::new().dispatch(
+            #[inline(always)]
+            || match add {
+                Add::Count { columns, missing: wanted } => {
+                    any_missing.clear();
+                    any_missing.resize(rows, false);
+                    for missing in columns.iter().filter_map(|column| missing.get(column)) {
+                        for (any, is) in any_missing.iter_mut().zip(&missing.rows) {
+                            *any |= is;
+                        }
+                    }
+                    let (one, wanted) = (grid.steps() * weight, *wanted);
+                    for ((steps, holds), any) in each.zip(&*any_missing) {
+                        *steps = one & mask(holds & (*any == wanted));
                     }
                 }
-                for (steps, any) in steps.iter_mut().zip(&*any_missing) {
-                    *steps = grid.steps().wrapping_mul(i64::from(any == wanted));
-                }
-            }
-            Add::Product(read) => {
-                products.clear();
-                products.resize(rows, 1.0);
-                for (_, values) in read.iter().filter_map(|of| factors.get(&(of.column, of.power)))
-                {
-                    for (product, value) in products.iter_mut().zip(values.each(columns, f64::NAN))
+                Add::Product(read) => {
+                    products.clear();
+                    products.resize(rows, 1.0);
+                    for (_, values) in
+                        read.iter().filter_map(|of| factors.get(&(of.column, of.power)))
                     {
-                        *product *= value;
+                        for (product, value) in products.iter_mut().zip(&values.rows) {
+                            *product *= value;
+                        }
+                    }
+                    drawn.resize(rows, 0);
+                    let (own, fine, weight) = (*used, grid.steps() as f64, weight);
+                    for (drawn, row) in
+                        drawn.iter_mut().zip(random.as_chunks().0.chunks_exact(*roundings))
+                    {
+                        *drawn = u32::from_le_bytes(row.get(own).copied().unwrap_or_default());
+                    }
+                    *used += 1;
+                    for (((steps, holds), product), drawn) in each.zip(&*products).zip(&*drawn) {
+                        *steps = (rounded(*product, fine, *drawn) * weight) & mask(*holds);
                     }
                 }
-                drawn.resize(rows, 0);
-                for (drawn, row) in
-                    drawn.iter_mut().zip(random.as_chunks().0.chunks_exact(*roundings))
-                {
-                    *drawn = u32::from_le_bytes(row.get(*used).copied().unwrap_or_default());
-                }
-                *used += 1;
-                for ((steps, product), drawn) in steps.iter_mut().zip(&*products).zip(&*drawn) {
-                    *steps = grid.round(*product, &mut Drawn(*drawn));
-                }
-            }
-        }
+            },
+        );
     }
 }
 
-impl RngCore for Drawn {
-    #[inline(always)]
-    fn next_u32(&mut self) -> u32 {
-        self.0
+/// [`Grid::round`], without the cast that processors do for one number at a time.
+#[inline(always)]
+fn rounded(value: f64, steps: f64, random: u32) -> i64 {
+    /// Added to it, a whole number of up to 51 bits stands in the lowest bits.
+    const SHIFT: f64 = (3_u64 << 51) as f64;
+    let uniform = f64::from(random) / 4_294_967_296.0;
+    let exact = if value.is_nan() { 0.0 } else { value.clamp(-1.0, 1.0) * steps };
+    let below = exact.floor();
+    let whole = (below + SHIFT).to_bits().wrapping_sub(SHIFT.to_bits()).cast_signed();
+    whole + i64::from(uniform < exact - below)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use rand_core::impls;
+
+    use super::*;
+
+    struct Drawn(u32);
+
+    impl rand_core::RngCore for Drawn {
+        fn next_u32(&mut self) -> u32 {
+            self.0
+        }
+
+        fn next_u64(&mut self) -> u64 {
+            impls::next_u64_via_u32(self)
+        }
+
+        fn fill_bytes(&mut self, bytes: &mut [u8]) {
+            impls::fill_bytes_via_next(self, bytes);
+        }
     }
 
-    fn next_u64(&mut self) -> u64 {
-        impls::next_u64_via_u32(self)
-    }
-
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
-        impls::fill_bytes_via_next(self, bytes);
+    proptest! {
+        #[test]
+        fn values_are_rounded_as_the_grid_does(
+            within in -1.0..1.0_f64, bits in any::<u64>(), random in any::<u32>(), coarse in 0..63_u32,
+        ) {
+            let grid = Grid::finest(1 << coarse);
+            let ends = [0.0, 1e-300, 1.0_f64.next_down(), 1.0, f64::INFINITY, f64::NAN];
+            for value in ends.into_iter().chain([within, f64::from_bits(bits)]).flat_map(|x| [x, -x]) {
+                for random in [0, random, u32::MAX] {
+                    let expected = grid.round(value, &mut Drawn(random));
+                    prop_assert_eq!(rounded(value, grid.steps() as f64, random), expected);
+                }
+            }
+        }
     }
 }

@@ -1,18 +1,18 @@
 //! One column of a row group as codes (see [`crate::source::batch`]).
 //!
-//! The library decodes every page, as it does for rows, and finds the same damage. But it gives out values alone, and of a
-//! page that refers to a dictionary the places in it are wanted. So such pages go to a reader of whole numbers whose
-//! dictionary is 0, 1, 2 and so on, and all others to a reader of the column's own type.
+//! Of a page that refers to a dictionary the places in it are read (`runs.rs`), and each value gets its code once. All other
+//! pages go to the library, as they do for rows.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use ::parquet::basic::{Encoding, Type as Physical};
+use ::parquet::basic::Encoding;
 use ::parquet::column::page::{Page, PageMetadata, PageReader};
 use ::parquet::column::reader::{ColumnReader, get_column_reader};
 use ::parquet::errors::{ParquetError, Result};
-use ::parquet::schema::types::{ColumnDescPtr, ColumnDescriptor, Type, TypePtr};
+use ::parquet::schema::types::{ColumnDescPtr, ColumnDescriptor};
 
+use super::runs::Referring;
 use super::values::Values;
 use crate::source::batch::Coded;
 use crate::source::dictionary::{Dictionary, MISSING};
@@ -22,11 +22,10 @@ use crate::source::row::Row;
 pub(super) struct Chunk {
     pages: Box<dyn PageReader>,
     column: ColumnDescPtr,
-    /// Rows of the page in hand that are not decoded yet, and whether it refers to the dictionary.
+    /// Rows of the page in hand that are not decoded yet, and the page if it refers to the dictionary.
     left: usize,
-    refers: bool,
-    of_values: Decoder,
-    of_places: Decoder,
+    referring: Option<Referring>,
+    decoder: Decoder,
     /// The values of the file's dictionary, and the codes of those that a row has had; [`MISSING`] of the others.
     listed: Values,
     listed_codes: Vec<u32>,
@@ -47,21 +46,18 @@ struct Handed(Receiver<Page>);
 
 impl Chunk {
     /// Before the first page.
-    pub(super) fn new(column: ColumnDescPtr, pages: Box<dyn PageReader>) -> Result<Self> {
-        let place = Type::primitive_type_builder(column.name(), Physical::INT32).build()?;
-        let level = column.max_def_level();
-        Ok(Self {
+    pub(super) fn new(column: ColumnDescPtr, pages: Box<dyn PageReader>) -> Self {
+        Self {
             pages,
             left: 0,
-            refers: false,
-            of_values: Decoder::new(&column, column.self_type_ptr(), level),
-            of_places: Decoder::new(&column, Arc::new(place), level),
+            referring: None,
+            decoder: Decoder::new(&column, column.max_def_level()),
             listed: Values::of(column.physical_type()),
             listed_codes: Vec::new(),
             levels: Vec::new(),
             present: Vec::new(),
             column,
-        })
+        }
     }
 
     /// Gives a column of a batch the codes of the next `wanted` rows, or of as many as there are. `put` writes one of some
@@ -78,33 +74,28 @@ impl Chunk {
         let Coded { codes, fresh, .. } = column;
         while codes.len() < wanted && (self.left > 0 || self.next_page()?) {
             let rows = self.left.min(wanted - codes.len());
-            let decoder = if self.refers { &mut self.of_places } else { &mut self.of_values };
-            if decoder.read(rows, &mut self.levels)? != rows {
+            if let Some(page) = &mut self.referring {
+                let (listed, known) = (&self.listed, self.listed_codes.as_mut_slice());
+                let read = page.read(rows, (&mut self.levels, &mut self.present), |place| {
+                    let (place, code) = (place as usize, known.get_mut(place as usize)?);
+                    if *code == MISSING {
+                        let found = |found| *code = found;
+                        listed.codes(place..place + 1, (dictionary, fresh), &put, found);
+                    }
+                    Some(*code)
+                });
+                read.ok_or_else(|| ParquetError::General("a page is damaged".into()))?;
+            } else if self.decoder.read(rows, &mut self.levels)? == rows {
+                let (values, present) = (&self.decoder.values, &mut self.present);
+                present.clear();
+                values.codes(0..values.len(), (dictionary, fresh), &put, |code| present.push(code));
+            } else {
                 break;
             }
             self.left -= rows;
-            let values = &decoder.values;
-            let is_whole = values.len() == rows;
-            self.present.clear();
-            let present = if is_whole { &mut *codes } else { &mut self.present };
-            match values {
-                Values::Int32(places) if self.refers => {
-                    let (listed, known) = (&self.listed, self.listed_codes.as_mut_slice());
-                    present.extend(places.iter().map(|place| {
-                        let place = *place as usize;
-                        let Some(code) = known.get_mut(place) else { return MISSING };
-                        if *code == MISSING {
-                            let found = |found| *code = found;
-                            listed.codes(place..place + 1, (dictionary, fresh), &put, found);
-                        }
-                        *code
-                    }));
-                }
-                _ => values.codes(0..values.len(), (dictionary, fresh), &put, |code| {
-                    present.push(code);
-                }),
-            }
-            if !is_whole {
+            if self.present.len() == rows {
+                codes.extend_from_slice(&self.present);
+            } else {
                 let (mut next, level) = (0, self.column.max_def_level());
                 codes.extend(self.levels.iter().map(|found| {
                     let code = self.present.get(next).copied().unwrap_or(MISSING);
@@ -124,9 +115,11 @@ impl Chunk {
                 continue;
             }
             self.left = page.num_values() as usize;
-            self.refers =
-                matches!(page.encoding(), Encoding::PLAIN_DICTIONARY | Encoding::RLE_DICTIONARY);
-            if self.refers { &self.of_places } else { &self.of_values }.hand(page);
+            self.referring = Referring::of(&page, self.column.max_def_level())
+                .filter(|_| !self.listed_codes.is_empty());
+            if self.referring.is_none() {
+                self.decoder.hand(page);
+            }
             return Ok(self.left > 0);
         }
         Ok(false)
@@ -135,10 +128,10 @@ impl Chunk {
     /// Reads a dictionary, which is written like a plain page of a column without missing cells.
     fn list(&mut self, page: Page) -> Result<()> {
         // With no page behind it this reads no row: the library checks the dictionary, as it does for rows.
-        self.of_values.hand(page.clone());
-        self.of_values.read(1, &mut self.levels)?;
-        let (num_values, encoding) = (page.num_values(), page.encoding());
-        let mut decoder = Decoder::new(&self.column, self.column.self_type_ptr(), 0);
+        self.decoder.hand(page.clone());
+        self.decoder.read(1, &mut self.levels)?;
+        let num_values = page.num_values();
+        let mut decoder = Decoder::new(&self.column, 0);
         decoder.hand(Page::DataPage {
             buf: page.buffer().clone(),
             num_values,
@@ -150,17 +143,15 @@ impl Chunk {
         decoder.read(num_values as usize, &mut self.levels)?;
         self.listed = decoder.values;
         self.listed_codes = vec![MISSING; self.listed.len()];
-        let places: Vec<[u8; 4]> = (0..self.listed.len() as u32).map(u32::to_le_bytes).collect();
-        let buf = places.into_flattened().into();
-        self.of_places.hand(Page::DictionaryPage { buf, num_values, encoding, is_sorted: false });
         Ok(())
     }
 }
 
 impl Decoder {
-    /// For pages of a column as if it had this type, and values at this level of definition.
-    fn new(column: &ColumnDescriptor, of: TypePtr, level: i16) -> Self {
-        let column = Arc::new(ColumnDescriptor::new(of, level, 0, column.path().clone()));
+    /// For pages of a column as if it had values at this level of definition.
+    fn new(column: &ColumnDescriptor, level: i16) -> Self {
+        let (of, path) = (column.self_type_ptr(), column.path().clone());
+        let column = Arc::new(ColumnDescriptor::new(of, level, 0, path));
         let (pages, handed) = channel();
         let values = Values::of(column.physical_type());
         Self { pages, reader: get_column_reader(column, Box::new(Handed(handed))), values }

@@ -5,6 +5,7 @@
 
 mod chunk;
 mod parts;
+mod runs;
 mod schema;
 mod values;
 
@@ -264,7 +265,7 @@ impl Table for ParquetTable {
     fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
         let open = |group: &dyn RowGroupReader, leaf| {
             let column = group.metadata().schema_descr().column(leaf);
-            Chunk::new(column, group.get_column_page_reader(leaf)?)
+            Ok(Chunk::new(column, group.get_column_page_reader(leaf)?))
         };
         if let Some(chunks) = self.next_group(open)? {
             self.coded = chunks;

@@ -1,0 +1,195 @@
+//! Pages that refer to a dictionary, as places in it: the library gives out values alone.
+//!
+//! Levels and places are runs, each of one repeated number or of packed ones (Parquet's "Encodings", RLE = 3). Knows no
+//! values. Whatever is unusual about a page's header is left to the library.
+
+use ::parquet::basic::Encoding;
+use ::parquet::column::page::Page;
+
+/// What is left of a page.
+pub(super) struct Referring {
+    /// The level of definition at which a row has a value; at 0 all have one, and there are no levels.
+    level: i16,
+    levels: Runs,
+    places: Runs,
+    /// Rows with a value, at most.
+    most: usize,
+}
+
+/// Numbers of `width` bits, 32 at most.
+struct Runs {
+    /// With a word of zeros behind them, so that a word can be read from any of them on.
+    bytes: Vec<u8>,
+    width: usize,
+    /// The run in hand, how many numbers it still has, and the byte at which the next one begins.
+    run: Run,
+    left: usize,
+    next: usize,
+}
+
+enum Run {
+    Repeated(u32),
+    /// From this bit on.
+    Packed(usize),
+}
+
+const WORD: usize = size_of::<u64>();
+
+impl Referring {
+    /// Of a column that is no list; `None` for any other page.
+    pub(super) fn of(page: &Page, level: i16) -> Option<Self> {
+        let ((levels, values), nulls) = match page {
+            Page::DataPage { buf, .. } if level == 0 => (buf.split_at_checked(0)?, 0),
+            Page::DataPage { buf, def_level_encoding: Encoding::RLE, .. } => {
+                let (length, rest) = buf.split_first_chunk()?;
+                (rest.split_at_checked(u32::from_le_bytes(*length) as usize)?, 0)
+            }
+            Page::DataPageV2 {
+                buf,
+                def_levels_byte_len,
+                rep_levels_byte_len: 0,
+                num_nulls,
+                ..
+            } => (buf.split_at_checked(*def_levels_byte_len as usize)?, *num_nulls),
+            _ => return None,
+        };
+        let refers =
+            matches!(page.encoding(), Encoding::PLAIN_DICTIONARY | Encoding::RLE_DICTIONARY);
+        let (width, places) = values.split_first().filter(|(width, _)| refers && **width <= 32)?;
+        Some(Self {
+            level,
+            levels: Runs::new(levels, (i16::BITS - level.leading_zeros()) as usize),
+            places: Runs::new(places, usize::from(*width)),
+            most: page.num_values().checked_sub(nulls)? as usize,
+        })
+    }
+
+    /// Writes the levels of the next rows, and what `code` makes of the places of those that have a value. `None` if the
+    /// page is damaged, or `code` says so.
+    pub(super) fn read(
+        &mut self,
+        rows: usize,
+        (levels, codes): (&mut Vec<i16>, &mut Vec<u32>),
+        code: impl FnMut(u32) -> Option<u32>,
+    ) -> Option<()> {
+        let mut present = rows;
+        if self.level > 0 {
+            levels.resize(rows, 0);
+            self.levels.read(levels, |level| Some(level as i16))?;
+            // The rows of a batch are few, and narrow numbers are added many at a time.
+            present =
+                levels.iter().map(|level| u16::from(*level == self.level)).sum::<u16>().into();
+        }
+        codes.resize(present, 0);
+        self.places.read(codes, code).filter(|()| present <= self.most)
+    }
+}
+
+impl Runs {
+    fn new(bytes: &[u8], width: usize) -> Self {
+        Self { bytes: [bytes, &[0; WORD]].concat(), width, run: Run::Repeated(0), left: 0, next: 0 }
+    }
+
+    /// Fills `out` with what `of` makes of the next numbers.
+    #[inline(never)]
+    fn read<T: Copy>(
+        &mut self,
+        mut out: &mut [T],
+        mut of: impl FnMut(u32) -> Option<T>,
+    ) -> Option<()> {
+        let (width, mask) = (self.width, (1_u64 << self.width) - 1);
+        while !out.is_empty() {
+            while self.left == 0 {
+                self.next_run()?;
+            }
+            let own = out.split_off_mut(..self.left.min(out.len()))?;
+            self.left -= own.len();
+            match &mut self.run {
+                Run::Repeated(number) => own.fill(of(*number)?),
+                // As many at a time as a word has, wherever in its first byte they begin.
+                Run::Packed(bit) => {
+                    for some in own.chunks_mut((u64::BITS as usize - 7) / width) {
+                        let mut bits = word(&self.bytes, *bit / 8)? >> (*bit % 8);
+                        *bit += some.len() * width;
+                        for one in some {
+                            *one = of((bits & mask) as u32)?;
+                            bits >>= width;
+                        }
+                    }
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Reads a header: seven bits to a byte, the lowest of which says that numbers are packed.
+    fn next_run(&mut self) -> Option<()> {
+        let rest = self.bytes.get(self.next..self.bytes.len() - WORD)?;
+        let length = 1 + rest.iter().take(5).position(|byte| *byte < 0x80)?;
+        let (header, rest) = rest.split_at_checked(length)?;
+        let header = header.iter().rev().fold(0, |all, byte| all << 7 | u64::from(byte & 0x7f));
+        let (is_packed, start) = (header & 1 == 1, self.next + length);
+        // Zeros fill some writers' pages up.
+        let count = u32::try_from(if is_packed { header / 2 * 8 } else { header / 2 });
+        let count = count.ok().filter(|_| header > 0)? as usize;
+        let size =
+            if is_packed { (count / 8).checked_mul(self.width)? } else { self.width.div_ceil(8) };
+        (self.run, self.left) = if is_packed && self.width > 0 {
+            // Some writers cut the last run short.
+            (Run::Packed(start * 8), count.min(rest.len() * 8 / self.width))
+        } else {
+            let number =
+                rest.get(..size)?.iter().rev().fold(0, |all, byte| all << 8 | u32::from(*byte));
+            (u64::from(number) >> self.width == 0).then_some((Run::Repeated(number), count))?
+        };
+        self.next = start.saturating_add(size);
+        Some(())
+    }
+}
+
+#[inline]
+fn word(bytes: &[u8], at: usize) -> Option<u64> {
+    bytes.get(at..)?.first_chunk().copied().map(u64::from_le_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn numbers(bytes: &[u8], width: usize, count: usize) -> Option<Vec<u32>> {
+        let (mut runs, mut out) = (Runs::new(bytes, width), vec![9; count]);
+        // In pieces that end within runs and bytes.
+        out.chunks_mut(5).try_for_each(|some| runs.read(some, Some))?;
+        Some(out)
+    }
+
+    #[test]
+    fn numbers_of_every_width_are_read_and_none_behind_the_end() {
+        for width in 0..=32_usize {
+            let most = ((1_u64 << width) - 1) as u32;
+            let packed: Vec<u32> =
+                (0..24_u32).map(|at| at.wrapping_mul(0x9e37_79b9) & most).collect();
+            let bit = |at: usize| (packed[at / width] >> (at % width)) as u8 & 1;
+            let byte = |at: usize| (0..8).map(|own| bit(8 * at + own) << own).sum::<u8>();
+            // Three times eight packed ones, and 200 times the largest.
+            let mut bytes = vec![7];
+            bytes.extend((0..3 * width).map(byte).chain([0x90, 3]));
+            bytes.extend(&most.to_le_bytes()[..width.div_ceil(8)]);
+            assert_eq!(
+                numbers(&bytes, width, 224),
+                Some([packed.clone(), vec![most; 200]].concat())
+            );
+            assert_eq!(numbers(&bytes, width, 225), None);
+            assert_eq!(numbers(&bytes[..=width], width, 8).as_deref(), Some(&packed[..8]));
+            assert_eq!(numbers(&bytes[..=width], width, 9).is_some(), width == 0);
+        }
+    }
+
+    #[test]
+    fn damaged_runs_are_refused() {
+        let too_long = [0xff, 0xff, 0xff, 0xff, 0x7f, 1];
+        for bytes in [&[][..], &[0, 2, 1], &[2], &[2, 8], &[0x82], &[0x80; 12], &too_long] {
+            assert_eq!(numbers(bytes, 3, 1), None, "{bytes:?}");
+        }
+    }
+}
