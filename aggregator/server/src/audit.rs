@@ -355,7 +355,7 @@ impl Actor {
             let entry = entry.map_err(|_| CORRUPT)?;
             Ok((entry.sequence, entry.to_line().map_err(|_| CORRUPT)?))
         };
-        store.append_own_once(occasion.as_ref(), make).await
+        store.append_own(occasion.as_ref(), make).await
     }
 }
 

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{Transaction, each, query, query_scalar};
+use crate::sql::{Transaction, each, query, query_as, query_scalar};
 
 /// Somebody who has signed in by the organisation's provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -203,8 +203,7 @@ async fn members(
     name: &str,
 ) -> Result<Vec<(String, Option<i64>)>, StoreError> {
     let select = "SELECT member, revoked_at FROM person WHERE member LIKE $1 ORDER BY member";
-    let rows = query(select).bind(in_any_role(name)).fetch_all(&mut *tx).await?;
-    each(&rows, Ok)
+    query_as(select).bind(in_any_role(name)).fetch_all(tx).await
 }
 
 /// Ends a member's certificates, sessions, links and codes; returns whether there were any. Studies and jobs stay.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{Query, Row, query, query_as};
+use crate::sql::{Query, array, each, query, query_as};
 
 /// Where an agency's budget book stood.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,13 +25,13 @@ impl Store {
         let mut tx = self.pool.begin().await?;
         for StoredBook { agency, entries, mark } in books {
             // No book has more entries than that: it is an agency's own matter what it says.
-            let entries = i64::try_from(*entries).unwrap_or(i64::MAX);
+
             query("INSERT INTO book (agency, entries, mark) VALUES ($1, $2, $3)
                  ON CONFLICT (agency) DO UPDATE SET entries = excluded.entries, mark = excluded.mark,
                      away_since = NULL")
                 .bind(agency)
                 .bind(entries)
-                .bind(mark.as_slice())
+                .bind(mark)
                 .execute(&mut tx)
                 .await?;
         }
@@ -50,16 +50,9 @@ impl Store {
     }
 
     async fn books_by(&self, select: Query) -> Result<Vec<StoredBook>, StoreError> {
-        let rows = select.fetch_all(&self.pool).await?;
-        let corrupt = || StoreError::Corrupt("where a budget book stood");
-        let book = |row: &Row| {
-            Ok(StoredBook {
-                agency: row.try_get(0)?,
-                entries: u64::try_from(row.try_get::<i64, _>(1)?).map_err(|_| corrupt())?,
-                mark: row.try_get::<Vec<u8>, _>(2)?.try_into().map_err(|_| corrupt())?,
-            })
-        };
-        rows.iter().map(book).collect()
+        each(&select.fetch_all(&self.pool).await?, |(agency, entries, mark)| {
+            Ok(StoredBook { agency, entries, mark: array(mark, "where a budget book stood")? })
+        })
     }
 
     /// Notes since when, in Unix seconds, an agency's node stays away because its own book falls short of the one that is

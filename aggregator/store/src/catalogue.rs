@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{array, each, query};
+use crate::sql::{array, each, query, query_scalar};
 
 /// A dataset as its agency's node names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,9 +51,7 @@ impl Store {
     ) -> Result<Vec<String>, StoreError> {
         let mut tx = self.pool.begin().await?;
         let select = "SELECT dataset FROM offer WHERE agency = $1";
-        let rows = query(select).bind(agency).fetch_all(&mut tx).await?;
-        for row in &rows {
-            let dataset: String = row.try_get(0)?;
+        for dataset in query_scalar::<String>(select).bind(agency).fetch_all(&mut tx).await? {
             if offers.iter().all(|offer| offer.dataset != dataset) {
                 query("DELETE FROM offer WHERE agency = $1 AND dataset = $2")
                     .bind(agency)
@@ -73,16 +71,14 @@ impl Store {
             )
             .bind(agency)
             .bind(dataset)
-            .bind(i64::try_from(*records).unwrap_or(i64::MAX))
-            .bind(card.as_ref().map(|hash| hash.as_slice()))
+            .bind(records)
+            .bind(card)
             .execute(&mut tx)
             .await?;
         }
         let select = "SELECT dataset FROM offer WHERE agency = $1 AND hash IS NOT NULL AND card IS NULL \
                       ORDER BY dataset";
-        let rows = query(select).bind(agency).fetch_all(&mut tx).await?;
-        let missing: Vec<String> =
-            rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+        let missing = query_scalar(select).bind(agency).fetch_all(&mut tx).await?;
         tx.commit().await?;
         Ok(missing)
     }
@@ -99,10 +95,10 @@ impl Store {
                       WHERE agency = $3 AND dataset = $4 AND hash = $5 AND card IS NULL";
         let done = query(update)
             .bind(&card.text)
-            .bind(card.signature.as_slice())
+            .bind(card.signature)
             .bind(agency)
             .bind(dataset)
-            .bind(hash.as_slice())
+            .bind(hash)
             .execute(&self.pool)
             .await?;
         Ok(done.rows_affected() > 0)
@@ -129,9 +125,9 @@ impl Store {
         )
         .fetch_all(&self.pool)
         .await?;
-        each(&rows, |(agency, key, dataset, records, card, signature): (_, _, _, i64, _, _)| {
+        each(&rows, |(agency, key, dataset, records, card, signature)| {
             let (signing_key, card) = (array(key, "agency.signing_key")?, signed(card, signature)?);
-            let records = u64::try_from(records).unwrap_or(0);
+
             Ok(Offered { agency, signing_key, dataset, records, card })
         })
     }

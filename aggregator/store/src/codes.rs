@@ -73,7 +73,7 @@ impl Store {
         query(over).bind(command.begun_at).execute(&mut tx).await?;
         let insert = "INSERT INTO connect_code (secret, code, machine, begun_at, expires_at, state)
              VALUES ($1, $2, $3, $4, $5, 'waiting') ON CONFLICT DO NOTHING";
-        let insert = query(insert).bind(secret_hash.as_slice()).bind(code_hash.as_slice());
+        let insert = query(insert).bind(secret_hash).bind(code_hash);
         let insert = insert.bind(&command.machine).bind(command.begun_at).bind(expires_at);
         let done = insert.execute(&mut tx).await?;
         tx.commit().await?;
@@ -101,7 +101,7 @@ impl Store {
              WHERE code = $4 AND state = 'waiting' AND expires_at > $5 RETURNING machine, begun_at";
         let update = query_as(update).bind(state).bind(member).bind(ends_at);
         let found: Option<(String, i64)> =
-            update.bind(code_hash.as_slice()).bind(now).fetch_optional(&mut tx).await?;
+            update.bind(code_hash).bind(now).fetch_optional(&mut tx).await?;
         if found.is_some() {
             let right = "UPDATE account SET wrong_codes = wrong_codes - 1 WHERE name = $1";
             query(right).bind(name_of(member)).execute(&mut tx).await?;
@@ -119,7 +119,7 @@ impl Store {
     ) -> Result<CodeAnswer, StoreError> {
         let select = "SELECT state, coalesce(member, '') FROM connect_code
              WHERE secret = $1 AND expires_at > $2";
-        let select = query_as(select).bind(secret_hash.as_slice()).bind(now);
+        let select = query_as(select).bind(secret_hash).bind(now);
         let found: Option<(String, String)> = select.fetch_optional(&self.pool).await?;
         Ok(found.map_or(CodeAnswer::Over, |(state, member)| match state.as_str() {
             "waiting" => CodeAnswer::Waiting,
@@ -138,8 +138,8 @@ impl Store {
     ) -> Result<bool, StoreError> {
         let update = "UPDATE connect_code SET state = 'fetched', token = $1, expires_at = $2
              WHERE secret = $3 AND state = 'allowed'";
-        let update = query(update).bind(token_hash.as_slice()).bind(expires_at);
-        let done = update.bind(secret_hash.as_slice()).execute(&self.pool).await?;
+        let update = query(update).bind(token_hash).bind(expires_at);
+        let done = update.bind(secret_hash).execute(&self.pool).await?;
         Ok(done.rows_affected() == 1)
     }
 
@@ -150,7 +150,7 @@ impl Store {
         now: i64,
     ) -> Result<Option<i64>, StoreError> {
         let select = "SELECT ends_at FROM connect_code WHERE token = $1 AND expires_at > $2";
-        let select = query_scalar(select).bind(token_hash.as_slice()).bind(now);
+        let select = query_scalar(select).bind(token_hash).bind(now);
         select.fetch_optional(&self.pool).await
     }
 
@@ -165,7 +165,7 @@ impl Store {
         let mut tx = self.pool.begin().await?;
         let delete =
             "DELETE FROM connect_code WHERE token = $1 AND member = $2 AND expires_at > $3";
-        let delete = query(delete).bind(token_hash.as_slice()).bind(&certificate.member);
+        let delete = query(delete).bind(token_hash).bind(&certificate.member);
         if delete.bind(now).execute(&mut tx).await?.rows_affected() == 0 {
             return Ok(Err(CertificateRefusal::NotEnrolled));
         }

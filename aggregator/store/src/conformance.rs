@@ -173,7 +173,7 @@ async fn jobs_move_in_whole_steps(store: &Store) {
     assert_eq!((a.submitter.as_str(), a.from_job.as_deref()), ("researcher/ada", Some("b")));
     assert_eq!(b.from_job, None);
     let open = async || {
-        let heads = store.open_jobs().await.unwrap();
+        let heads = store.queue().await.unwrap();
         heads.into_iter().map(|j| (j.id, j.state)).collect::<Vec<_>>()
     };
     let head = |id: &str, state| (id.to_owned(), state);
@@ -253,16 +253,16 @@ async fn the_own_record_grows_by_one_line_at_a_time(store: &Store) {
         assert_eq!(last, None);
         Ok((0, "first".to_owned()))
     };
-    store.append_own(first).await.unwrap();
-    let refused = store.append_own(|_| Err(StoreError::Corrupt("nothing")));
+    store.append_own(None, first).await.unwrap();
+    let refused = store.append_own(None, |_| Err(StoreError::Corrupt("nothing")));
     assert!(refused.await.is_err());
     // A number that is taken already is an error, and nothing is changed.
-    assert!(store.append_own(|_| Ok((0, "again".to_owned()))).await.is_err());
+    assert!(store.append_own(None, |_| Ok((0, "again".to_owned()))).await.is_err());
     let second = |last: Option<&str>| {
         assert_eq!(last, Some("first"));
         Ok((1, "second".to_owned()))
     };
-    store.append_own(second).await.unwrap();
+    store.append_own(None, second).await.unwrap();
     assert_eq!(store.own_record().await.unwrap(), ["first", "second"]);
 }
 

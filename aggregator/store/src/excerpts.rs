@@ -24,9 +24,12 @@ impl Store {
         numbers: Range<u64>,
     ) -> Result<Vec<String>, StoreError> {
         let select = "SELECT line FROM record WHERE job = $1 AND sequence >= $2 AND sequence < $3 ORDER BY sequence";
-        let [first, end] =
-            [numbers.start, numbers.end].map(|n| i64::try_from(n).unwrap_or(i64::MAX));
-        query_scalar(select).bind(job).bind(first).bind(end).fetch_all(&self.pool).await
+        query_scalar(select)
+            .bind(job)
+            .bind(numbers.start)
+            .bind(numbers.end)
+            .fetch_all(&self.pool)
+            .await
     }
 
     /// The lines of the aggregator's own record in which a text stands, in order.
@@ -66,7 +69,7 @@ mod tests {
             assert!(store.record_part("b", 0..9).await.unwrap().is_empty());
 
             for (number, line) in [(0, "of a"), (1, "of b"), (2, "of a again")] {
-                store.append_own(|_| Ok((number, line.to_owned()))).await.unwrap();
+                store.append_own(None, |_| Ok((number, line.to_owned()))).await.unwrap();
             }
             assert_eq!(store.own_record_with("of a").await.unwrap(), ["of a", "of a again"]);
         })

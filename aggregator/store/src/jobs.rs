@@ -1,8 +1,8 @@
 //! The rows of jobs: submitting one, and where each stands.
 
 use crate::Store;
-use crate::model::{Job, JobHead, JobState, StoreError};
-use crate::sql::{Row, each, query};
+use crate::model::{Job, JobState, StoreError};
+use crate::sql::{Row, query};
 
 impl Store {
     /// Queues a job that somebody has submitted, with the job from whose model it goes on, if there is one. Nobody
@@ -42,20 +42,7 @@ impl Store {
         rows.iter().map(job_of_row).collect()
     }
 
-    /// Jobs that wait or train, oldest first, without what is large about them: cheap enough to
-    /// ask all the time.
-    pub async fn open_jobs(&self) -> Result<Vec<JobHead>, StoreError> {
-        let rows = query(
-            "SELECT id, state FROM job WHERE state IN ('waiting', 'training')
-             ORDER BY submitted_at, id",
-        )
-        .fetch_all(&self.pool)
-        .await?;
-        each(&rows, |(id, state): (_, String)| Ok(JobHead { id, state: state.parse()? }))
-    }
-
-    /// Where a job stands, and why; `None` if there is no such job. As cheap as
-    /// [`Store::open_jobs`].
+    /// Where a job stands, and why; `None` if there is no such job. It reads no large column.
     pub async fn job_state(&self, id: &str) -> Result<Option<(JobState, String)>, StoreError> {
         let row = query("SELECT state, reason FROM job WHERE id = $1")
             .bind(id)

@@ -42,9 +42,8 @@ pub use copy::{Copied, Destination};
 pub use failure_cause::FailureCause;
 pub use former::Left;
 pub use model::{
-    Agency, Certificate, CertificateRefusal, CertifiedState, Commit, Job, JobHead, JobState,
-    NewCertificate, Person, RevokedIdentities, StoreError, StoredSource, TokenRefusal,
-    TrustedAuthorities,
+    Agency, Certificate, CertificateRefusal, CertifiedState, Commit, Job, JobState, NewCertificate,
+    Person, RevokedIdentities, StoreError, StoredSource, TokenRefusal, TrustedAuthorities,
 };
 pub use objects::{BucketAccess, Credentials, Objects};
 pub use occasions::{JobStanding, Occasion, UnnotedAnswer};

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::query;
+use crate::sql::{query, query_as};
 
 impl Store {
     /// Knows a person who has no certificate, so that they can be revoked; lets one in again who was. Others stay as they
@@ -29,7 +29,7 @@ impl Store {
         let delete = "DELETE FROM portal_link WHERE expires_at <= $1";
         query(delete).bind(now).execute(&mut tx).await?;
         query("INSERT INTO portal_link (secret, member, expires_at) VALUES ($1, $2, $3)")
-            .bind(secret_hash.as_slice())
+            .bind(secret_hash)
             .bind(member)
             .bind(expires_at)
             .execute(&mut tx)
@@ -44,10 +44,8 @@ impl Store {
         now: i64,
     ) -> Result<Option<String>, StoreError> {
         let delete = "DELETE FROM portal_link WHERE secret = $1 RETURNING member, expires_at";
-        let row = query(delete);
-        let row = row.bind(secret_hash.as_slice()).fetch_optional(&self.pool).await?;
-        let Some(row) = row else { return Ok(None) };
-        let (member, expires_at): (String, i64) = (row.try_get(0)?, row.try_get(1)?);
-        Ok((expires_at > now).then_some(member))
+        let link =
+            query_as::<(String, i64)>(delete).bind(secret_hash).fetch_optional(&self.pool).await?;
+        Ok(link.filter(|(_, expires_at)| *expires_at > now).map(|(member, _)| member))
     }
 }

@@ -147,15 +147,6 @@ pub struct CertifiedState<V = Vec<u8>> {
     pub certificate: Vec<u8>,
 }
 
-/// What is small about a job that is not over.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JobHead {
-    /// Its identifier.
-    pub id: String,
-    /// Waiting or training.
-    pub state: JobState,
-}
-
 /// One step of a job. `None` and empty leave what is there. `V` holds the values that are as large as the model.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Commit<V = Vec<u8>> {

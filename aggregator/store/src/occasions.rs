@@ -61,7 +61,7 @@ impl Occasion {
                 "UPDATE study_answer SET noted = 1
                  WHERE study = $1 AND agency = $2 AND answer = $3 AND noted = 0",
             )
-            .bind(study.as_slice())
+            .bind(study)
             .bind(agency)
             .bind(answer),
             Self::Withdrawal(agency, dataset) => {
@@ -180,13 +180,10 @@ mod tests {
             assert_eq!(all.len(), 5);
             for (number, occasion) in (0..).zip(&all) {
                 let refused =
-                    store.append_own_once(Some(occasion), |_| Err(StoreError::Corrupt("line")));
+                    store.append_own(Some(occasion), |_| Err(StoreError::Corrupt("line")));
                 refused.await.unwrap_err();
                 for line in ["first", "second"] {
-                    store
-                        .append_own_once(Some(occasion), |_| Ok((number, line.into())))
-                        .await
-                        .unwrap();
+                    store.append_own(Some(occasion), |_| Ok((number, line.into()))).await.unwrap();
                 }
                 assert_eq!(store.own_length().await.unwrap(), number + 1);
                 assert_eq!(store.noted_conditions().await.unwrap().len(), usize::from(number == 3));

@@ -64,7 +64,7 @@ impl Store {
             .bind(&withdrawal.agency)
             .bind(&withdrawal.dataset)
             .bind(withdrawal.at)
-            .bind(withdrawal.signature.as_slice())
+            .bind(withdrawal.signature)
             .execute(&self.pool)
             .await?;
         Ok(done.rows_affected() > 0)
@@ -107,7 +107,7 @@ impl Store {
         let insert = "INSERT INTO released (job, sha256, member, at) VALUES ($1, $2, $3, $4)";
         query(insert)
             .bind(&released.job)
-            .bind(released.sha256.as_slice())
+            .bind(released.sha256)
             .bind(&released.member)
             .bind(released.at)
             .execute(&self.pool)

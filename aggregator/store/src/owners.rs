@@ -121,7 +121,7 @@ impl Store {
                  release_key = excluded.release_key, until = excluded.until {only}",
             self.pool.clock()
         );
-        let upsert = query(upsert).bind(&of.name).bind(of.run).bind(i64::from(of.is_alone));
+        let upsert = query(upsert).bind(&of.name).bind(of.run).bind(of.is_alone);
         let upsert = upsert.bind(of.since).bind(&of.software).bind(&of.authority);
         let millis = i64::try_from(lease.as_millis()).unwrap_or(i64::MAX);
         self.change(upsert.bind(&of.release_key).bind(millis)).await

@@ -16,7 +16,7 @@ impl Store {
     /// So many lines at most from the number `first` on.
     pub async fn own_lines_from(&self, first: u64, most: u32) -> Result<Vec<String>, StoreError> {
         let select = "SELECT line FROM own_record WHERE sequence >= $1 ORDER BY sequence LIMIT $2";
-        let first = i64::try_from(first).unwrap_or(i64::MAX);
+
         query_scalar(select).bind(first).bind(most).fetch_all(&self.pool).await
     }
 
@@ -40,7 +40,7 @@ impl Store {
                  ON CONFLICT (target) DO UPDATE SET place = excluded.place",
             )
             .bind(target)
-            .bind(i64::try_from(place).unwrap_or(i64::MAX)),
+            .bind(place),
         };
         set.execute(&self.pool).await.map(drop)
     }

@@ -18,11 +18,6 @@ pub struct Connected {
 }
 
 impl Store {
-    /// Replaces all of it, where a file has one process: that one has no name.
-    pub async fn put_connected(&self, all: &[Connected]) -> Result<(), StoreError> {
-        self.change_connected("", all, None).await
-    }
-
     /// Writes down sessions that have begun at a process, and forgets those of its sessions that have ended: all earlier
     /// ones, if `left` is `None`.
     pub async fn change_connected(

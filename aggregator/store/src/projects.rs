@@ -100,8 +100,7 @@ impl Store {
     /// The project of a job, if it has one.
     pub async fn project_of(&self, job: &str) -> Result<Option<String>, StoreError> {
         let select = query_scalar("SELECT project FROM project_job WHERE job = $1").bind(job);
-        let project: Option<String> = select.fetch_optional(&self.pool).await?;
-        Ok(project)
+        select.fetch_optional(&self.pool).await
     }
 
     /// The same of all jobs that have one.

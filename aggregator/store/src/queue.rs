@@ -34,8 +34,8 @@ impl Store {
     /// Jobs that wait or train, the next one first: cheap enough to ask all the time.
     pub async fn queue(&self) -> Result<Vec<Queued>, StoreError> {
         let rows = query(QUEUE).fetch_all(&self.pool).await?;
-        each(&rows, |(id, state, held, place, submitter): (_, String, i64, i64, _)| {
-            Ok(Queued { id, state: state.parse()?, held: held != 0, first: place < 0, submitter })
+        each(&rows, |(id, state, held, place, submitter): (_, String, _, i64, _)| {
+            Ok(Queued { id, state: state.parse()?, held, first: place < 0, submitter })
         })
     }
 
@@ -46,7 +46,7 @@ impl Store {
              SELECT id, $1 FROM job WHERE id = $2 AND state = 'waiting'
              ON CONFLICT (job) DO UPDATE SET held = excluded.held",
         )
-        .bind(i64::from(held))
+        .bind(held)
         .bind(job)
         .execute(&self.pool)
         .await?;

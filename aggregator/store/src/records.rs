@@ -19,24 +19,13 @@ impl Store {
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
-    /// Appends a line to the aggregator's own record: `make` gets the newest line and returns the
-    /// next one with its number. Nobody else appends meanwhile.
-    pub async fn append_own<F>(&self, make: F) -> Result<(), StoreError>
-    where
-        F: FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
-    {
-        self.append_own_once(None, make).await
-    }
-
-    /// The same, unless the occasion has had its line.
-    pub async fn append_own_once<F>(
+    /// Appends a line to the aggregator's own record, unless its occasion has had one: `make` gets the newest line and
+    /// returns the next one with its number. Nobody else appends meanwhile.
+    pub async fn append_own(
         &self,
         occasion: Option<&Occasion>,
-        make: F,
-    ) -> Result<(), StoreError>
-    where
-        F: FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
-    {
+        make: impl FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
+    ) -> Result<(), StoreError> {
         self.append(occasion, make).await.map_err(|error| error.in_folder(&self.folder))
     }
 
@@ -45,10 +34,11 @@ impl Store {
         query_scalar("SELECT line FROM own_record ORDER BY sequence").fetch_all(&self.pool).await
     }
 
-    async fn append<F>(&self, occasion: Option<&Occasion>, make: F) -> Result<(), StoreError>
-    where
-        F: FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
-    {
+    async fn append(
+        &self,
+        occasion: Option<&Occasion>,
+        make: impl FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
+    ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         if let Some(occasion) = occasion
             && !occasion.mark(&mut tx).await?

@@ -37,9 +37,9 @@ impl Store {
         query(oldest).bind(&session.member).bind(MAX_SESSIONS - 1).execute(&mut tx).await?;
         let insert = "INSERT INTO portal_session (secret, member, since, ends_at, vouched)
              VALUES ($1, $2, $3, $4, $5)";
-        let insert = query(insert).bind(secret_hash.as_slice()).bind(&session.member);
+        let insert = query(insert).bind(secret_hash).bind(&session.member);
         let insert = insert.bind(session.since).bind(session.ends_at);
-        insert.bind(i64::from(session.is_vouched)).execute(&mut tx).await?;
+        insert.bind(session.is_vouched).execute(&mut tx).await?;
         tx.commit().await
     }
 
@@ -51,20 +51,20 @@ impl Store {
     ) -> Result<Option<StoredSession>, StoreError> {
         let select = "SELECT member, since, ends_at, vouched FROM portal_session
              WHERE secret = $1 AND ends_at > $2";
-        let select = query_as(select).bind(secret_hash.as_slice()).bind(now);
-        let found: Option<(String, i64, i64, i64)> = select.fetch_optional(&self.pool).await?;
-        Ok(found.map(|(member, since, ends_at, vouched)| StoredSession {
+        let select = query_as(select).bind(secret_hash).bind(now);
+        let found = select.fetch_optional(&self.pool).await?;
+        Ok(found.map(|(member, since, ends_at, is_vouched)| StoredSession {
             member,
             since,
             ends_at,
-            is_vouched: vouched != 0,
+            is_vouched,
         }))
     }
 
     /// Forgets a session.
     pub async fn end_session(&self, secret_hash: &[u8; 32]) -> Result<(), StoreError> {
         let delete = query("DELETE FROM portal_session WHERE secret = $1");
-        delete.bind(secret_hash.as_slice()).execute(&self.pool).await?;
+        delete.bind(secret_hash).execute(&self.pool).await?;
         Ok(())
     }
 

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{array, each, query};
+use crate::sql::{array, each, query, query_as};
 
 /// An access request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Store {
              WHERE NOT EXISTS (SELECT 1 FROM person WHERE member = $3 AND revoked_at IS NOT NULL)
              ON CONFLICT DO NOTHING";
         let done = query(insert)
-            .bind(study.hash.as_slice())
+            .bind(study.hash)
             .bind(&study.text)
             .bind(&study.submitter)
             .bind(study.at)
@@ -54,12 +54,8 @@ impl Store {
     /// last day. Cheap enough to ask all the time.
     pub async fn study_changes(&self) -> Result<(u64, u64), StoreError> {
         // A row's number is above all before it.
-        let count = query("SELECT coalesce(max(rowid), 0), count(ended_at) FROM study");
-        let row = count.fetch_one(&self.pool).await?;
-        let count = |column: usize| -> Result<u64, StoreError> {
-            Ok(u64::try_from(row.try_get::<i64, _>(column)?).unwrap_or(0))
-        };
-        Ok((count(0)?, count(1)?))
+        let count = query_as("SELECT coalesce(max(rowid), 0), count(ended_at) FROM study");
+        count.fetch_one(&self.pool).await
     }
 
     /// Takes studies away that have ended before their last day, with what agencies have said to them. The newest study of
@@ -73,7 +69,7 @@ impl Store {
                 "DELETE FROM study WHERE hash = $1 AND ended_at IS NOT NULL AND
                  rowid < (SELECT max(rowid) FROM study)",
             ] {
-                query(delete).bind(study.as_slice()).execute(&mut all).await?;
+                query(delete).bind(study).execute(&mut all).await?;
             }
         }
         all.commit().await?;
@@ -83,7 +79,7 @@ impl Store {
     /// Ends a study before its last day; false if there is none, or if it has ended.
     pub async fn close_study(&self, study: &[u8; 32], at: i64) -> Result<bool, StoreError> {
         let update = "UPDATE study SET ended_at = $1 WHERE hash = $2 AND ended_at IS NULL";
-        let update = query(update).bind(at).bind(study.as_slice());
+        let update = query(update).bind(at).bind(study);
         Ok(update.execute(&self.pool).await?.rows_affected() > 0)
     }
 
@@ -111,7 +107,7 @@ impl Store {
             .bind(&answer.answer)
             .bind(answer.until)
             .bind(answer.at)
-            .bind(study.as_slice())
+            .bind(study)
             .execute(&self.pool)
             .await?;
         Ok(done.rows_affected() > 0)
@@ -121,7 +117,7 @@ impl Store {
     pub async fn answers(&self, study: &[u8; 32]) -> Result<Vec<StoredAnswer>, StoreError> {
         let select =
             "SELECT agency, answer, until, at FROM study_answer WHERE study = $1 ORDER BY agency";
-        let rows = query(select).bind(study.as_slice()).fetch_all(&self.pool).await?;
+        let rows = query(select).bind(study).fetch_all(&self.pool).await?;
         each(&rows, |(agency, answer, until, at)| Ok(StoredAnswer { agency, answer, until, at }))
     }
 

@@ -4,13 +4,14 @@
 
 use crate::Store;
 use crate::model::{JobState, StoreError};
-use crate::sql::{Row, each, query};
+use crate::sql::{each, query, query_as};
 
 /// All jobs, the newest first. Those of one second are in the order in which they came.
 const LISTED: &str =
-    "SELECT job.id, job.name, job.submitter, job.submitted_at, job.state, topic.dataset, topic.purpose,
-         arrangement.retired_at
+    "SELECT job.id, job.name, job.submitter, job.submitted_at, job.state, coalesce(topic.dataset, ''), coalesce(topic.purpose, ''),
+         arrangement.retired_at IS NOT NULL, project_job.project
      FROM job LEFT JOIN topic ON topic.job = job.id LEFT JOIN arrangement ON arrangement.job = job.id
+     LEFT JOIN project_job ON project_job.job = job.id
      ORDER BY job.submitted_at DESC, job.rowid DESC";
 
 /// What a job is about.
@@ -39,36 +40,28 @@ pub struct ListedJob {
     pub retired: bool,
     /// What it is about; empty until somebody has said it.
     pub topic: Topic,
+    /// The project that it belongs to.
+    pub project: Option<String>,
 }
 
 impl Store {
     /// All jobs, the newest first.
     pub async fn listed(&self) -> Result<Vec<ListedJob>, StoreError> {
         let rows = query(LISTED).fetch_all(&self.pool).await?;
-        let listed = |row: &Row| {
-            let topic = Topic {
-                dataset: row.try_get::<Option<_>, _>(5)?.unwrap_or_default(),
-                purpose: row.try_get::<Option<_>, _>(6)?.unwrap_or_default(),
-            };
-            Ok(ListedJob {
-                id: row.try_get(0)?,
-                name: row.try_get(1)?,
-                submitter: row.try_get(2)?,
-                submitted_at: row.try_get(3)?,
-                state: row.try_get::<String, _>(4)?.parse()?,
-                retired: row.try_get::<Option<i64>, _>(7)?.is_some(),
-                topic,
-            })
-        };
-        rows.iter().map(listed).collect()
+        each(
+            &rows,
+            |(id, name, submitter, submitted_at, state, dataset, purpose, retired, project)| {
+                let (state, topic) = (String::as_str(&state).parse()?, Topic { dataset, purpose });
+                Ok(ListedJob { id, name, submitter, submitted_at, state, retired, topic, project })
+            },
+        )
     }
 
     /// So many jobs at most of which nobody has said what they are about: identifier and specification of each.
     pub async fn without_topic(&self, most: u32) -> Result<Vec<(String, String)>, StoreError> {
         let select =
             "SELECT id, specification FROM job WHERE id NOT IN (SELECT job FROM topic) LIMIT $1";
-        let rows = query(select).bind(most).fetch_all(&self.pool).await?;
-        each(&rows, Ok)
+        query_as(select).bind(most).fetch_all(&self.pool).await
     }
 
     /// Says of these jobs what they are about.

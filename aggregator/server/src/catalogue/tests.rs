@@ -227,7 +227,7 @@ async fn everybody_finds_what_is_on_offer_and_nobody_else_s() {
     let toys = find(&View::whole(&store), &Wanted::dataset("nih/toys").unwrap()).await.unwrap();
     assert!(toys.len() == 1 && toys[0].card.is_none() && toys[0].report.away);
     let session = Connected { agency: "nih".into(), since: 1, software: "0.1.0".into() };
-    store.put_connected(&[session]).await.unwrap();
+    store.change_connected("", &[session], None).await.unwrap();
     assert!(!find(&View::whole(&store), &words("toys")).await.unwrap()[0].report.away);
     let unknown =
         find(&View::whole(&store), &Wanted::dataset("va/toys").unwrap()).await.unwrap_err();

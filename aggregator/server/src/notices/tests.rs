@@ -60,7 +60,10 @@ impl Scene {
             since: 0,
             software: "1".into(),
         };
-        self.store.put_connected(&agencies.iter().map(session).collect::<Vec<_>>()).await.unwrap();
+        self.store
+            .change_connected("", &agencies.iter().map(session).collect::<Vec<_>>(), None)
+            .await
+            .unwrap();
     }
 
     /// Kind and text of the entries since the last call.

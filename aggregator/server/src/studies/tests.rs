@@ -96,7 +96,7 @@ async fn a_requester_hears_who_gets_it_who_is_away_and_whose_terms_exclude_it() 
     let done = scene.request(FILE, "researcher/ada").await.unwrap();
     assert_eq!(done.notes, ["note: it goes to these when they are connected: nih"]);
     let session = Connected { agency: "nih".into(), since: 1, software: "0.1.0".into() };
-    scene.store.put_connected(&[session]).await.unwrap();
+    scene.store.change_connected("", &[session], None).await.unwrap();
     let file = format!("agencies = [\"va\", \"nih\"]\ncommercial = true\n{FILE}");
     let other = scene.request(&file, "researcher/ada").await.unwrap();
     let expected = [

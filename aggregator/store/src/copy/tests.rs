@@ -181,7 +181,7 @@ async fn a_state_that_has_moved_is_not_opened_until_that_is_undone() {
     first.snapshot(&backup).await.unwrap();
     first.copy_to(&Destination::File(backup.clone()), None, &KEY).await.unwrap_err();
     let before = heads(&mut first.pool.begin_reading().await.unwrap()).await.unwrap();
-    first.append_own(|_| Ok((0, "a revocation".to_owned()))).await.unwrap();
+    first.append_own(None, |_| Ok((0, "a revocation".to_owned()))).await.unwrap();
     assert!(!first.mark_moved("a copy that lacks it", &before).await.unwrap());
     Store::open(&old).await.unwrap();
 

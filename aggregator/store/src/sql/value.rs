@@ -44,6 +44,15 @@ to_value!(Integer: i64, i32, u32, bool);
 to_value!(Text: String, &str);
 to_value!(Bytes: Vec<u8>, &[u8]);
 
+/// Both databases have signed integers alone: what is above the largest is kept as that.
+impl ToValue for u64 {
+    const NULL: Value = Value::Integer(None);
+
+    fn into_value(self) -> Value {
+        i64::try_from(self).unwrap_or(i64::MAX).into_value()
+    }
+}
+
 impl<const N: usize> ToValue for [u8; N] {
     const NULL: Value = Value::Bytes(None);
 

@@ -49,7 +49,7 @@ async fn processes_start_at_once_and_keep_one_record_and_one_winner_of_a_token()
                     let number = last.map_or(0, |last| last.parse::<u64>().unwrap() + 1);
                     Ok((number, number.to_string()))
                 };
-                store.append_own(next).await.unwrap();
+                store.append_own(None, next).await.unwrap();
             }
             enrolled.unwrap().is_ok()
         });
@@ -187,7 +187,7 @@ async fn what_was_stored_while_its_answer_was_lost_is_there_once() {
     assert_eq!(store.record("j").await.unwrap(), ["first"], "it has arrived");
     store.commit("j", &step).await.unwrap();
     armed.store(true, Ordering::SeqCst);
-    store.append_own(|_| Ok((0, "own".to_owned()))).await.unwrap();
+    store.append_own(None, |_| Ok((0, "own".to_owned()))).await.unwrap();
     assert!(!armed.load(Ordering::SeqCst));
     assert_eq!(store.own_record().await.unwrap(), ["own"]);
 }

@@ -28,7 +28,7 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
     says(&site, "va", "refused", 2, 0).await;
     let mut connected = site.store.connected().await.unwrap();
     connected.retain(|one| one.agency != "hud");
-    site.store.put_connected(&connected).await.unwrap();
+    site.store.change_connected("", &connected, None).await.unwrap();
     queued(&site.store, "broke").await;
     let state = Some((JobState::Failed, SCRIPT.to_owned()));
     site.store.commit("broke", &Commit { state, ..Commit::default() }).await.unwrap();

@@ -58,7 +58,7 @@ pub(super) async fn join(store: &Store) {
     let session =
         |agency: &str| Connected { agency: agency.into(), since: 1, software: "0.1.0".into() };
     let all: Vec<Connected> = OTHERS.into_iter().chain(["nih"]).map(session).collect();
-    store.put_connected(&all).await.unwrap();
+    store.change_connected("", &all, None).await.unwrap();
 }
 
 /// Adds a question that is answered, with evidence that holds; returns its job.
