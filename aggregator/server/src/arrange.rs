@@ -52,16 +52,16 @@ impl QueuePositions {
         Ok(Self { queue, retired, disk, away, walls })
     }
 
-    /// Where a job stands, its place included.
+    /// Where a job stands, its place included. Its project is left out.
     pub fn status(&self, job: &Job) -> JobStatus {
-        self.status_about(job, job_list::topic(&job.specification))
+        self.status_about(job, job_list::topic(&job.specification), None)
     }
 
     /// The same where it is known what the job is about: to read specifications takes long where there are thousands.
-    pub fn status_about(&self, job: &Job, topic: Topic) -> JobStatus {
+    pub fn status_about(&self, job: &Job, topic: Topic, project: Option<String>) -> JobStatus {
         let mut status = JobStatus::about(job, topic);
         status.retired = self.retired.contains(&job.id);
-        status.project = self.walls.project_of(&job.id);
+        status.project = project;
         let texts = [&mut status.reason, &mut status.step].into_iter();
         texts.chain(status.sits_out.values_mut()).for_each(|text| *text = self.walls.told(text));
         status.stay_away(&self.away);
@@ -92,10 +92,14 @@ impl QueuePositions {
 /// From the store.
 pub async fn statuses(view: &View) -> Result<Vec<JobStatus>, OperationError> {
     let listed = job_list::listed(view).await?.into_iter();
-    let mut topics: HashMap<String, Topic> = listed.map(|job| (job.id, job.topic)).collect();
+    let mut listed: HashMap<_, _> = listed.map(|job| (job.id, (job.topic, job.project))).collect();
     let (jobs, positions) = (view.jobs().await?, QueuePositions::now(view).await?);
-    let status = |job| positions.status_about(job, topics.remove(&job.id).unwrap_or_default());
-    Ok(jobs.iter().map(status).collect())
+    // One that was submitted in between is in the next list.
+    let status = |job: &Job| {
+        let (topic, project) = listed.remove(&job.id)?;
+        Some(positions.status_about(job, topic, project))
+    };
+    Ok(jobs.iter().filter_map(status).collect())
 }
 
 /// One job.
@@ -104,7 +108,8 @@ pub async fn statuses(view: &View) -> Result<Vec<JobStatus>, OperationError> {
 /// As [`named`](crate::operations::named).
 pub async fn status(view: &View, id: &str) -> Result<JobStatus, OperationError> {
     let job = job_names::named(view, id).await?;
-    Ok(QueuePositions::now(view).await?.status(&job))
+    let project = view.store().project_of(&job.id).await?;
+    Ok(JobStatus { project, ..QueuePositions::now(view).await?.status(&job) })
 }
 
 /// Why a job that was just queued does not begin at once, in the words of the running service; nothing

@@ -6,10 +6,9 @@ use std::cell::LazyCell;
 
 use tributary_job::JobSpec;
 use tributary_store::former::member_of;
-use tributary_store::{JobState, ListedJob, StoreError, Topic};
+use tributary_store::{Job, JobState, ListedJob, StoreError, Topic};
 
 use crate::arrange::QueuePositions;
-use crate::operations::OperationError;
 use crate::status::JobStatus;
 use crate::view::View;
 
@@ -78,7 +77,8 @@ impl JobFilter {
         self.sees(&Seen { texts, dataset, submitter, state, retired })
     }
 
-    fn fits_listed(&self, job: &ListedJob) -> bool {
+    /// The same for a job in a list.
+    pub fn fits_listed(&self, job: &ListedJob) -> bool {
         let ListedJob { id, name, submitter, topic: Topic { dataset, purpose }, .. } = job;
         let texts = [id, name, dataset, purpose, submitter].map(String::as_str);
         let (state, retired) = (job.state, job.retired);
@@ -131,44 +131,45 @@ pub async fn listed(view: &View) -> Result<Vec<ListedJob>, StoreError> {
     view.listed().await
 }
 
-/// The jobs that somebody means, `most` of them after the first `skip`.
+/// Those of these jobs that somebody means, `most` of them after the first `skip`.
 ///
 /// # Errors
 /// From the store.
 pub async fn find(
     view: &View,
+    all: &[ListedJob],
     filter: &JobFilter,
     skip: usize,
     most: usize,
-) -> Result<Found, OperationError> {
-    find_in(view, None, filter, skip, most).await
+) -> Result<Found, StoreError> {
+    let there = all.iter().filter(|job| filter.retired || !job.retired).count();
+    let fit: Vec<&ListedJob> = all.iter().filter(|job| filter.fits_listed(job)).collect();
+    let shown: Vec<&ListedJob> = fit.iter().copied().skip(skip).take(most).collect();
+    let jobs = with_statuses(view, &shown).await?.into_iter();
+    Ok(Found { jobs: jobs.map(|(status, _)| status).collect(), fit: fit.len(), there })
 }
 
-/// The same among those of one project, if one is named.
+/// Where some jobs of a list stand, each with all that is stored of it.
 ///
 /// # Errors
 /// From the store.
-pub async fn find_in(
+pub async fn with_statuses(
     view: &View,
-    project: Option<&str>,
-    filter: &JobFilter,
-    skip: usize,
-    most: usize,
-) -> Result<Found, OperationError> {
-    let mut all = listed(view).await?;
-    if project.is_some() {
-        let walls = view.job_walls().await?;
-        all.retain(|job| walls.project_of(&job.id).as_deref() == project);
-    }
-    let there = all.iter().filter(|job| filter.retired || !job.retired).count();
-    let fit: Vec<ListedJob> = all.into_iter().filter(|job| filter.fits_listed(job)).collect();
+    some: &[&ListedJob],
+) -> Result<Vec<(JobStatus, Job)>, StoreError> {
     let mut jobs = Vec::new();
-    for listed in fit.iter().skip(skip).take(most) {
-        jobs.extend(view.store().job(&listed.id).await?.map(|job| (job, listed.topic.clone())));
+    for listed in some {
+        jobs.push(view.store().job(&listed.id).await?);
     }
     let positions = QueuePositions::now(view).await?;
-    let jobs = jobs.into_iter().map(|(job, topic)| positions.status_about(&job, topic)).collect();
-    Ok(Found { jobs, fit: fit.len(), there })
+    let status = |job: &Job, listed: &ListedJob| {
+        positions.status_about(job, listed.topic.clone(), listed.project.clone())
+    };
+    Ok(jobs
+        .into_iter()
+        .zip(some)
+        .filter_map(|(job, listed)| job.map(|job| (status(&job, listed), job)))
+        .collect())
 }
 
 /// A job in a list for people: the day, where it stands, what it is about, and why if it is not done.

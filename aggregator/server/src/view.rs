@@ -4,7 +4,7 @@
 //! here. What is hidden is left out as if it were not there, so that no error tells of it. Whoever has a job from a view
 //! may read on in the store: its record, its sums, the jobs that it goes on from. Nothing is kept from one read to the next.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use tributary_job::catalogue::Study;
 use tributary_store::{
@@ -47,8 +47,6 @@ struct Sight {
 /// Which jobs somebody sees. Read after the jobs that it is asked about: it knows all that were there by then.
 #[derive(Debug, Default)]
 pub struct JobWalls {
-    /// Projects by their jobs, of those that are seen.
-    seen: HashMap<String, String>,
     hidden: BTreeSet<String>,
 }
 
@@ -95,7 +93,8 @@ impl View {
     /// One job.
     pub(crate) async fn job(&self, id: &str) -> Result<Option<Job>, StoreError> {
         let Some(mut job) = self.store.job(id).await? else { return Ok(None) };
-        if let Some(project) = self.store.project_of(id).await?
+        if !self.sees_all()
+            && let Some(project) = self.store.project_of(id).await?
             && !self.sight().await?.sees(&project)
         {
             return Ok(None);
@@ -109,25 +108,29 @@ impl View {
 
     /// All jobs, the oldest first.
     pub(crate) async fn jobs(&self) -> Result<Vec<Job>, StoreError> {
-        self.seen(self.store.jobs().await?, |job| &job.id).await
+        self.seen(self.store.jobs().await?).await
     }
 
     /// Those whose specifications have this text in them.
     pub(crate) async fn jobs_with(&self, text: &str) -> Result<Vec<Job>, StoreError> {
-        self.seen(self.store.jobs_with(text).await?, |job| &job.id).await
+        self.seen(self.store.jobs_with(text).await?).await
     }
 
     /// All jobs as lists have them, the newest first.
     pub(crate) async fn listed(&self) -> Result<Vec<ListedJob>, StoreError> {
-        self.seen(self.store.listed().await?, |job| &job.id).await
+        let (mut all, sight) = (self.store.listed().await?, self.sight().await?);
+        all.retain(|job| job.project.as_ref().is_none_or(|project| sight.sees(project)));
+        Ok(all)
     }
 
     /// Which jobs are seen.
     pub(crate) async fn job_walls(&self) -> Result<JobWalls, StoreError> {
-        let (jobs, sight) = (self.store.project_jobs().await?, self.sight().await?);
-        let (seen, hidden): (HashMap<_, _>, HashMap<_, _>) =
-            jobs.into_iter().partition(|(_, project)| sight.sees(project));
-        Ok(JobWalls { seen, hidden: hidden.into_keys().collect() })
+        if self.sees_all() {
+            return Ok(JobWalls::default());
+        }
+        let (mut jobs, sight) = (self.store.project_jobs().await?, self.sight().await?);
+        jobs.retain(|_, project| !sight.sees(project));
+        Ok(JobWalls { hidden: jobs.into_keys().collect() })
     }
 
     /// All studies, the newest first; charters of projects are none.
@@ -178,28 +181,30 @@ impl View {
         Ok(all.filter(|(_, is_member)| sees_all || *is_member).collect())
     }
 
-    async fn seen<T>(&self, mut all: Vec<T>, id: fn(&T) -> &String) -> Result<Vec<T>, StoreError> {
+    async fn seen(&self, mut all: Vec<Job>) -> Result<Vec<Job>, StoreError> {
         let walls = self.job_walls().await?;
-        all.retain(|job| walls.shows(id(job)));
+        all.retain(|job| walls.shows(&job.id));
         Ok(all)
     }
 
+    fn sees_all(&self) -> bool {
+        // The database is the operators', and an audit with blind spots is none.
+        matches!(
+            self.viewer,
+            Viewer::Local | Viewer::Member(Member::Person(Role::Operator | Role::Auditor, _))
+        )
+    }
+
     async fn sight(&self) -> Result<Sight, StoreError> {
-        let projects = self.store.projects().await?;
+        let (projects, sees_all) = (self.store.projects().await?, self.sees_all());
         let mut names = Vec::new();
-        let sees_all = match &self.viewer {
-            Viewer::Local => true,
-            Viewer::Nobody => false,
-            Viewer::Member(member) => {
-                if !projects.is_empty() {
-                    let groups = self.store.groups_of(&member.to_string()).await?.into_iter();
-                    names.extend(groups.map(|group| format!("{GROUP}{group}")));
-                    names.push(member.to_string());
-                }
-                // The database is the operators', and an audit with blind spots is none.
-                matches!(member, Member::Person(Role::Operator | Role::Auditor, _))
-            }
-        };
+        if let Viewer::Member(member) = &self.viewer
+            && !projects.is_empty()
+        {
+            let groups = self.store.groups_of(&member.to_string()).await?.into_iter();
+            names.extend(groups.map(|group| format!("{GROUP}{group}")));
+            names.push(member.to_string());
+        }
         let is_own = |project: &&StoredProject| names.iter().any(|n| project.members.contains(n));
         let own = projects.iter().filter(is_own).map(|project| project.name.clone()).collect();
         Ok(Sight { sees_all, own, projects })
@@ -229,11 +234,6 @@ impl JobWalls {
     /// Whether a job is seen.
     pub fn shows(&self, job: &str) -> bool {
         !self.hidden.contains(job)
-    }
-
-    /// The project of a job that is seen, if it has one.
-    pub fn project_of(&self, job: &str) -> Option<String> {
-        self.seen.get(job).cloned()
     }
 
     /// A text of the service without the jobs that are not seen: it says which one runs first.

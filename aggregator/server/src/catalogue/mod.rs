@@ -71,6 +71,14 @@ pub async fn find(view: &View, wanted: &Wanted) -> Result<Vec<Entry>, OperationE
     }
 }
 
+/// All datasets that somebody sees. Every card's signature is checked, so a page asks once.
+///
+/// # Errors
+/// From the store.
+pub async fn all(view: &View) -> Result<Vec<Entry>, OperationError> {
+    find(view, &Wanted::Words(Default::default())).await
+}
+
 fn entry(offered: Offered, away: bool) -> Option<Entry> {
     Some(Entry::read(CatalogueEntry {
         agency: offered.agency.parse().ok()?,

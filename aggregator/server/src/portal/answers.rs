@@ -6,19 +6,16 @@ use maud::html;
 use tributary_job::JobSpec;
 use tributary_secagg::VerifyingKey;
 use tributary_sql::Cost;
-use tributary_store::Job;
-use tributary_transport::Member;
-use tributary_wire::Text;
-use tributary_wire::control::Wanted;
+use tributary_store::{Job, Store};
 
-use super::Portal;
 use super::page_content::Problem;
 use super::turns::in_turn;
+use super::visitor::Visitor;
 use crate::audit::Act;
+use crate::catalogue::Entry;
 use crate::file_receiver::FileReceiver;
 use crate::query::{Answered, mixed_units};
-use crate::view::View;
-use crate::{catalogue, export, studies};
+use crate::{export, studies};
 
 /// An answer, and what an attempt has cost each agency.
 pub struct Given {
@@ -48,22 +45,27 @@ pub fn question(job: &Job) -> Result<JobSpec, Problem> {
 ///
 /// # Errors
 /// If the evidence does not hold, or from the store.
-pub async fn give(portal: &Portal, member: &Member, job: Job) -> Result<Given, Problem> {
-    studies::check_results(&portal.store, &job, member).await?;
-    let view = View::of(&portal.store, Some(member));
-    let (key, id) = (portal.identity.verifying_key(), job.id.clone());
-    let given = in_turn(async move { read(&view, &job, &key).await }).await?;
-    let given = given.map_err(|error| {
+pub async fn give(visitor: &Visitor, job: Job, entries: &[Entry]) -> Result<Given, Problem> {
+    let store = visitor.portal.store.clone();
+    studies::check_results(&store, &job, visitor.person()?.0).await?;
+    let (key, id) = (visitor.portal.identity.verifying_key(), job.id.clone());
+    let read = in_turn(async move { read(&store, &job, &key).await }).await?;
+    let (answered, cost) = read.map_err(|error| {
         tracing::error!(job = %id, "no answer: {error:#}");
         Problem::new(StatusCode::CONFLICT, "There is no answer", &format!("{error:#}"))
     })?;
-    portal.actor(member).note(&portal.store, Act::EvidenceGiven { job: id }).await?;
-    Ok(given)
+    visitor.note(Act::EvidenceGiven { job: id }).await?;
+    let warnings = mixed_units(answered.spec(), entries);
+    Ok(Given { answered, cost, warnings })
 }
 
-async fn read(view: &View, job: &Job, key: &VerifyingKey) -> anyhow::Result<Given> {
+async fn read(
+    store: &Store,
+    job: &Job,
+    key: &VerifyingKey,
+) -> anyhow::Result<(Answered, Option<Cost>)> {
     let folder = tempfile::tempdir().context("a folder for the evidence")?;
-    let files = export::evidence(view.store(), job).await?;
+    let files = export::evidence(store, job).await?;
     FileReceiver::new(files.stream()).evidence(folder.path()).await?;
     let answered = Answered::read(folder.path(), &job.id, key).map_err(|error| {
         // The folder is gone when somebody reads this.
@@ -71,7 +73,5 @@ async fn read(view: &View, job: &Job, key: &VerifyingKey) -> anyhow::Result<Give
         anyhow::Error::msg(format!("{error:#}").replace(&place, ""))
     })?;
     let cost = answered.cost()?;
-    let entries = catalogue::find(view, &Wanted::Words(Text::default())).await?;
-    let warnings = mixed_units(answered.spec(), &entries);
-    Ok(Given { answered, cost, warnings })
+    Ok((answered, cost))
 }

@@ -6,19 +6,16 @@ use tributary_job::query::Person;
 use tributary_job::{JobSpec, Operation};
 use tributary_sql::{Forecast, Question, Refusal};
 use tributary_store::JobState;
-use tributary_transport::Member;
-use tributary_wire::Text;
-use tributary_wire::control::Wanted;
 
-use super::Portal;
 use super::trouble::{Trouble, Wrong};
+use super::visitor::Visitor;
 use crate::caller::own_only;
 use crate::catalogue::Entry;
 use crate::operations::OperationError;
 use crate::query::{Inquiry, Noise, USUAL_NOISE, mixed_units, protects_persons, remembered};
 use crate::studies::StudyStatus;
 use crate::view::View;
-use crate::{arrange, catalogue, operations, projects, studies};
+use crate::{arrange, operations, projects, studies};
 
 /// Whoever presses a button twice asks once: by the second time the question is there.
 static ONE: Semaphore = Semaphore::const_new(1);
@@ -108,7 +105,7 @@ pub fn covering<'a>(
         let person = typed.person.trim();
         let column = (!person.is_empty()).then(|| Person { column: person.to_owned(), records: 1 });
         let noise = Noise::Multiplier(USUAL_NOISE);
-        let inquiry = Inquiry::under(status, &question, entries, column, noise);
+        let inquiry = Inquiry::within(None, Some(status), &question, entries, column, noise);
         let job = inquiry.and_then(|inquiry| inquiry.job(&inquiry.there()));
         job.is_ok_and(|job| study.columns_beside(&job, Some(person)).is_empty())
     };
@@ -119,12 +116,12 @@ pub fn covering<'a>(
 ///
 /// # Errors
 /// What is wrong with it, or from the store.
-pub async fn inquire(view: &View, typed: &Typed) -> Result<Inquiry, Trouble> {
+pub async fn inquire(view: &View, typed: &Typed, entries: &[Entry]) -> Result<Inquiry, Trouble> {
     let noise = typed.noise()?;
     let question = Question::parse(&typed.sql).map_err(|refusal| about_text(refusal.into()))?;
-    let entries = catalogue::find(view, &Wanted::Words(Text::default())).await?;
+
     let column = typed.person.trim();
-    if column.is_empty() && protects_persons(question.table(), &entries) {
+    if column.is_empty() && protects_persons(question.table(), entries) {
         let problem = "agencies protect persons in this dataset, and not single rows: name the column that tells them \
                        apart";
         return Err(Wrong::new("person", problem).into());
@@ -138,7 +135,7 @@ pub async fn inquire(view: &View, typed: &Typed) -> Result<Inquiry, Trouble> {
     let wanted = Some(typed.project.trim()).filter(|name| !name.is_empty()).or(of_study);
     let all = projects::all(view).await?;
     let project = projects::choose(&all, wanted, question.table(), &[]).map_err(about_project)?;
-    let inquiry = Inquiry::within(project, study.as_ref(), &question, &entries, person, noise);
+    let inquiry = Inquiry::within(project, study.as_ref(), &question, entries, person, noise);
     inquiry.map_err(|error| about_text(error).into())
 }
 
@@ -148,11 +145,12 @@ pub async fn inquire(view: &View, typed: &Typed) -> Result<Inquiry, Trouble> {
 /// # Errors
 /// Why it cannot be asked, or from the store.
 pub async fn prepare(
-    view: &View,
+    visitor: &Visitor,
     inquiry: &Inquiry,
+    entries: &[Entry],
     is_anew: bool,
-    who: &str,
 ) -> Result<Prepared, Trouble> {
+    let (view, who) = (&visitor.view(), &visitor.person()?.0.to_string());
     if !is_anew && let Some(known) = known(view, inquiry).await? {
         return Ok(known);
     }
@@ -163,9 +161,9 @@ pub async fn prepare(
     studies::check_job(view.store(), &spec, &kinds, who).await.map_err(about_study)?;
     let forecast = inquiry.forecast(&there).map_err(about_text)?;
     let without = inquiry.reasons(&there).collect();
-    let entries = catalogue::find(view, &Wanted::Words(Text::default())).await?;
+
     let remarks = inquiry.remarks.iter().cloned();
-    let warnings = remarks.chain(mixed_units(&spec, &entries)).collect();
+    let warnings = remarks.chain(mixed_units(&spec, entries)).collect();
     Ok(Prepared::New(Box::new(New { spec, forecast, without, warnings })))
 }
 
@@ -173,17 +171,13 @@ pub async fn prepare(
 ///
 /// # Errors
 /// As [`prepare`], and for one job too many.
-pub async fn ask(
-    portal: &Portal,
-    member: &Member,
-    inquiry: &Inquiry,
-    is_anew: bool,
-) -> Result<String, Trouble> {
-    let (store, who) = (&portal.store, member.to_string());
-    let view = &View::of(store, Some(member));
+pub async fn ask(visitor: &Visitor, inquiry: &Inquiry, is_anew: bool) -> Result<String, Trouble> {
+    let (store, view, (member, _)) = (&visitor.portal.store, &visitor.view(), visitor.person()?);
+    let who = member.to_string();
     // Nobody closes it: an error cannot be.
     let _one = ONE.acquire().await;
-    let spec = match prepare(view, inquiry, is_anew, &who).await? {
+    // Warnings, which need the catalogue, were shown before.
+    let spec = match prepare(visitor, inquiry, &[], is_anew).await? {
         Prepared::Known { job, .. } => return Ok(job),
         Prepared::New(new) => new.spec,
     };
@@ -193,8 +187,8 @@ pub async fn ask(
     if own_only(member).is_some() {
         operations::check_room(store, &who).await?;
     }
-    let done = operations::submit(store, &spec, None, &who, &portal.actor(member)).await?;
-    portal.submitted.notify_one();
+    let done = operations::submit(store, &spec, None, &who, &visitor.actor()?).await?;
+    visitor.portal.submitted.notify_one();
     Ok(done.id)
 }
 

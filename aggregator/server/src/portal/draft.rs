@@ -1,6 +1,6 @@
 //! A study as somebody has typed it into a form, and the file that it stands for: that of `aggregator access request`.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tributary_job::Operation;
 use tributary_job::catalogue::{Asked, Study};
 use tributary_job::settings::Mistake;
@@ -8,7 +8,8 @@ use tributary_job::settings::Mistake;
 use crate::studies::usual_end;
 
 /// What stands in the form.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
 pub struct Draft {
     pub title: String,
     pub purpose: String,
@@ -63,30 +64,11 @@ impl Draft {
 
     /// From the fields of a form, of which `operations` comes once for each that is ticked.
     pub fn of(fields: Vec<(String, String)>) -> Self {
-        let mut draft = Self::default();
-        for (name, text) in fields {
-            let place = match name.as_str() {
-                "title" => &mut draft.title,
-                "purpose" => &mut draft.purpose,
-                "dataset" => &mut draft.dataset,
-                "columns" => &mut draft.columns,
-                "agencies" => &mut draft.agencies,
-                "research" => &mut draft.research,
-                "disease" => &mut draft.disease,
-                "commercial" => &mut draft.commercial,
-                "ethics" => &mut draft.ethics,
-                "epsilon" => &mut draft.epsilon,
-                "until" => &mut draft.until,
-                "project" => &mut draft.project,
-                "operations" => {
-                    draft.operations.push(text);
-                    continue;
-                }
-                _ => continue,
-            };
-            *place = text;
-        }
-        draft
+        // The one field that comes several times: once for each box that is ticked.
+        let (ticked, others): (Vec<_>, _) =
+            fields.into_iter().partition(|(name, _)| name == "operations");
+        let draft = serde_json::from_value(others.into_iter().collect()).unwrap_or_default();
+        Self { operations: ticked.into_iter().map(|(_, text)| text).collect(), ..draft }
     }
 
     /// The file that asks for the same.

@@ -23,6 +23,7 @@ mod sessions;
 mod tests;
 mod trouble;
 mod turns;
+mod visitor;
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -37,18 +38,14 @@ use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore};
-use tributary_daemon::web;
+use tributary_daemon::web::{self, Session};
 use tributary_secagg::Identity;
 use tributary_store::{Store, StoreError};
-use tributary_transport::{Fingerprint, Member, RevocationList};
+use tributary_transport::{Fingerprint, RevocationList};
 
-use crate::audit::Actor;
 use crate::config::{Config, PortalConfig};
 use crate::data_dir::DataDir;
 use crate::sign_in::SignIn;
-use crate::view::View;
-use access::Rule;
-use gate::Visitor;
 use organisation::Organisation;
 use sessions::{Guest, Sessions};
 
@@ -167,27 +164,11 @@ impl Portal {
         Self { organisation: organisation.map(Arc::new), ..self }
     }
 
-    /// Whether a page of the table is for this visitor.
-    fn admits(&self, visitor: &Visitor, path: &str) -> bool {
-        let caller = visitor.caller();
-        Rule::of(path).is_some_and(|rule| rule.admits(caller, self.public_catalogue))
-    }
-
-    /// The state as a visitor sees it: pages find jobs, studies and datasets by this alone.
-    fn view(&self, visitor: &Visitor) -> View {
-        View::of(&self.store, visitor.member())
-    }
-
-    /// A person who does something here, for the aggregator's own record.
-    fn actor(&self, member: &Member) -> Actor {
-        Actor::new(self.identity.clone(), member.to_string())
-    }
-
     /// Whose request this is. A session ends with its member's revocation.
-    async fn visitor(&self, headers: &HeaderMap) -> Result<Visitor, StoreError> {
+    async fn session(&self, headers: &HeaderMap) -> Result<Option<Session<Guest>>, StoreError> {
         let session = self.sessions.find(headers).await?;
         let live = |guest: &Guest| !self.revocations.ends_session(&guest.member, guest.since);
-        Ok(Visitor(session.filter(|session| live(&session.who))))
+        Ok(session.filter(|session| live(&session.who)))
     }
 }
 
@@ -218,8 +199,7 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/models/{job}", get(pages::model::page))
         .route("/models/{job}/release.tar", get(pages::model::release).head(no_head))
         .route("/models/{job}/{*file}", get(pages::model::file).head(no_head))
-        .layer(from_fn_with_state(portal.clone(), gate::gate))
-        .with_state(portal)
+        .layer(from_fn_with_state(portal, gate::gate))
 }
 
 async fn style() -> impl IntoResponse {

@@ -3,21 +3,21 @@
 //!
 //! Reads what the other pages read, and says nothing in words.
 
+use std::cmp::Reverse;
+
 use tributary_job::JobSpec;
-use tributary_store::{Store, StoredWithdrawal};
+use tributary_store::{JobState, Store, StoredWithdrawal};
 use tributary_transport::{Member, Role};
-use tributary_wire::Text;
-use tributary_wire::control::{AgencyReport, Wanted};
+use tributary_wire::control::AgencyReport;
 
 use super::charts;
-use super::gate::Visitor;
+use super::visitor::Visitor;
 use crate::catalogue::{self, Entry};
 use crate::job_list::{self, Found, JobFilter};
 use crate::operations::{self, OperationError};
 use crate::projects::{self, ProjectStatus};
 use crate::status::JobStatus;
 use crate::studies::{self, StudyStatus};
-use crate::view::View;
 
 /// Most jobs of one state.
 const SHOWN: usize = 6;
@@ -52,38 +52,48 @@ impl Overview {
     ///
     /// # Errors
     /// From the store.
-    pub async fn of(view: &View, visitor: &Visitor) -> Result<Self, OperationError> {
+    pub async fn of(visitor: &Visitor) -> Result<Self, OperationError> {
+        let view = &visitor.view();
         let has = |role| matches!(visitor.member(), Some(Member::Person(own, _)) if *own == role);
         let of = visitor.member().filter(|_| has(Role::Researcher)).map(Member::to_string);
         let is_meant = |submitter: &str| of.is_none() || visitor.owns(submitter);
         let by = of.clone().unwrap_or_default();
-        let filter = |state: &str, by: &str| JobFilter {
-            state: state.to_owned(),
-            by: by.to_owned(),
-            ..JobFilter::default()
+        let all = job_list::listed(view).await?;
+        let fitting = |state: &str, by: &str| {
+            let (state, by) = (state.to_owned(), by.to_owned());
+            let filter = JobFilter { state, by, ..JobFilter::default() };
+            all.iter().filter(|job| filter.fits_listed(job)).collect::<Vec<_>>()
         };
-        let running = job_list::find(view, &filter("running", &by), 0, SHOWN).await?;
-        let waiting = job_list::find(view, &filter("waiting", &by), 0, SHOWN).await?;
-        let open = job_list::find(view, &filter("open", ""), 0, 0).await?.fit;
-        let mut ended = job_list::find(view, &filter("done", &by), 0, SHOWN).await?.jobs;
-        ended.extend(job_list::find(view, &filter("failed", &by), 0, SHOWN).await?.jobs);
+        let [runs, waits, done, failed] =
+            ["running", "waiting", "done", "failed"].map(|state| fitting(state, &by));
+        let mut ended = [done, failed].concat();
         // Not those of somebody who had this name before.
         ended.retain(|job| is_meant(&job.submitter));
-        ended.sort_by(|a, b| b.submitted_at.cmp(&a.submitted_at));
+        ended.sort_by_key(|job| Reverse(job.submitted_at));
+        let shown = [&runs, &waits, &ended].map(|some| some.get(..SHOWN).unwrap_or(some)).concat();
+        let [mut running, mut waiting] =
+            [runs.len(), waits.len()].map(|fit| Found { jobs: Vec::new(), fit, there: all.len() });
+        let others = fitting("open", "").len().saturating_sub(running.fit + waiting.fit);
         let mut over = Vec::new();
-        for status in ended.into_iter().take(SHOWN) {
-            let job = operations::job(view, &status.id).await?;
-            let spec = JobSpec::from_toml(&job.specification);
-            over.push((status, spec.ok().and_then(|spec| spec.query).as_ref().map(charts::title)));
+        for (status, job) in job_list::with_statuses(view, &shown).await? {
+            match status.state {
+                JobState::Training => running.jobs.push(status),
+                JobState::Waiting => waiting.jobs.push(status),
+                JobState::Done | JobState::Failed => {
+                    let query =
+                        JobSpec::from_toml(&job.specification).ok().and_then(|spec| spec.query);
+                    over.push((status, query.as_ref().map(charts::title)));
+                }
+            }
         }
         let mut studies = studies::all(view).await?;
         studies.retain(|study| is_meant(&study.submitter));
         let mut projects = projects::all(view).await?;
         projects.retain(|project| !project.is_over && (project.is_member || has(Role::Operator)));
-        let datasets = catalogue::find(view, &Wanted::Words(Text::default())).await?;
+        let datasets = catalogue::all(view).await?;
         let agencies = if has(Role::Operator) { Some(agencies(view.store()).await?) } else { None };
         let withdrawals = view.withdrawals().await?;
-        let others = open.saturating_sub(running.fit + waiting.fit);
+
         Ok(Self {
             of,
             running,

@@ -5,12 +5,14 @@
 
 use std::time::{Duration, SystemTime};
 
+use anyhow::ensure;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use tokio_stream::{Stream, StreamExt as _};
 use tributary_daemon::web::{Cookie, Session, to_first_page};
 use tributary_store::sessions::StoredSession;
 use tributary_store::{Store, StoreError};
-use tributary_transport::Member;
+use tributary_transport::{Member, RevocationList};
 
 use super::page_content::Problem;
 use crate::sign_in::Secret;
@@ -31,6 +33,23 @@ pub struct Guest {
     pub since: SystemTime,
     /// Whether it began at the organisation's provider, and not by a link.
     pub is_vouched: bool,
+}
+
+impl Guest {
+    /// A file on its way to them. It breaks off once they are refused, as all their connections do.
+    pub fn while_let_in<T>(
+        self,
+        refused: RevocationList,
+        pieces: impl Stream<Item = anyhow::Result<T>>,
+    ) -> impl Stream<Item = anyhow::Result<T>> {
+        pieces.map(move |piece| {
+            ensure!(
+                !refused.ends_session(&self.member, self.since),
+                "its reader was refused meanwhile"
+            );
+            piece
+        })
+    }
 }
 
 /// How somebody has come in.
@@ -102,5 +121,27 @@ impl Sessions {
             Some(secret) => self.store.end_session(&secret.hash(STORED)).await,
             None => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use tributary_transport::{RevocationSet, Revocations};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_download_ends_with_the_role_of_its_reader() {
+        let member: Member = "researcher/ada".parse().unwrap();
+        let who = Guest { member: member.clone(), since: SystemTime::now(), is_vouched: false };
+        let refused = Revocations::new(RevocationSet::default());
+        let pieces = tokio_stream::iter([1, 2].map(Ok));
+        let mut pieces = pin!(who.while_let_in(refused.list(), pieces));
+        assert!(pieces.next().await.unwrap().is_ok());
+        let gone = RevocationSet { members: [member].into(), ..RevocationSet::default() };
+        assert!(refused.replace(gone));
+        assert!(pieces.next().await.unwrap().is_err());
     }
 }

@@ -21,7 +21,9 @@ use tributary_transport::{RevocationSet, Revocations, Role};
 use super::access::PAGES;
 use super::figures::tests::{begun, queued, without_spread};
 use super::*;
+use crate::audit::Actor;
 use crate::catalogue::tests::{enrolled, entitled};
+use tributary_transport::Member;
 
 const SCRIPT: &str = "<script>alert(1)</script>";
 

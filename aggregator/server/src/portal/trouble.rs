@@ -39,6 +39,12 @@ impl From<Wrong> for Trouble {
     }
 }
 
+impl From<Problem> for Trouble {
+    fn from(problem: Problem) -> Self {
+        Self::Other(problem)
+    }
+}
+
 impl From<OperationError> for Trouble {
     fn from(error: OperationError) -> Self {
         Self::Other(error.into())

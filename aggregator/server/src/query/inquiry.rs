@@ -115,37 +115,11 @@ pub struct Inquiry {
 }
 
 impl Inquiry {
-    /// Finds out whom a question can be asked, from what the catalogue has of its table.
+    /// Finds out whom a question can be asked, from what the catalogue has of its table. In a project those are asked
+    /// that have joined it, under a study those that have approved it.
     ///
     /// # Errors
-    /// What is wrong with the question and where, or why there is nobody to ask.
-    pub fn new(
-        question: &Question,
-        catalogue: &[Entry],
-        person: Option<Person>,
-        noise: Noise,
-    ) -> anyhow::Result<Self> {
-        Self::within(None, None, question, catalogue, person, noise)
-    }
-
-    /// The same under a study: of those that have the table the agencies are asked that have approved it.
-    ///
-    /// # Errors
-    /// As [`Inquiry::new`], or because the study is over or about another table.
-    pub fn under(
-        study: &StudyStatus,
-        question: &Question,
-        catalogue: &[Entry],
-        person: Option<Person>,
-        noise: Noise,
-    ) -> anyhow::Result<Self> {
-        Self::within(None, Some(study), question, catalogue, person, noise)
-    }
-
-    /// The same in a project, under a study, both or neither. In a project the agencies are asked that have joined it.
-    ///
-    /// # Errors
-    /// As [`Inquiry::under`], or because the project is over.
+    /// What is wrong with the question and where, with project or study, or why there is nobody to ask.
     pub fn within(
         project: Option<&ProjectStatus>,
         study: Option<&StudyStatus>,

@@ -53,7 +53,14 @@ fn five(columns: &str) -> Vec<Entry> {
 }
 
 fn inquire(sql: &str, entries: &[Entry]) -> anyhow::Result<Inquiry> {
-    Inquiry::new(&Question::parse(sql).unwrap(), entries, None, Noise::Multiplier(20.0))
+    Inquiry::within(
+        None,
+        None,
+        &Question::parse(sql).unwrap(),
+        entries,
+        None,
+        Noise::Multiplier(20.0),
+    )
 }
 
 fn asked(inquiry: &Inquiry) -> JobSpec {
@@ -263,7 +270,8 @@ fn persons_are_protected_where_the_cards_say_so() {
     let entries: Vec<Entry> =
         ["a", "b", "c"].map(|agency| entry(agency, Some(DELAY), "person")).into();
     let question = Question::parse("SELECT AVG(delay) FROM flights").unwrap();
-    let of = |person| Inquiry::new(&question, &entries, person, Noise::Multiplier(20.0));
+    let of =
+        |person| Inquiry::within(None, None, &question, &entries, person, Noise::Multiplier(20.0));
     let error = of(None).unwrap_err().to_string();
     assert!(error.contains("--person COLUMN"), "{error}");
     assert!(protects_persons("Flights", &entries) && !protects_persons("trains", &entries));
@@ -278,7 +286,7 @@ fn the_noise_follows_from_the_wished_width() {
     let entries = five(DELAY);
     let question = Question::parse("SELECT COUNT(*), AVG(delay) FROM flights").unwrap();
     let width = |noise| {
-        let inquiry = Inquiry::new(&question, &entries, None, noise).unwrap();
+        let inquiry = Inquiry::within(None, None, &question, &entries, None, noise).unwrap();
         let forecast = inquiry.forecast(&inquiry.there()).unwrap();
         let job = asked(&inquiry);
         assert_eq!(job.secure_aggregation.min_survivors, 5, "what most policies ask for");
@@ -288,7 +296,8 @@ fn the_noise_follows_from_the_wished_width() {
     let (narrow, multiplier) = width(Noise::Within(usual / 2.0));
     assert!(narrow <= usual / 2.0 && narrow > 0.48 * usual, "{narrow} {usual}");
     assert!(multiplier.to_string().len() <= 4, "{multiplier} has few digits");
-    let tiny = Inquiry::new(&question, &entries, None, Noise::Within(0.001)).unwrap_err();
+    let tiny =
+        Inquiry::within(None, None, &question, &entries, None, Noise::Within(0.001)).unwrap_err();
     assert!(tiny.to_string().contains("--within 0.001"), "{tiny}");
 }
 
@@ -337,7 +346,7 @@ fn under_a_study_those_are_asked_who_have_approved_it() {
     let (sql, entries) = ("SELECT COUNT(*) FROM flights", five(DELAY));
     let question = Question::parse(sql).unwrap();
     let under = |study: &StudyStatus| {
-        Inquiry::under(study, &question, &entries, None, Noise::Multiplier(20.0))
+        Inquiry::within(None, Some(study), &question, &entries, None, Noise::Multiplier(20.0))
     };
     let mut study = approved(&["aa", "b6", "wn"]);
     let inquiry = under(&study).unwrap();

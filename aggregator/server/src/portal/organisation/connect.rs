@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Form};
@@ -19,9 +18,8 @@ use tributary_value::calendar::utc;
 
 use super::{Organisation, address, invitation};
 use crate::audit::Act;
-use crate::portal::Portal;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem, file};
+use crate::portal::visitor::Visitor;
 use crate::sign_in::Secret;
 use crate::sign_in::codes::{self, Code, PAGE};
 use crate::unix_now;
@@ -51,12 +49,11 @@ pub struct Sent {
 
 /// Asks for the code.
 pub async fn page(
-    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
-    Extension(visitor): Extension<Visitor>,
 ) -> Result<PageContent, Problem> {
     let (member, token) = vouched(&visitor, FRESH)?;
-    let groups = portal.store.groups_of(&member.to_string()).await?;
+    let groups = visitor.portal.store.groups_of(&member.to_string()).await?;
     let mut others = organisation.sign_in.settings().roles_of(&groups);
     others.retain(|other| Some(*other) != role(member));
     let main = html! {
@@ -70,9 +67,8 @@ pub async fn page(
 
 /// Shows what a code asks for, or decides about it.
 pub async fn typed(
-    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
-    Extension(visitor): Extension<Visitor>,
     Form(typed): Form<Typed>,
 ) -> Result<PageContent, Problem> {
     let (member, token) = vouched(&visitor, STILL_FRESH)?;
@@ -93,7 +89,7 @@ pub async fn typed(
         "deny" => CodeUse::Deny,
         _ => CodeUse::Look,
     };
-    let command = match portal.store.use_code(&code.hash(), &name, what, now).await? {
+    let command = match visitor.portal.store.use_code(&code.hash(), &name, what, now).await? {
         Ok(command) => command,
         Err(CodeRefusal::Unknown) => {
             let text = "No command waits with this code: it is mistyped, was used, or has expired.";
@@ -122,26 +118,23 @@ pub async fn typed(
             "It gets nothing, and its code is used up.",
         ),
     };
-    portal.actor(member).note(&portal.store, act).await?;
+    visitor.note(act).await?;
     Ok(PageContent::new(title, html! { p { (text) } }))
 }
 
 /// Gives a command its code.
-pub async fn begin(
-    State(portal): State<Arc<Portal>>,
-    Form(sent): Form<Sent>,
-) -> Result<Response, Problem> {
-    json(codes::begin(&portal.store, &sent.machine).await)
+pub async fn begin(visitor: Visitor, Form(sent): Form<Sent>) -> Result<Response, Problem> {
+    json(codes::begin(&visitor.portal.store, &sent.machine).await)
 }
 
 /// Tells a command how things stand.
 pub async fn answer(
-    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
     Form(sent): Form<Sent>,
 ) -> Result<Response, Problem> {
     let (secret, authority) = (Secret::of(sent.secret), (organisation.authority)());
-    json(codes::answer(&portal.store, &secret, &portal.service, authority).await)
+    json(codes::answer(&visitor.portal.store, &secret, &visitor.portal.service, authority).await)
 }
 
 fn json(said: anyhow::Result<impl Serialize>) -> Result<Response, Problem> {
@@ -151,7 +144,7 @@ fn json(said: anyhow::Result<impl Serialize>) -> Result<Response, Problem> {
 
 /// The person and what their forms carry, if the provider has vouched for them within so many seconds.
 fn vouched(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), Problem> {
-    let fresh = visitor.0.as_ref().filter(|session| {
+    let fresh = visitor.session.as_ref().filter(|session| {
         session.who.is_vouched
             && session.who.since.elapsed().unwrap_or_default().as_secs() <= seconds
     });
@@ -159,7 +152,7 @@ fn vouched(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), Problem> 
         return visitor.person();
     }
     // Whoever has chosen a role that may do less stays in it.
-    let kept = visitor.0.as_ref().filter(|session| session.who.is_vouched);
+    let kept = visitor.session.as_ref().filter(|session| session.who.is_vouched);
     let kept = kept.and_then(|session| role(&session.who.member));
     let main = html! {
         p { "A command gets its certificate from somebody who has just signed in." }

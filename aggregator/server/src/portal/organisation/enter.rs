@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use axum::http::header::REFRESH;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Redirect, Response};
@@ -17,9 +17,9 @@ use tributary_wire::Text;
 
 use super::{Organisation, invitation, own_page};
 use crate::audit::{Actor, SERVICE};
-use crate::portal::Portal;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::sessions::Entrance;
+use crate::portal::visitor::Visitor;
 use crate::sign_in::people::{self, Entered};
 use crate::sign_in::{Claims, Refusal, Secret};
 
@@ -61,7 +61,7 @@ pub async fn begin(
 
 /// Signs in whom the provider has sent back.
 pub async fn back(
-    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
     headers: HeaderMap,
     Query(returned): Query<Returned>,
@@ -82,15 +82,16 @@ pub async fn back(
         Err(refusal) => return Ok(stays_out(refusal, None)),
     };
     let settings = organisation.sign_in.settings();
-    let service = Actor::new(portal.identity.clone(), SERVICE);
-    let entered = match people::enter(&portal.store, settings, &claims, role, &service).await {
-        Ok(entered) => entered,
-        Err(refusal) => return Ok(stays_out(refusal, Some(&claims.subject))),
-    };
+    let service = Actor::new(visitor.portal.identity.clone(), SERVICE);
+    let entered =
+        match people::enter(&visitor.portal.store, settings, &claims, role, &service).await {
+            Ok(entered) => entered,
+            Err(refusal) => return Ok(stays_out(refusal, Some(&claims.subject))),
+        };
     tracing::info!(member = %entered.member, "signed in by the provider");
     let by = Entrance::Provider(settings.certificate_seconds());
     let page = welcome(&entered, &next);
-    let answer = portal.sessions.enter(&headers, &entered.member, by, page).await?;
+    let answer = visitor.portal.sessions.enter(&headers, &entered.member, by, page).await?;
     Ok(organisation.begun.forget(answer))
 }
 

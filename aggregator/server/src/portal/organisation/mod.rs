@@ -12,7 +12,6 @@ use maud::{Markup, html};
 use tributary_daemon::web::Cookie;
 use tributary_transport::{Fingerprint, Role};
 
-use super::Portal;
 use crate::sign_in::{BACK, SignIn, codes};
 
 /// Where a sign-in begins.
@@ -43,7 +42,7 @@ impl Organisation {
 }
 
 /// The pages, if there is an organisation.
-pub fn routes(organisation: Option<Arc<Organisation>>) -> Router<Arc<Portal>> {
+pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
     let Some(organisation) = organisation else { return Router::new() };
     Router::new()
         .route(BEGIN, get(enter::begin))

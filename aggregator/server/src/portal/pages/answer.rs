@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::Body;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use axum::response::Response;
 use maud::{Markup, html};
 use tributary_store::{Job, JobState};
 
 use super::job::Choice;
-use super::{Here, drawn, offer};
-use crate::portal::Portal;
+use super::{drawn, offer};
+use crate::catalogue::{self, Entry};
 use crate::portal::answers::{Given, give, question};
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{self, PageContent, Problem};
+use crate::portal::visitor::Visitor;
 use crate::query::{Ended, PATIENCE, Words};
 use crate::status::JobStatus;
 use crate::{arrange, operations, unix_now};
@@ -27,28 +26,30 @@ pub const AGAIN: &str = "Ask again, at the full cost";
 /// # Errors
 /// For a job that there is not, or that trains a model; for an answer that does not hold, or from the store.
 pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
+    visitor: Visitor,
     Path(id): Path<String>,
     Query(choice): Query<Choice>,
 ) -> Result<PageContent, Problem> {
-    let job = operations::job(&portal.view(&visitor), &id).await?;
-    let (spec, status) = (question(&job)?, arrange::status(&portal.view(&visitor), &id).await?);
+    let job = operations::job(&visitor.view(), &id).await?;
+    let (spec, status) = (question(&job)?, arrange::status(&visitor.view(), &id).await?);
     let age = u64::try_from(unix_now().saturating_sub(job.submitted_at)).unwrap_or(0);
     let since = Duration::from_secs(age);
     let ended = Ended::of(&status, since >= PATIENCE);
     let (main, button) = match &ended {
-        Ok(Some(Ended::Done)) => (shown(&portal, &visitor, job).await?, Some(AGAIN)),
+        Ok(Some(Ended::Done)) => {
+            let entries = catalogue::all(&visitor.view()).await?;
+            (shown(&visitor, job, &entries).await?, Some(AGAIN))
+        }
         Ok(Some(ended)) => (without(ended), Some("Ask the others")),
         Ok(None) => {
-            let offer = offer::while_waiting(&portal, &visitor, &spec, &status).await?;
+            let offer = offer::while_waiting(&visitor, &spec, &status).await?;
             (html! { (waiting(&status, since)) (offer) }, None)
         }
         Err(error) => (html! { p.problem { (error.to_string()) "." } }, Some("Ask again")),
     };
     let main = html! {
         (main)
-        @if let Some(words) = button { (again(&portal, &visitor, &id, words)) }
+        @if let Some(words) = button { (again(&visitor, &id, words)) }
         section {
             h2 { "What was asked" }
             @for line in spec.query.iter().flat_map(|query| query.in_words()) { p { (line) } }
@@ -65,18 +66,17 @@ pub async fn page(
 /// # Errors
 /// As [`page`], and where there is no answer yet.
 pub async fn file(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
+    visitor: Visitor,
     Path((id, name)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
     let none =
         || Problem::unknown("The question's page has links to its answer once that is there.");
-    let job = operations::job(&portal.view(&visitor), &id).await?;
+    let job = operations::job(&visitor.view(), &id).await?;
     question(&job)?;
     let wanted = drawn::File::named(&name).filter(|_| job.state == JobState::Done);
     let wanted = wanted.ok_or_else(none)?;
-    let (member, _) = visitor.person()?;
-    let (kind, text) = wanted.of(&give(&portal, member, job).await?).ok_or_else(none)?;
+    let entries = catalogue::all(&visitor.view()).await?;
+    let (kind, text) = wanted.of(&give(&visitor, job, &entries).await?).ok_or_else(none)?;
     Ok(page_content::download(kind, &format!("{id}-{name}"), Body::from(text)))
 }
 
@@ -84,9 +84,8 @@ pub async fn file(
 ///
 /// # Errors
 /// If the answer does not hold, or from the store.
-pub async fn shown(portal: &Portal, visitor: &Visitor, job: Job) -> Result<Markup, Problem> {
-    let (member, _) = visitor.person()?;
-    let Given { answered, cost, warnings } = give(portal, member, job).await?;
+pub async fn shown(visitor: &Visitor, job: Job, entries: &[Entry]) -> Result<Markup, Problem> {
+    let Given { answered, cost, warnings } = give(visitor, job, entries).await?;
     let (figures, files) = drawn::answer(&answered);
     let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
     let (agencies, attempts) = (answered.agencies(None), answered.failed_attempts() + 1);
@@ -103,9 +102,9 @@ pub async fn shown(portal: &Portal, visitor: &Visitor, job: Job) -> Result<Marku
 }
 
 /// A button that leads to asking once more, for those who may ask.
-pub fn again(portal: &Portal, visitor: &Visitor, id: &str, words: &str) -> Markup {
+pub fn again(visitor: &Visitor, id: &str, words: &str) -> Markup {
     html! {
-        @if portal.admits(visitor, "/answers/{job}/again") {
+        @if visitor.admits("/answers/{job}/again") {
             form action={ "/answers/" (id) "/again" } { button type="submit" { (words) } }
         }
     }

@@ -2,24 +2,24 @@
 //!
 //! What was typed is a part of the address, so that one can come back to it and change it.
 
-use axum::extract::{Query, State};
+use std::sync::Arc;
+
+use axum::Form;
+use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use axum::{Extension, Form};
 use maud::{Markup, html};
 use tributary_pages::forms::{self, Field};
 use tributary_pages::one_of;
-use tributary_wire::Text;
-use tributary_wire::control::Wanted;
 
 use super::fields::{checked, hint, marked};
-use super::{Here, answer, offer, projects, question};
-use crate::portal::Portal;
+use super::{answer, offer, projects, question};
+use crate::catalogue::Entry;
 use crate::portal::asking::{self, ANY, New, Prepared, Typed};
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::trouble::{Trouble, Wrong};
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::Visitor;
 use crate::projects::file::NONE;
 use crate::query::{USUAL_NOISE, agencies_in_words};
 use crate::studies::StudyStatus;
@@ -33,28 +33,30 @@ const MOST: u32 = 4000;
 /// # Errors
 /// From the store.
 pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
+    visitor: Visitor,
     Query(fields): Query<Vec<(String, String)>>,
     Query(typed): Query<Typed>,
 ) -> Result<PageContent, Problem> {
     // Whoever has chosen none has said so.
     let is_open = !fields.iter().any(|(name, _)| name == "study");
-    let typed = with_study(&portal, &visitor, typed, is_open).await?;
-    if typed.sql.trim().is_empty() {
-        return sheet(&portal, &visitor, &typed, None, &start()).await;
+    let (view, is_empty) = (visitor.view(), typed.sql.trim().is_empty());
+    let studies = studies::all(&view).await?;
+    let entries = Arc::new(if is_empty { Vec::new() } else { catalogue::all(&view).await? });
+    let own = approved(&visitor, studies.clone());
+    let typed = with_study(&own, &entries, typed, is_open);
+    if is_empty {
+        return sheet(&visitor, &own, &typed, None, &start()).await;
     }
-    let (member, token) = visitor.person()?;
-    let (view, asked, who) = (portal.view(&visitor), typed.clone(), member.to_string());
+    let (who, asked, known) = (visitor.clone(), typed.clone(), entries.clone());
     let prepared = in_turn(async move {
-        let inquiry = asking::inquire(&view, &asked).await?;
-        asking::prepare(&view, &inquiry, false, &who).await
+        let inquiry = asking::inquire(&view, &asked, &known).await?;
+        asking::prepare(&who, &inquiry, &known, false).await
     });
     let below = match prepared.await? {
         Ok(Prepared::Known { job, is_done: true }) => {
-            let job = operations::job(&portal.view(&visitor), &job).await?;
-            let again = answer::again(&portal, &visitor, &job.id, answer::AGAIN);
-            let known = answer::shown(&portal, &visitor, job).await?;
+            let job = operations::job(&visitor.view(), &job).await?;
+            let again = answer::again(&visitor, &job.id, answer::AGAIN);
+            let known = answer::shown(&visitor, job, &entries).await?;
             html! {
                 p { "This was asked before: here is the answer, at no further cost." }
                 (known)
@@ -65,39 +67,34 @@ pub async fn page(
             p { "This question is on its way already: " a href={ "/answers/" (job) } { "wait for its answer" } "." }
         },
         Ok(Prepared::New(new)) => {
-            let offer = offer::before_asking(&portal, &visitor, &new.spec, &typed).await?;
-            html! { (offer) (costs(&new, &typed, token)) }
+            let offer = offer::before_asking(&visitor, &new.spec, &typed, &studies, &entries);
+            html! { (offer) (costs(&new, &typed, visitor.person()?.1)) }
         }
         Err(Trouble::Wrong(wrong)) => {
-            return sheet(&portal, &visitor, &typed, Some(&wrong), &Markup::default()).await;
+            return sheet(&visitor, &own, &typed, Some(&wrong), &Markup::default()).await;
         }
         Err(Trouble::Other(problem)) => return Err(problem),
     };
     // The address of the form leads there: in most windows it is out of sight.
     let below = html! { div id="costs" { (below) } };
-    sheet(&portal, &visitor, &typed, None, &below).await
+    sheet(&visitor, &own, &typed, None, &below).await
 }
 
 /// Asks, and leads to where the answer will be.
 ///
 /// # Errors
 /// For one question too many, or from the store.
-pub async fn ask(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Form(typed): Form<Typed>,
-) -> Result<Response, Problem> {
-    let (member, _) = visitor.person()?;
-    let (here, member, asked) = (portal.clone(), member.clone(), typed.clone());
-    let view = portal.view(&visitor);
+pub async fn ask(visitor: Visitor, Form(typed): Form<Typed>) -> Result<Response, Problem> {
+    let (who, view, asked) = (visitor.clone(), visitor.view(), typed.clone());
     let done = in_turn(async move {
-        let inquiry = asking::inquire(&view, &asked).await?;
-        asking::ask(&here, &member, &inquiry, false).await
+        let inquiry = asking::inquire(&view, &asked, &catalogue::all(&view).await?).await?;
+        asking::ask(&who, &inquiry, false).await
     });
     match done.await? {
         Ok(job) => Ok(Redirect::to(&format!("/answers/{job}")).into_response()),
         Err(Trouble::Wrong(wrong)) => {
-            let sheet = sheet(&portal, &visitor, &typed, Some(&wrong), &Markup::default()).await?;
+            let own = approved(&visitor, studies::all(&visitor.view()).await?);
+            let sheet = sheet(&visitor, &own, &typed, Some(&wrong), &Markup::default()).await?;
             Ok(PageContent { status: StatusCode::BAD_REQUEST, ..sheet }.into_response())
         }
         Err(Trouble::Other(problem)) => Err(problem),
@@ -116,50 +113,39 @@ pub fn address(sql: &str) -> String {
 }
 
 /// The visitor's own studies that some agency has approved.
-async fn approved(portal: &Portal, visitor: &Visitor) -> Result<Vec<StudyStatus>, Problem> {
-    let mut own = studies::all(&portal.view(visitor)).await?;
+fn approved(visitor: &Visitor, mut own: Vec<StudyStatus>) -> Vec<StudyStatus> {
     own.retain(|study| {
         !study.is_over && visitor.owns(&study.submitter) && !study.approved().is_empty()
     });
-    Ok(own)
+    own
 }
 
 /// Chooses the study that covers the question, where nobody has chosen another or none.
-async fn with_study(
-    portal: &Portal,
-    visitor: &Visitor,
-    typed: Typed,
-    is_open: bool,
-) -> Result<Typed, Problem> {
+fn with_study(own: &[StudyStatus], entries: &[Entry], typed: Typed, is_open: bool) -> Typed {
     if !is_open && typed.study != ANY {
-        return Ok(typed);
+        return typed;
     }
-    let own = approved(portal, visitor).await?;
     let study = if own.is_empty() {
         String::new()
     } else if typed.sql.trim().is_empty() {
         ANY.to_owned()
     } else {
-        let entries =
-            catalogue::find(&portal.view(visitor), &Wanted::Words(Text::default())).await?;
-        let covering = asking::covering(&own, &typed, &entries);
-        covering.map(|study| study.hash.clone()).unwrap_or_default()
+        asking::covering(own, &typed, entries).map(|study| study.hash.clone()).unwrap_or_default()
     };
-    Ok(Typed { study, ..typed })
+    Typed { study, ..typed }
 }
 
 async fn sheet(
-    portal: &Portal,
     visitor: &Visitor,
+    own: &[StudyStatus],
     typed: &Typed,
     wrong: Option<&Wrong>,
     below: &Markup,
 ) -> Result<PageContent, Problem> {
-    let own = approved(portal, visitor).await?;
     let problem =
         wrong.filter(|wrong| wrong.field == "project").map(|wrong| wrong.problem.as_str());
-    let project = projects::field(&portal.view(visitor), &typed.project, problem).await?;
-    Ok(PageContent::new("Ask a question", html! { (form(typed, wrong, &own, &project)) (below) }))
+    let project = projects::field(&visitor.view(), &typed.project, problem).await?;
+    Ok(PageContent::new("Ask a question", html! { (form(typed, wrong, own, &project)) (below) }))
 }
 
 fn start() -> Markup {

@@ -1,27 +1,24 @@
 //! `/jobs/JOB/cancel`: ends a job, after asking.
 
-use axum::Extension;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Redirect;
 use maud::{Markup, html};
 use tributary_pages::forms;
 use tributary_store::{Job, JobState};
 
-use super::Here;
 use crate::caller::own_only;
 use crate::operations;
-use crate::portal::Portal;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
+use crate::portal::visitor::Visitor;
 
 /// Whether somebody may end a job, and can.
-pub fn may_cancel(portal: &Portal, visitor: &Visitor, job: &Job) -> bool {
+pub fn may_cancel(visitor: &Visitor, job: &Job) -> bool {
     let is_for = visitor
         .member()
         .is_some_and(|member| own_only(member).is_none() || job.submitter == member.to_string());
     is_for
-        && portal.admits(visitor, "/jobs/{job}/cancel")
+        && visitor.admits("/jobs/{job}/cancel")
         && matches!(job.state, JobState::Waiting | JobState::Training)
 }
 
@@ -29,14 +26,10 @@ pub fn may_cancel(portal: &Portal, visitor: &Visitor, job: &Job) -> bool {
 ///
 /// # Errors
 /// For a job that there is not, that is over, or that is somebody else's.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Path(id): Path<String>,
-) -> Result<PageContent, Problem> {
+pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, Problem> {
     let (_, token) = visitor.person()?;
-    let job = operations::job(&portal.view(&visitor), &id).await?;
-    if !may_cancel(&portal, &visitor, &job) {
+    let job = operations::job(&visitor.view(), &id).await?;
+    if !may_cancel(&visitor, &job) {
         let text = format!(
             "Job {id} was submitted by {} and is {}. As long as a job waits or runs its submitter can end it, and any \
              operator.",
@@ -56,13 +49,9 @@ pub async fn page(
 ///
 /// # Errors
 /// As [`page`].
-pub async fn cancel(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Path(id): Path<String>,
-) -> Result<Redirect, Problem> {
+pub async fn cancel(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, Problem> {
     let (member, _) = visitor.person()?;
-    let (who, actor) = (member.to_string(), portal.actor(member));
-    operations::cancel(&portal.store, &id, &who, own_only(member), &actor).await?;
+    let actor = visitor.actor()?;
+    operations::cancel(&visitor.portal.store, &id, actor.name(), own_only(member), &actor).await?;
     Ok(Redirect::to(&format!("/jobs/{id}")))
 }

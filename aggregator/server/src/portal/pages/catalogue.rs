@@ -3,8 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::Extension;
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -14,12 +13,11 @@ use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 use tributary_wire::limits::MAX_TEXT_CHARS;
 
-use super::{Here, ask};
+use super::ask;
 use crate::catalogue::{self, Entry, dcat, search, text};
-use crate::portal::Portal;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{self, PageContent, Problem};
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::Visitor;
 use crate::query::{self, agencies_in_words};
 
 /// Columns of a table that are named beside a dataset.
@@ -39,14 +37,9 @@ pub struct Search {
 ///
 /// # Errors
 /// For too many words, or from the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Query(search): Query<Search>,
-) -> Result<PageContent, Problem> {
+pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<PageContent, Problem> {
     let words = search.words.trim();
-    let found =
-        catalogue::find(&portal.view(&visitor), &Wanted::Words(Text::clipped(words))).await?;
+    let found = catalogue::find(&visitor.view(), &Wanted::Words(Text::clipped(words))).await?;
     let field = Field {
         name: "words",
         label: "Look for",
@@ -62,7 +55,7 @@ pub async fn page(
             p { (text::nothing(words)) "." }
         }
         @for (name, all) in text::grouped(found.iter().map(|entry| (entry.report.dataset.as_str(), entry))) {
-            (dataset(&portal, &visitor, name, &all, words))
+            (dataset(&visitor, name, &all, words))
         }
         p.note { "For other catalogues: " a href="/data.json" { "all datasets in DCAT-US" } "." }
     };
@@ -73,18 +66,15 @@ pub async fn page(
 ///
 /// # Errors
 /// From the store.
-pub async fn export(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-) -> Result<Response, Problem> {
-    let found = catalogue::find(&portal.view(&visitor), &Wanted::Words(Text::default())).await?;
-    let service = portal.service.clone();
+pub async fn export(visitor: Visitor) -> Result<Response, Problem> {
+    let found = catalogue::all(&visitor.view()).await?;
+    let service = visitor.portal.service.clone();
     let catalog = in_turn(async move { dcat::catalog(&found, &service).to_string() }).await?;
     Ok(page_content::file("application/json", catalog))
 }
 
 /// One table with all agencies that have it: a question or a job names it once, and goes to all of them.
-fn dataset(portal: &Portal, visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup {
+fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup {
     let cards = || all.iter().filter_map(|entry| entry.card.as_ref());
     let records =
         all.iter().map(|entry| entry.report.declared_records).fold(0, u64::saturating_add);
@@ -115,7 +105,7 @@ fn dataset(portal: &Portal, visitor: &Visitor, name: &str, all: &[&Entry], words
     let shown = counted(shown.map(|(name, _)| name.as_str()), cards().count());
     let found = cards().flat_map(|card| search::columns(card, words));
     let found = counted(found.map(|(name, _)| name), cards().count());
-    let example = cards().find_map(query::example).filter(|_| portal.admits(visitor, "/ask"));
+    let example = cards().find_map(query::example).filter(|_| visitor.admits("/ask"));
     html! {
         section {
             h2 { (name) }
@@ -127,7 +117,7 @@ fn dataset(portal: &Portal, visitor: &Visitor, name: &str, all: &[&Entry], words
             @if all.len() > OPEN { details { summary { "All " (all.len()) " agencies" } (agencies) } } @else { (agencies) }
             p.actions {
                 @if let Some(sql) = example { a href=(ask::address(&sql)) { "Ask a question about " (name) } }
-                @if portal.admits(visitor, "/studies/new") {
+                @if visitor.admits("/studies/new") {
                     a href={ "/studies/new?dataset=" (name) } { "Ask for access to " (name) }
                 }
             }

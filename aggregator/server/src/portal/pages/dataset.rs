@@ -1,17 +1,15 @@
 //! `/catalogue/AGENCY/DATASET`: everything that an agency publishes about a dataset, for people and for programs, and
 //! what its reader can do with it.
 
-use axum::Extension;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
 use tributary_wire::control::Wanted;
 
-use super::{Here, ask};
+use super::ask;
 use crate::catalogue::{self, Entry, croissant, dcat, text};
-use crate::portal::Portal;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{self, PageContent, Problem};
+use crate::portal::visitor::Visitor;
 use crate::view::View;
 use crate::{query, studies};
 
@@ -27,12 +25,11 @@ const FORMATS: [(&str, &str); 3] = [
 /// # Errors
 /// For a dataset that is not on offer.
 pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
+    visitor: Visitor,
     Path((agency, dataset)): Path<(String, String)>,
 ) -> Result<PageContent, Problem> {
-    let entry = entry(&portal.view(&visitor), &agency, &dataset).await?;
-    let (name, access) = (entry.name(), access(&portal, &visitor, &entry).await?);
+    let entry = entry(&visitor.view(), &agency, &dataset).await?;
+    let (name, access) = (entry.name(), access(&visitor, &entry).await?);
     let main = html! {
         (text::card(&entry))
         (access)
@@ -56,16 +53,17 @@ pub async fn page(
 /// # Errors
 /// For a dataset or a format that there is not.
 pub async fn file(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
+    visitor: Visitor,
     Path((agency, dataset, format)): Path<(String, String, String)>,
 ) -> Result<Response, Problem> {
-    let entry = entry(&portal.view(&visitor), &agency, &dataset).await?;
+    let entry = entry(&visitor.view(), &agency, &dataset).await?;
     let none = || Problem::unknown("The dataset's page has links to what there is.");
     let card = || entry.card.as_ref().ok_or_else(none);
     let (kind, value) = match format.as_str() {
         "card.json" => ("application/json", entry.to_json()),
-        "dcat-us.json" => ("application/json", dcat::dataset(&entry, card()?, &portal.service)),
+        "dcat-us.json" => {
+            ("application/json", dcat::dataset(&entry, card()?, &visitor.portal.service))
+        }
         "croissant.json" => ("application/ld+json", croissant::dataset(&entry, card()?)),
         _ => return Err(none()),
     };
@@ -82,15 +80,15 @@ async fn entry(view: &View, agency: &str, dataset: &str) -> Result<Entry, Proble
 
 /// How the visitor stands with a dataset, and where asking for access or for figures begins; nothing for those who may
 /// not ask.
-async fn access(portal: &Portal, visitor: &Visitor, entry: &Entry) -> Result<Markup, Problem> {
-    if !portal.admits(visitor, "/studies/new") {
+async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, Problem> {
+    if !visitor.admits("/studies/new") {
         return Ok(Markup::default());
     }
-    let mut own = studies::all(&portal.view(visitor)).await?;
+    let mut own = studies::all(&visitor.view()).await?;
     own.retain(|study| !study.is_over && visitor.owns(&study.submitter));
     let standing = text::standing(entry, &own);
     let example = entry.card.as_ref().and_then(query::example);
-    let example = example.filter(|_| portal.admits(visitor, "/ask"));
+    let example = example.filter(|_| visitor.admits("/ask"));
     Ok(html! {
         section {
             h2 { "What you can do with it" }

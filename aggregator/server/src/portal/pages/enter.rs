@@ -3,17 +3,17 @@
 
 use std::time::SystemTime;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use maud::html;
 use tributary_daemon::web::to_first_page;
 
-use super::Here;
 use crate::audit::{Act, Actor};
 use crate::portal::links;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::sessions::Entrance;
+use crate::portal::visitor::Visitor;
 
 /// Asks whether to sign in.
 pub async fn ask() -> PageContent {
@@ -29,29 +29,29 @@ pub async fn ask() -> PageContent {
 /// # Errors
 /// For one that was used or is over, and for somebody who has been refused since it was made.
 pub async fn enter(
-    State(portal): Here,
+    visitor: Visitor,
     Path(secret): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let over = |text: &str| Problem::new(StatusCode::FORBIDDEN, "You are not signed in", text);
-    let Some(member) = links::take(&portal.store, &secret).await? else {
+    let Some(member) = links::take(&visitor.portal.store, &secret).await? else {
         return Err(over(
             "This link was used before, or is too old: each works once. Get another one.",
         ));
     };
-    if portal.revocations.ends_session(&member, SystemTime::now()) {
+    if visitor.portal.revocations.ends_session(&member, SystemTime::now()) {
         return Err(over("Your role was taken away: talk to the people who run the aggregator."));
     }
     let name = member.to_string();
-    let actor = Actor::new(portal.identity.clone(), name.clone());
-    actor.note(&portal.store, Act::SignedIn { member: name }).await?;
-    portal.sessions.enter(&headers, &member, Entrance::Link, to_first_page()).await
+    let actor = Actor::new(visitor.portal.identity.clone(), name.clone());
+    actor.note(&visitor.portal.store, Act::SignedIn { member: name }).await?;
+    visitor.portal.sessions.enter(&headers, &member, Entrance::Link, to_first_page()).await
 }
 
 /// Signs out.
 ///
 /// # Errors
 /// If the store cannot be written: then the session goes on.
-pub async fn leave(State(portal): Here, headers: HeaderMap) -> Result<Response, Problem> {
-    portal.sessions.leave(&headers).await
+pub async fn leave(visitor: Visitor, headers: HeaderMap) -> Result<Response, Problem> {
+    visitor.portal.sessions.leave(&headers).await
 }

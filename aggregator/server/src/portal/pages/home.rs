@@ -2,22 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use axum::Extension;
-use axum::extract::State;
 use maud::{Markup, html};
 use tributary_pages::{Tile, tiles};
 use tributary_store::JobState;
 use tributary_value::number::thousands;
 
 use super::news::{self, DAYS, Item};
-use super::{Here, progress};
+use super::progress;
 use crate::job_list::Found;
-use crate::portal::Portal;
-use crate::portal::access::PAGES;
-use crate::portal::gate::{Visitor, how_to_sign_in};
 use crate::portal::overview::Overview;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::{Visitor, how_to_sign_in};
 use crate::unix_now;
 
 /// Most entries of one list.
@@ -27,16 +23,13 @@ const SHOWN: usize = 8;
 ///
 /// # Errors
 /// From the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-) -> Result<PageContent, Problem> {
+pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
     if visitor.member().is_none() {
-        let main = html! { (parts(&portal, &visitor)) (how_to_sign_in()) };
+        let main = html! { (parts(&visitor)) (how_to_sign_in()) };
         return Ok(PageContent::new("What you can do here", main));
     }
-    let (view, who) = (portal.view(&visitor), visitor.clone());
-    let overview = in_turn(async move { Overview::of(&view, &who).await }).await??;
+    let who = visitor.clone();
+    let overview = in_turn(async move { Overview::of(&who).await }).await??;
     let now = unix_now();
     let attention = news::attention(&overview, now, |submitter| visitor.owns(submitter));
     let (undecided, new) = (news::undecided(&overview), news::new(&overview, now));
@@ -60,7 +53,7 @@ pub async fn page(
         }
         @if !over.is_empty() { section { h2 { "Latest results" (whose) } (list(&over, SHOWN, "")) } }
         @if !new.is_empty() { section { h2 { "New in the last " (DAYS) " days" } (list(&new, SHOWN, "")) } }
-        (parts(&portal, &visitor))
+        (parts(&visitor))
     };
     Ok(PageContent::new("Overview", main))
 }
@@ -143,9 +136,8 @@ fn more(count: usize, address: &str) -> Markup {
 }
 
 /// The parts of the site that are for this visitor.
-fn parts(portal: &Portal, visitor: &Visitor) -> Markup {
-    let own = PAGES.iter().filter(|rule| portal.admits(visitor, rule.path));
-    let parts: Vec<_> = own.filter_map(|rule| Some((rule.path, rule.section?))).collect();
+fn parts(visitor: &Visitor) -> Markup {
+    let parts: Vec<_> = visitor.sections().collect();
     html! {
         @if !parts.is_empty() {
             section {

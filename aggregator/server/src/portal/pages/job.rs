@@ -1,7 +1,6 @@
 //! `/jobs/JOB`: where a job stands, who takes part, what it costs, and how good its model is so far.
 
-use axum::Extension;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use maud::{Markup, PreEscaped, html};
 use serde::Deserialize;
 use tributary_job::EvaluationPoint;
@@ -13,12 +12,12 @@ use tributary_pages::{Section, Table};
 use tributary_store::JobState;
 
 use super::cancel::may_cancel;
-use super::{Here, progress};
+use super::progress;
 use crate::operations::OperationError;
 use crate::portal::figures::Figures;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::Visitor;
 use crate::{arrange, fairness, operations};
 
 /// Seconds between two looks at a job that trains, and at one that waits.
@@ -44,13 +43,12 @@ impl Choice {
 /// # Errors
 /// For a job that there is not, or from the store.
 pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
+    visitor: Visitor,
     Path(id): Path<String>,
     Query(choice): Query<Choice>,
 ) -> Result<PageContent, Problem> {
-    let (store, who) = (portal.store.clone(), visitor.member().cloned());
-    let (view, records) = (portal.view(&visitor), portal.records.clone());
+    let (store, who) = (visitor.portal.store.clone(), visitor.member().cloned());
+    let (view, records) = (visitor.view(), visitor.portal.records.clone());
     let looked = in_turn(async move {
         let job = operations::job(&view, &id).await?;
         let status = arrange::status(&view, &id).await?;
@@ -79,7 +77,7 @@ pub async fn page(
                 a href={ "/models/" (status.id) } { "Its model" }
             }
         }
-        @if may_cancel(&portal, &visitor, &job) {
+        @if may_cancel(&visitor, &job) {
             form action={ "/jobs/" (status.id) "/cancel" } { button type="submit" { "Cancel this job" } }
         }
     };

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use axum::Extension;
 use axum::extract::{Query, State};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -11,12 +10,12 @@ use tributary_pages::{Column, table, whole};
 use tributary_store::JobState;
 use tributary_value::number::thousands;
 
-use super::{Here, progress};
+use super::progress;
 use crate::job_list::{self, Found, JobFilter};
 use crate::operations::OperationError;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::Visitor;
 use crate::status::JobStatus;
 
 /// Jobs on one page.
@@ -40,12 +39,8 @@ pub struct Choice {
 ///
 /// # Errors
 /// From the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Query(choice): Query<Choice>,
-) -> Result<PageContent, Problem> {
-    let view = portal.view(&visitor);
+pub async fn page(visitor: Visitor, Query(choice): Query<Choice>) -> Result<PageContent, Problem> {
+    let view = visitor.view();
     let after = choice.after.parse().unwrap_or(0);
     let filter = JobFilter {
         words: choice.words,
@@ -56,8 +51,8 @@ pub async fn page(
     };
     let wanted = filter.clone();
     let looked = in_turn(async move {
-        let found = job_list::find(&view, &wanted, after, SHOWN).await?;
-        let listed = job_list::listed(&view).await?.into_iter();
+        let listed = job_list::listed(&view).await?;
+        let found = job_list::find(&view, &listed, &wanted, after, SHOWN).await?;
         let (mut datasets, mut away) = (BTreeSet::new(), false);
         for job in listed {
             away |= job.retired;
@@ -74,7 +69,7 @@ pub async fn page(
         Column::Name("submitted by"),
         Column::Name("on"),
     ];
-    let asks = portal.admits(&visitor, "/ask");
+    let asks = visitor.admits("/ask");
     let main = html! {
         @if found.there > 0 || !filter.is_empty() { (form(&filter, &datasets)) }
         @if rows.is_empty() {

@@ -22,12 +22,3 @@ pub mod repeated;
 pub mod request;
 pub mod studies;
 pub mod study;
-
-use std::sync::Arc;
-
-use axum::extract::State;
-
-use super::Portal;
-
-/// What every page has at hand.
-type Here = State<Arc<Portal>>;

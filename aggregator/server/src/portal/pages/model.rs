@@ -1,43 +1,34 @@
 //! `/models/JOB`: the card of a job's model, where it comes from, and links to its files; or why it may not leave.
 
-use axum::Extension;
 use axum::body::Body;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use maud::{Markup, html};
-use tokio_stream::StreamExt as _;
+use tokio_stream::{Stream, StreamExt as _};
 use tributary_model::ModelCard;
 use tributary_model::card::{Fairness, JSON, MARKDOWN};
 use tributary_model::provenance::Lineage;
-use tributary_store::StoreError;
+use tributary_store::{Job, StoreError};
 use tributary_wire::control::FileChunk;
 
-use super::Here;
 use crate::audit::Act;
 use crate::file_receiver::MODEL;
 use crate::operations::{self, OperationError};
-use crate::portal::Portal;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{self, PageContent, Problem};
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::{Visitor, sign_in};
 use crate::{export, fairness, file_archive, studies, unix_now};
 
 /// The page.
 ///
 /// # Errors
 /// For a job that there is not, or from the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Path(id): Path<String>,
-) -> Result<PageContent, Problem> {
-    let ((member, _), view) = (visitor.person()?, portal.view(&visitor));
-    let (store, of, who) = (portal.store.clone(), id.clone(), member.clone());
+pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, Problem> {
+    let (job, who) = (job_for(&visitor, &id).await?, visitor.member().cloned());
+    let store = visitor.portal.store.clone();
     let looked = in_turn(async move {
-        let job = operations::job(&view, &of).await?;
-        studies::check_results(&store, &job, &who).await?;
         let card = export::card(&store, &job).await;
         let origin = match crate::lineage::shown(&store, &job).await {
             Ok(lineage) => Some(lineage),
@@ -45,14 +36,14 @@ pub async fn page(
             // There is nothing yet that could come from anywhere.
             Err(_) => None,
         };
-        let groups = fairness::known_to(&store, &job, Some(&who)).await?;
+        let groups = fairness::known_to(&store, &job, who.as_ref()).await?;
         Ok::<_, OperationError>((card, origin, groups))
     });
     let (known, origin, groups) = looked.await??;
     let known = leaves(known)?;
     let main = html! {
         @match known {
-            Ok(known) => { (card(known)) (links(&portal, &visitor, &id)) },
+            Ok(known) => { (card(known)) (links(&visitor, &id)) },
             Err(why) => { p.problem { "This model does not leave the aggregator: " (why) "." } },
         }
         @for part in groups.iter().flat_map(Fairness::sections) { (part) }
@@ -77,68 +68,68 @@ fn card(card: ModelCard) -> Markup {
 /// # Errors
 /// For a model that may not leave, a file that there is not, or from the store.
 pub async fn file(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
+    visitor: Visitor,
     Path((id, name)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
-    let ((member, _), view) = (visitor.person()?, portal.view(&visitor));
-    let (store, who) = (portal.store.clone(), member.clone());
+    let (job, store) = (job_for(&visitor, &id).await?, visitor.portal.store.clone());
     if name != MODEL {
-        let known = in_turn(async move {
-            let job = operations::job(&view, &id).await?;
-            studies::check_results(&store, &job, &who).await?;
-            Ok::<_, OperationError>(export::card(&store, &job).await)
-        });
-        return text(&leaves(known.await??)?.map_err(stays)?, &name);
+        let card = in_turn(async move { export::card(&store, &job).await });
+        return text(&leaves(card.await?)?.map_err(stays)?, &name);
     }
-    let of = id.clone();
-    let files = in_turn(async move {
-        let job = operations::job(&view, &of).await?;
-        studies::check_results(&store, &job, &who).await?;
-        Ok::<_, OperationError>(export::model(&store, &job, &who.to_string()).await)
-    });
-    let (_, mut files) = leaves(files.await??)?.map_err(stays)?;
-    portal.actor(member).note(&portal.store, Act::ModelReleased { job: id }).await?;
+    let who = visitor.person()?.0.to_string();
+    let files = in_turn(async move { export::model(&store, &job, &who).await });
+    let (_, mut files) = leaves(files.await?)?.map_err(stays)?;
     files.keep(MODEL);
     let bytes: u64 = files.files().map(|(_, bytes)| bytes).sum();
     let data = |piece: anyhow::Result<FileChunk>| piece.map(|piece| Bytes::from(piece.data));
-    let pieces = visitor.while_let_in(portal.revocations.clone(), files.stream().map(data));
-    Ok(page_content::download_pieces(MODEL, bytes, pieces))
+    hand_out(&visitor, id, MODEL, bytes, files.stream().map(data)).await
 }
 
 /// The signed release as one file. Unpacked it is the folder that `aggregator model release` writes.
 ///
 /// # Errors
 /// For a model that may not leave, or from the store.
-pub async fn release(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Path(id): Path<String>,
-) -> Result<Response, Problem> {
-    let ((member, _), view) = (visitor.person()?, portal.view(&visitor));
+pub async fn release(visitor: Visitor, Path(id): Path<String>) -> Result<Response, Problem> {
+    let (portal, who) = (visitor.portal.clone(), visitor.person()?.0.to_string());
     let Ok(place) = portal.releases.clone().try_acquire_owned() else {
         let text = "Others download signed releases just now, and there is room for a few: try again in a minute.";
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Not now", text));
     };
-    let (here, of, who) = (portal.clone(), id.clone(), member.clone());
+    let job = job_for(&visitor, &id).await?;
     let files = in_turn(async move {
-        let job = operations::job(&view, &of).await?;
-        studies::check_results(&here.store, &job, &who).await?;
-        let (key, identity) = (&here.release_key, here.identity.clone());
-        Ok::<_, OperationError>(
-            crate::release::files(&here.store, &job, &who.to_string(), key, identity).await,
-        )
+        let (key, identity) = (&portal.release_key, portal.identity.clone());
+        crate::release::files(&portal.store, &job, &who, key, identity).await
     });
-    let files = leaves(files.await??)?.map_err(stays)?;
-    portal.actor(member).note(&portal.store, Act::ModelReleased { job: id.clone() }).await?;
+    let files = leaves(files.await?)?.map_err(stays)?;
     let at = u64::try_from(unix_now()).unwrap_or(0);
     let (bytes, pieces) = file_archive::tar(files, id.clone(), at);
-    let pieces = visitor.while_let_in(portal.revocations.clone(), pieces);
+
     let pieces = pieces.map(move |piece| {
         let _until_the_last = &place;
         piece
     });
-    Ok(page_content::download_pieces(&format!("{id}.tar"), bytes, pieces))
+    hand_out(&visitor, id.clone(), &format!("{id}.tar"), bytes, pieces).await
+}
+
+/// A job whose results are for the visitor.
+async fn job_for(visitor: &Visitor, id: &str) -> Result<Job, Problem> {
+    let job = operations::job(&visitor.view(), id).await?;
+    studies::check_results(&visitor.portal.store, &job, visitor.person()?.0).await?;
+    Ok(job)
+}
+
+/// Notes that the visitor takes a job's model, and sends it as a file of this name and length.
+async fn hand_out(
+    visitor: &Visitor,
+    job: String,
+    name: &str,
+    bytes: u64,
+    pieces: impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static,
+) -> Result<Response, Problem> {
+    visitor.note(Act::ModelReleased { job }).await?;
+    let guest = visitor.session.clone().ok_or_else(sign_in)?.who;
+    let pieces = guest.while_let_in(visitor.portal.revocations.clone(), pieces);
+    Ok(page_content::download_pieces(name, bytes, pieces))
 }
 
 /// Something of a model that may leave, or why it may not.
@@ -165,9 +156,9 @@ fn text(card: &ModelCard, name: &str) -> Result<Response, Problem> {
     Ok(page_content::download("application/octet-stream", name, Body::from(text)))
 }
 
-fn links(portal: &Portal, visitor: &Visitor, id: &str) -> Markup {
+fn links(visitor: &Visitor, id: &str) -> Markup {
     html! {
-        @if portal.admits(visitor, "/models/{job}/{*file}") {
+        @if visitor.admits("/models/{job}/{*file}") {
             section {
                 h2 { "Its files" }
                 ul {
@@ -175,7 +166,7 @@ fn links(portal: &Portal, visitor: &Visitor, id: &str) -> Markup {
                         li { a href={ "/models/" (id) "/" (name) } { (name) } }
                     }
                 }
-                @if portal.admits(visitor, "/models/{job}/release.tar") {
+                @if visitor.admits("/models/{job}/release.tar") {
                     p {
                         a href={ "/models/" (id) "/release.tar" } { "Signed release" }
                         ": the model with its card, where it comes from in forms that other software reads, and a \

@@ -3,38 +3,32 @@
 
 use maud::{Markup, html};
 use tributary_job::JobSpec;
-use tributary_wire::Text;
-use tributary_wire::control::Wanted;
 
-use crate::catalogue::{self, text};
-use crate::portal::Portal;
+use crate::catalogue::{Entry, text};
 use crate::portal::asking::{self, Typed};
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::Problem;
+use crate::portal::visitor::Visitor;
 use crate::status::JobStatus;
 use crate::studies::{self, Standing, StudyStatus};
 
 /// Above the cost of a question without a study: the visitor's study that covers it, or why none does.
-///
-/// # Errors
-/// From the store.
-pub async fn before_asking(
-    portal: &Portal,
+pub fn before_asking(
     visitor: &Visitor,
     spec: &JobSpec,
     typed: &Typed,
-) -> Result<Markup, Problem> {
+    studies: &[StudyStatus],
+    entries: &[Entry],
+) -> Markup {
     if spec.study.is_some() {
-        return Ok(Markup::default());
+        return Markup::default();
     }
-    let (approved, open) = own(portal, visitor, spec).await?;
-    let entries = catalogue::find(&portal.view(visitor), &Wanted::Words(Text::default())).await?;
+    let (approved, open) = own(visitor, spec, studies.to_vec());
     let asked = entries.iter().filter(|entry| entry.report.dataset.as_str() == spec.dataset);
     let strict = asked.filter(|entry| text::needs_study(entry));
     let strict = strict.map(|entry| entry.report.agency.to_string());
     let strict: Vec<String> = strict.filter(|agency| spec.agencies.contains(agency)).collect();
     let Typed { sql, within, noise, person, project, .. } = typed;
-    let said = if let Some(study) = asking::covering(&approved, typed, &entries) {
+    let said = if let Some(study) = asking::covering(&approved, typed, entries) {
         html! {
             p { "Your study " (link(study)) " covers this question (" (study.in_short()) "). Under it no data steward is asked again." }
             form action="/ask#costs" {
@@ -48,7 +42,7 @@ pub async fn before_asking(
         html! { p { "Your study " (link(study)) " does not cover this question: it allows none, or names other columns." } }
     } else if let Some(study) = open.first() {
         html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to decide about this question by itself." } }
-    } else if !strict.is_empty() && portal.admits(visitor, "/studies/new") {
+    } else if !strict.is_empty() && visitor.admits("/studies/new") {
         html! {
             p { "The terms of " (strict.join(", ")) " ask for a study, and you have none about this dataset." }
             form action="/studies/new" {
@@ -57,9 +51,9 @@ pub async fn before_asking(
             }
         }
     } else {
-        return Ok(Markup::default());
+        return Markup::default();
     };
-    Ok(html! { section.attention { h2 { "This question names no study" } (said) } })
+    html! { section.attention { h2 { "This question names no study" } (said) } }
 }
 
 /// Below the visitor's own question that waits for a data steward: that they have a study which is approved.
@@ -67,7 +61,6 @@ pub async fn before_asking(
 /// # Errors
 /// From the store.
 pub async fn while_waiting(
-    portal: &Portal,
     visitor: &Visitor,
     spec: &JobSpec,
     job: &JobStatus,
@@ -75,7 +68,7 @@ pub async fn while_waiting(
     if spec.study.is_some() || !visitor.owns(&job.submitter) || !job.step.contains("not-approved") {
         return Ok(Markup::default());
     }
-    let (approved, _) = own(portal, visitor, spec).await?;
+    let (approved, _) = own(visitor, spec, studies::all(&visitor.view()).await?);
     let answers = |status: &&StudyStatus| status.study.operations.iter().any(|kind| kind.answers());
     Ok(html! {
         @if let Some(study) = approved.iter().find(answers) {
@@ -92,12 +85,11 @@ pub async fn while_waiting(
 }
 
 /// The visitor's studies about a job's dataset: those that some agency has approved, and others that one may yet approve.
-async fn own(
-    portal: &Portal,
+fn own(
     visitor: &Visitor,
     spec: &JobSpec,
-) -> Result<(Vec<StudyStatus>, Vec<StudyStatus>), Problem> {
-    let mut own = studies::all(&portal.view(visitor)).await?;
+    mut own: Vec<StudyStatus>,
+) -> (Vec<StudyStatus>, Vec<StudyStatus>) {
     own.retain(|status| {
         let is_open = status.agencies.iter().any(|one| {
             one.standing == Standing::Approved || super::news::UNDECIDED.contains(&one.standing)
@@ -105,7 +97,7 @@ async fn own(
         let is_meant = status.study.dataset == spec.dataset && visitor.owns(&status.submitter);
         is_meant && is_open && !status.is_over
     });
-    Ok(own.into_iter().partition(|status| !status.approved().is_empty()))
+    own.into_iter().partition(|status| !status.approved().is_empty())
 }
 
 fn link(status: &StudyStatus) -> Markup {

@@ -1,19 +1,17 @@
 //! `/projects` and `/projects/NAME`: the visitor's projects, and one with its agencies, studies and jobs. Also the field by
 //! which forms name one.
 
-use axum::Extension;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use maud::{Markup, html};
 use tributary_job::catalogue::{Asked, Study};
 use tributary_pages::{Table, Text, one_of};
 
-use super::Here;
 use super::fields::{hint, marked};
 use crate::job_list::{self, JobFilter};
 use crate::operations::OperationError;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::Visitor;
 use crate::projects::file::NONE;
 use crate::projects::{self, ProjectStatus};
 use crate::status::JobStatus;
@@ -27,11 +25,8 @@ const SHOWN: usize = 100;
 ///
 /// # Errors
 /// From the store.
-pub async fn list(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-) -> Result<PageContent, Problem> {
-    let all = projects::all(&portal.view(&visitor)).await?;
+pub async fn list(visitor: Visitor) -> Result<PageContent, Problem> {
+    let all = projects::all(&visitor.view()).await?;
     let row = |status: &ProjectStatus| {
         let link = Text::link(status.name(), format!("/projects/{}", status.name()));
         [link, Text::from(&status.project.title), Text::from(status.in_short())]
@@ -54,17 +49,15 @@ pub async fn list(
 ///
 /// # Errors
 /// For a project that the visitor does not see, or from the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Path(name): Path<String>,
-) -> Result<PageContent, Problem> {
-    let view = portal.view(&visitor);
+pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageContent, Problem> {
+    let view = visitor.view();
     let looked = in_turn(async move {
         let project = projects::status(&view, &name).await?;
         let mut studies = studies::all(&view).await?;
         studies.retain(|status| status.study.project.as_ref() == Some(&name));
-        let jobs = job_list::find_in(&view, Some(&name), &JobFilter::default(), 0, SHOWN).await?;
+        let mut jobs = job_list::listed(&view).await?;
+        jobs.retain(|job| job.project.as_ref() == Some(&name));
+        let jobs = job_list::find(&view, &jobs, &JobFilter::default(), 0, SHOWN).await?;
         Ok::<_, OperationError>((project, studies, jobs))
     });
     let (project, studies, found) = looked.await??;
@@ -92,7 +85,7 @@ pub async fn page(
             }
             @if found.fit > SHOWN { p { "Earlier ones are among " a href="/jobs" { "all jobs" } "." } }
         }
-        @if !project.is_over && portal.admits(&visitor, "/ask") {
+        @if !project.is_over && visitor.admits("/ask") {
             form action="/ask" {
                 input type="hidden" name="project" value=(project.name());
                 button type="submit" { "Ask a question in this project" }

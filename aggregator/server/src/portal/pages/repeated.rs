@@ -1,23 +1,21 @@
 //! `/answers/JOB/again`: the same question once more, at the full cost; without those that gave no answer, if there was
 //! none.
 
-use axum::Extension;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::Redirect;
 use maud::{Markup, html};
 use tributary_pages::forms;
-use tributary_wire::Text;
-use tributary_wire::control::Wanted;
 
-use super::{Here, question};
+use super::question;
 use crate::caller::own_only;
+use crate::catalogue::Entry;
 use crate::operations::OperationError;
 use crate::portal::answers;
 use crate::portal::asking::{self, New, Prepared};
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::trouble::Trouble;
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::Visitor;
 use crate::query::{Ended, Inquiry, agencies_in_words};
 use crate::view::View;
 use crate::{arrange, catalogue, operations, studies};
@@ -29,18 +27,20 @@ struct Again {
     is_anew: bool,
     /// Whether the earlier one waits for somebody who is not asked any more.
     waits: bool,
+    /// The catalogue that it was made from.
+    entries: Vec<Entry>,
 }
 
 impl Again {
     async fn of(view: &View, id: &str) -> Result<Self, Trouble> {
         let job = operations::job(view, id).await?;
-        let spec = answers::question(&job).map_err(Trouble::Other)?;
-        let entries = catalogue::find(view, &Wanted::Words(Text::default())).await?;
+        let spec = answers::question(&job)?;
+        let entries = catalogue::all(view).await?;
         let study = match &spec.study {
             Some(hash) => Some(studies::status(view, hash).await?),
             None => None,
         };
-        let none = || Trouble::Other(Problem::unknown("This job asks nothing."));
+        let none = || Problem::unknown("This job asks nothing.");
         let mut inquiry = Inquiry::again(&spec, &entries, study.as_ref()).ok_or_else(none)?;
         let status = arrange::status(view, id).await?;
         let ended = Ended::of(&status, true).unwrap_or_default();
@@ -48,7 +48,7 @@ impl Again {
             inquiry.leave_out(&agencies, &why);
         }
         let is_anew = ended == Some(Ended::Done);
-        Ok(Self { inquiry, is_anew, waits: matches!(ended, Some(Ended::Missing(_))) })
+        Ok(Self { inquiry, is_anew, entries, waits: matches!(ended, Some(Ended::Missing(_))) })
     }
 }
 
@@ -56,16 +56,11 @@ impl Again {
 ///
 /// # Errors
 /// For a job that asks nothing, if too few agencies are left, or from the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Path(id): Path<String>,
-) -> Result<PageContent, Problem> {
-    let (member, token) = visitor.person()?;
-    let (view, asked, who) = (portal.view(&visitor), id.clone(), member.to_string());
+pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, Problem> {
+    let ((_, token), who, asked) = (visitor.person()?, visitor.clone(), id.clone());
     let prepared = in_turn(async move {
-        let Again { inquiry, is_anew, .. } = Again::of(&view, &asked).await?;
-        asking::prepare(&view, &inquiry, is_anew, &who).await
+        let Again { inquiry, entries, is_anew, .. } = Again::of(&who.view(), &asked).await?;
+        asking::prepare(&who, &inquiry, &entries, is_anew).await
     });
     let main = match prepared.await?? {
         Prepared::Known { job, .. } => html! {
@@ -81,18 +76,14 @@ pub async fn page(
 ///
 /// # Errors
 /// As [`page`], and for one question too many.
-pub async fn ask(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Path(id): Path<String>,
-) -> Result<Redirect, Problem> {
-    let member = visitor.person()?.0.clone();
+pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, Problem> {
     let asked = in_turn(async move {
-        let Again { inquiry, is_anew, waits } = Again::of(&portal.view(&visitor), &id).await?;
-        let job = asking::ask(&portal, &member, &inquiry, is_anew).await?;
+        let Again { inquiry, is_anew, waits, .. } = Again::of(&visitor.view(), &id).await?;
+        let job = asking::ask(&visitor, &inquiry, is_anew).await?;
         if waits && job != id {
-            let (who, actor) = (member.to_string(), portal.actor(&member));
-            let ended = operations::cancel(&portal.store, &id, &who, own_only(&member), &actor);
+            let (own_only, actor) = (own_only(visitor.person()?.0), visitor.actor()?);
+            let ended =
+                operations::cancel(&visitor.portal.store, &id, actor.name(), own_only, &actor);
             match ended.await {
                 // Somebody else's waits on.
                 Ok(()) | Err(OperationError::Refused(_)) => {}

@@ -1,8 +1,8 @@
 //! `/studies/new`: asks agencies for access to a dataset, once for many jobs.
 
-use axum::extract::{Query, State};
+use axum::Form;
+use axum::extract::Query;
 use axum::http::StatusCode;
-use axum::{Extension, Form};
 use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_job::Operation;
@@ -13,11 +13,11 @@ use tributary_pages::{boxes, one_of};
 use tributary_value::calendar::utc_day;
 
 use super::fields::{checked, hint, marked};
-use super::{Here, projects};
+use super::projects;
 use crate::operations::OperationError;
 use crate::portal::draft::Draft;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
+use crate::portal::visitor::Visitor;
 use crate::studies::{self, Requested};
 use crate::unix_now;
 use crate::view::View;
@@ -46,13 +46,9 @@ pub struct About {
 ///
 /// # Errors
 /// From the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Query(about): Query<About>,
-) -> Result<PageContent, Problem> {
+pub async fn page(visitor: Visitor, Query(about): Query<About>) -> Result<PageContent, Problem> {
     let (_, token) = visitor.person()?;
-    sheet(&portal.view(&visitor), &Draft::about(about.dataset), &[], token).await
+    sheet(&visitor.view(), &Draft::about(about.dataset), &[], token).await
 }
 
 /// Sends the study to the agencies that have its dataset, or says all that is wrong with it.
@@ -60,24 +56,24 @@ pub async fn page(
 /// # Errors
 /// For one study too many, or from the store.
 pub async fn send(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
+    visitor: Visitor,
     Form(typed): Form<Vec<(String, String)>>,
 ) -> Result<PageContent, Problem> {
     let (member, token) = visitor.person()?;
     let (draft, who) = (Draft::of(typed), member.to_string());
-    let (view, asked) = (portal.view(&visitor), Asked { by: who.clone(), on: utc_day(unix_now()) });
+    let (view, asked) = (visitor.view(), Asked { by: who.clone(), on: utc_day(unix_now()) });
     let file = match draft.file(asked.clone()) {
         Ok(file) => file,
         Err(mistakes) => return sheet(&view, &draft, &mistakes, token).await,
     };
+    let actor = visitor.actor()?;
     let requested = async {
         let file = projects::study_in(&view, &draft.project, &file, asked).await?;
-        studies::request(&portal.store, &file, &who, &portal.actor(member)).await
+        studies::request(&visitor.portal.store, &file, &who, &actor).await
     };
     match requested.await {
         Ok(done) => {
-            portal.submitted.notify_one();
+            visitor.portal.submitted.notify_one();
             Ok(sent(&done))
         }
         // About agencies and what they have, which only the store knows.

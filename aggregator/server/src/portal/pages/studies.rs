@@ -1,27 +1,21 @@
 //! `/studies`: who has asked for access to which dataset, and what agencies say, in short.
 
-use axum::Extension;
-use axum::extract::State;
 use maud::html;
 use tributary_pages::{Table, Text};
 
-use super::Here;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
+use crate::portal::visitor::Visitor;
 use crate::studies::{self, StudyStatus};
 
 /// The page, with the visitor's own studies first.
 ///
 /// # Errors
 /// From the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-) -> Result<PageContent, Problem> {
-    let all = studies::all(&portal.view(&visitor)).await?.into_iter();
+pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
+    let all = studies::all(&visitor.view()).await?.into_iter();
     let (own, others): (Vec<_>, Vec<_>) = all.partition(|study| visitor.owns(&study.submitter));
     let main = html! {
-        @if portal.admits(&visitor, "/studies/new") {
+        @if visitor.admits("/studies/new") {
             form action="/studies/new" { button type="submit" { "Ask for access to a dataset" } }
             section {
                 h2 { "Yours" }

@@ -1,19 +1,17 @@
 //! `/studies/HASH`: a study in full, what each agency says to it, and its jobs.
 
-use axum::Extension;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use maud::html;
 use tributary_job::JobSpec;
 use tributary_pages::{Table, Text};
 use tributary_store::Job;
 
-use super::Here;
 use super::close::may_close;
 use crate::arrange::QueuePositions;
 use crate::operations::OperationError;
-use crate::portal::gate::Visitor;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
+use crate::portal::visitor::Visitor;
 use crate::status::JobStatus;
 use crate::studies;
 use crate::view::View;
@@ -22,12 +20,8 @@ use crate::view::View;
 ///
 /// # Errors
 /// For a study that there is not, or from the store.
-pub async fn page(
-    State(portal): Here,
-    Extension(visitor): Extension<Visitor>,
-    Path(hash): Path<String>,
-) -> Result<PageContent, Problem> {
-    let view = portal.view(&visitor);
+pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageContent, Problem> {
+    let view = visitor.view();
     let looked = in_turn(async move {
         let study = studies::status(&view, &hash).await?;
         let jobs = jobs(&view, &study.hash).await?;
@@ -37,7 +31,7 @@ pub async fn page(
     let asks = !study.is_over
         && !study.approved().is_empty()
         && visitor.owns(&study.submitter)
-        && portal.admits(&visitor, "/ask");
+        && visitor.admits("/ask");
     let main = html! {
         @for section in study.sections() { (section) }
         section {
@@ -50,7 +44,7 @@ pub async fn page(
                 button type="submit" { "Ask a question under this study" }
             }
         }
-        @if may_close(&portal, &visitor, &study) {
+        @if may_close(&visitor, &study) {
             form action={ "/studies/" (study.hash) "/close" } { button type="submit" { "Close this study" } }
         }
     };

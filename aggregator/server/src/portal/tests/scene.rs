@@ -71,7 +71,8 @@ pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str)
     let question = Question::parse(sql).unwrap();
     let entries =
         crate::catalogue::find(&View::whole(store), &Wanted::Words(Text::default())).await.unwrap();
-    let inquiry = Inquiry::new(&question, &entries, None, Noise::Multiplier(20.0)).unwrap();
+    let inquiry =
+        Inquiry::within(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
     let spec = inquiry.job(&inquiry.there()).unwrap();
     let id = format!("{}-1f2e3d4c", spec.name);
     let text = toml::to_string(&spec).unwrap();
