@@ -13,6 +13,7 @@ use tributary_wire::Text;
 use tributary_wire::control::{Revoke, Revoked};
 
 use crate::audit::{Act, Actor};
+use crate::listing::some_of;
 use crate::operations::OperationError;
 use crate::sign_in::people;
 use crate::unix_now;
@@ -191,24 +192,16 @@ fn notes(left: &Left, keep_jobs: bool) -> Vec<Text> {
         JobState::Training => format!("{id} (was running)"),
         _ => id.clone(),
     };
-    let studies = |hash: &[u8; 32]| hex::encode(hash).chars().take(SHORT).collect();
-    let jobs = match keep_jobs {
-        true => ("jobs that go on", "; `aggregator job cancel` ends one"),
-        false => {
-            ("jobs that have ended", "; `aggregator job submit --from-job` goes on from a model")
-        }
+    let study = |hash: &[u8; 32]| format!("{:.SHORT$}", hex::encode(hash));
+    let (which, next) = match keep_jobs {
+        true => ("go on", "`aggregator job cancel` ends one"),
+        false => ("have ended", "`aggregator job submit --from-job` goes on from a model"),
     };
-    let mut notes = Vec::new();
-    notes.extend(named(jobs.0, left.jobs.iter().map(job).collect()).map(|text| text + jobs.1));
-    notes.extend(named("studies that have ended", left.studies.iter().map(studies).collect()));
-    notes.iter().map(Text::clipped).collect()
-}
-
-fn named(what: &str, names: Vec<String>) -> Option<String> {
-    let more = names.len().saturating_sub(NAMED);
-    let some = names.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-    let rest = if more > 0 { format!(" and {more} more") } else { String::new() };
-    (!names.is_empty()).then(|| format!("{what}: {some}{rest}"))
+    let jobs = some_of(left.jobs.iter().map(job), NAMED);
+    let jobs = jobs.map(|jobs| format!("jobs that {which}: {jobs}; {next}"));
+    let studies = some_of(left.studies.iter().map(study), NAMED);
+    let studies = studies.map(|studies| format!("studies that have ended: {studies}"));
+    jobs.iter().chain(&studies).map(Text::clipped).collect()
 }
 
 #[cfg(test)]

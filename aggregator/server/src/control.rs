@@ -1,9 +1,11 @@
 //! The gRPC service for people: those with a role, whom the gate in front lets make some calls, and those on this machine
 //! ([`crate::local`]), who may make all. Here are the rules that depend on what is asked for.
 
+use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use serde::Serialize;
 use tokio::sync::Notify;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
@@ -15,7 +17,7 @@ use tributary_transport::{Member, Role};
 use tributary_wire::Text;
 use tributary_wire::control::{
     AccessRequested, ArrangeJob, CloseStudy, FileChunk, IssueToken, IssuedToken, JobName,
-    ProjectChange, ProjectChanged, RequestAccess, Revoke, SubmitJob, Submitted, WaiveModel, Wanted,
+    ProjectChange, ProjectChanged, RequestAccess, Revoke, SubmitJob, Submitted, WaiveModel,
 };
 use tributary_wire::limits::MAX_NOTES;
 use tributary_wire::v1;
@@ -28,12 +30,14 @@ use crate::data_dir::DataDir;
 use crate::file_sender::FileSender;
 use crate::operations::{self, OperationError};
 use crate::portal::links;
-use crate::status::JobStatus;
 use crate::trust::Trust;
 use crate::view::View;
 use crate::{admission, arrange, catalogue, fairness, projects, running, studies};
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// What a call ends with.
+type Reply<T> = Result<Response<T>, Status>;
 
 /// What people do at the aggregator.
 #[derive(Clone)]
@@ -101,9 +105,8 @@ impl Control for ControlService {
     async fn submit_job(
         &self,
         request: Request<v1::SubmitJobRequest>,
-    ) -> Result<Response<v1::SubmitJobReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let ask = SubmitJob::try_from(request.into_inner()).map_err(malformed)?;
+    ) -> Reply<v1::SubmitJobReply> {
+        let (caller, ask): (_, SubmitJob) = read(request)?;
         let spec = JobSpec::from_toml(&ask.job_toml).map_err(malformed)?;
         let from_job = ask.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
@@ -127,28 +130,19 @@ impl Control for ControlService {
     async fn list_jobs(
         &self,
         request: Request<v1::ListJobsRequest>,
-    ) -> Result<Response<Self::ListJobsStream>, Status> {
+    ) -> Reply<Self::ListJobsStream> {
         let view = self.view(&Caller::of(&request)?);
-        let jobs = arrange::statuses(&view).await?;
-        Ok(answers(jobs.iter().map(report).collect()))
+        reports(&arrange::statuses(&view).await?, |json| v1::JobReport { json })
     }
 
-    async fn job_status(
-        &self,
-        request: Request<v1::JobRequest>,
-    ) -> Result<Response<v1::JobReport>, Status> {
-        let caller = Caller::of(&request)?;
-        let id = JobName::try_from(request.into_inner()).map_err(malformed)?;
+    async fn job_status(&self, request: Request<v1::JobRequest>) -> Reply<v1::JobReport> {
+        let (caller, id): (_, JobName) = read(request)?;
         let status = fairness::status(&self.store, id.as_str(), caller.member()).await?;
-        Ok(Response::new(report(&status)?))
+        Ok(Response::new(v1::JobReport { json: json(&status)? }))
     }
 
-    async fn cancel_job(
-        &self,
-        request: Request<v1::JobRequest>,
-    ) -> Result<Response<v1::CancelJobReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let id = JobName::try_from(request.into_inner()).map_err(malformed)?;
+    async fn cancel_job(&self, request: Request<v1::JobRequest>) -> Reply<v1::CancelJobReply> {
+        let (caller, id): (_, JobName) = read(request)?;
         let who = caller.member().map_or_else(|| "the operator".to_owned(), Member::to_string);
         let (own_only, actor) = (caller.own_only(), self.actor(&caller));
         operations::cancel(&self.store, id.as_str(), &who, own_only, &actor).await?;
@@ -158,17 +152,16 @@ impl Control for ControlService {
     async fn list_agencies(
         &self,
         _: Request<v1::ListAgenciesRequest>,
-    ) -> Result<Response<Self::ListAgenciesStream>, Status> {
+    ) -> Reply<Self::ListAgenciesStream> {
         let agencies = operations::agencies(&self.store).await?;
-        Ok(answers(agencies.into_iter().map(|agency| Ok(agency.into())).collect()))
+        Ok(answers(agencies.into_iter().map(Into::into).collect()))
     }
 
     async fn issue_token(
         &self,
         request: Request<v1::IssueTokenRequest>,
-    ) -> Result<Response<v1::IssueTokenReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let ask = IssueToken::try_from(request.into_inner()).map_err(malformed)?;
+    ) -> Reply<v1::IssueTokenReply> {
+        let (caller, ask): (_, IssueToken) = read(request)?;
         if matches!(ask.member, Member::Person(Role::Operator, _)) && caller.member().is_some() {
             // Else one stolen certificate would make itself at home for good.
             return Err(Status::permission_denied(
@@ -188,12 +181,8 @@ impl Control for ControlService {
         Ok(Response::new(IssuedToken { token, notes }.into()))
     }
 
-    async fn revoke(
-        &self,
-        request: Request<v1::RevokeRequest>,
-    ) -> Result<Response<v1::RevokeReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let what = Revoke::try_from(request.into_inner()).map_err(malformed)?;
+    async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Reply<v1::RevokeReply> {
+        let (caller, what): (_, Revoke) = read(request)?;
         let revoked = admission::revoke(&self.store, &what, &self.actor(&caller)).await?;
         tracing::info!(%caller, "a revocation");
         if let Served::Here { trust, .. } = &self.served {
@@ -207,7 +196,7 @@ impl Control for ControlService {
     async fn open_portal(
         &self,
         request: Request<v1::OpenPortalRequest>,
-    ) -> Result<Response<v1::OpenPortalReply>, Status> {
+    ) -> Reply<v1::OpenPortalReply> {
         let caller = Caller::of(&request)?;
         let member = caller.member().ok_or_else(|| {
             Status::failed_precondition("`aggregator role link` makes links on this machine")
@@ -217,39 +206,29 @@ impl Control for ControlService {
         Ok(Response::new(link.into()))
     }
 
-    async fn fetch_model(
-        &self,
-        request: Request<v1::JobRequest>,
-    ) -> Result<Response<Self::FetchModelStream>, Status> {
-        let caller = Caller::of(&request)?;
-        let job = self.job_for(&caller, request).await?;
-        let files = crate::export::model(&self.store, &job, &caller.submitter()).await;
-        let (_, files) = files.map_err(|e| Status::failed_precondition(format!("{e:#}")))?;
+    async fn fetch_model(&self, request: Request<v1::JobRequest>) -> Reply<Self::FetchModelStream> {
+        let (caller, job) = self.job_for(request).await?;
+        let (_, files) =
+            crate::export::model(&self.store, &job, &caller.submitter()).await.map_err(stays)?;
         self.note(&caller, Act::ModelReleased { job: job.id }).await?;
         Ok(pieces(files))
     }
 
-    async fn show_lineage(
-        &self,
-        request: Request<v1::LineageRequest>,
-    ) -> Result<Response<v1::LineageReport>, Status> {
-        let view = self.view(&Caller::of(&request)?);
-        let traced = tributary_wire::control::Traced::try_from(request.into_inner());
-        let traced = traced.map_err(malformed)?;
-        let json = crate::lineage::message(&view, &traced).await?;
+    async fn show_lineage(&self, request: Request<v1::LineageRequest>) -> Reply<v1::LineageReport> {
+        let (caller, traced) = read(request)?;
+        let json = crate::lineage::message(&self.view(&caller), &traced).await?;
         Ok(Response::new(v1::LineageReport { json }))
     }
 
     async fn fetch_release(
         &self,
         request: Request<v1::JobRequest>,
-    ) -> Result<Response<Self::FetchReleaseStream>, Status> {
-        let caller = Caller::of(&request)?;
-        let job = self.job_for(&caller, request).await?;
+    ) -> Reply<Self::FetchReleaseStream> {
+        let (caller, job) = self.job_for(request).await?;
         let (to, identity, key) =
             (caller.submitter(), self.identity.clone(), self.dir.release_key());
-        let files = crate::release::files(&self.store, &job, &to, &key, identity).await;
-        let files = files.map_err(|e| Status::failed_precondition(format!("{e:#}")))?;
+        let files =
+            crate::release::files(&self.store, &job, &to, &key, identity).await.map_err(stays)?;
         self.note(&caller, Act::ModelReleased { job: job.id }).await?;
         Ok(pieces(files))
     }
@@ -257,10 +236,8 @@ impl Control for ControlService {
     async fn waive_model(
         &self,
         request: Request<v1::WaiveModelRequest>,
-    ) -> Result<Response<v1::WaiveModelReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let WaiveModel { job, reason } =
-            WaiveModel::try_from(request.into_inner()).map_err(malformed)?;
+    ) -> Reply<v1::WaiveModelReply> {
+        let (caller, WaiveModel { job, reason }) = read(request)?;
         let (who, actor) = (caller.member(), self.actor(&caller));
         fairness::gate::waive(&self.store, job.as_str(), reason.as_str(), who, &actor).await?;
         Ok(Response::new(v1::WaiveModelReply {}))
@@ -269,9 +246,8 @@ impl Control for ControlService {
     async fn fetch_evidence(
         &self,
         request: Request<v1::JobRequest>,
-    ) -> Result<Response<Self::FetchEvidenceStream>, Status> {
-        let caller = Caller::of(&request)?;
-        let job = self.job_for(&caller, request).await?;
+    ) -> Reply<Self::FetchEvidenceStream> {
+        let (caller, job) = self.job_for(request).await?;
         let asks = || JobSpec::from_toml(&job.specification).is_ok_and(|spec| spec.query.is_some());
         if matches!(caller, Caller::Member(Member::Person(Role::Researcher, _))) && !asks() {
             let problem = format!(
@@ -281,8 +257,7 @@ impl Control for ControlService {
             );
             return Err(Status::permission_denied(problem));
         }
-        let files = crate::export::evidence(&self.store, &job).await;
-        let files = files.map_err(|e| Status::failed_precondition(format!("{e:#}")))?;
+        let files = crate::export::evidence(&self.store, &job).await.map_err(stays)?;
         self.note(&caller, Act::EvidenceGiven { job: job.id }).await?;
         Ok(pieces(files))
     }
@@ -290,9 +265,8 @@ impl Control for ControlService {
     async fn arrange_job(
         &self,
         request: Request<v1::ArrangeJobRequest>,
-    ) -> Result<Response<v1::ArrangeJobReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let ask = ArrangeJob::try_from(request.into_inner()).map_err(malformed)?;
+    ) -> Reply<v1::ArrangeJobReply> {
+        let (caller, ask): (_, ArrangeJob) = read(request)?;
         let (own_only, actor) = (caller.own_only(), self.actor(&caller));
         let job = ask.job.as_str();
         arrange::arrange(&self.store, job, ask.arrangement, own_only, &actor).await?;
@@ -302,19 +276,14 @@ impl Control for ControlService {
     async fn search_catalogue(
         &self,
         request: Request<v1::CatalogueRequest>,
-    ) -> Result<Response<Self::SearchCatalogueStream>, Status> {
-        let view = self.view(&Caller::of(&request)?);
-        let wanted = Wanted::try_from(request.into_inner()).map_err(malformed)?;
-        let found = catalogue::find(&view, &wanted).await?;
-        Ok(answers(found.into_iter().map(|entry| Ok(entry.report.into())).collect()))
+    ) -> Reply<Self::SearchCatalogueStream> {
+        let (caller, wanted) = read(request)?;
+        let found = catalogue::find(&self.view(&caller), &wanted).await?;
+        Ok(answers(found.into_iter().map(|entry| entry.report.into()).collect()))
     }
 
-    async fn request_access(
-        &self,
-        request: Request<v1::AccessRequest>,
-    ) -> Result<Response<v1::AccessReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let ask = RequestAccess::try_from(request.into_inner()).map_err(malformed)?;
+    async fn request_access(&self, request: Request<v1::AccessRequest>) -> Reply<v1::AccessReply> {
+        let (caller, ask): (_, RequestAccess) = read(request)?;
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
         let mut done = studies::request(&self.store, &ask.study_toml, &submitter, &actor).await?;
         self.served.look();
@@ -326,12 +295,8 @@ impl Control for ControlService {
         Ok(Response::new(AccessRequested { study: done.hash.0, notes }.into()))
     }
 
-    async fn close_study(
-        &self,
-        request: Request<v1::CloseStudyRequest>,
-    ) -> Result<Response<v1::AccessReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let CloseStudy { study } = CloseStudy::try_from(request.into_inner()).map_err(malformed)?;
+    async fn close_study(&self, request: Request<v1::CloseStudyRequest>) -> Reply<v1::AccessReply> {
+        let (caller, CloseStudy { study }) = read(request)?;
         let (who, actor) = (caller.submitter(), self.actor(&caller));
         let (_, notes) = studies::close(&self.store, &hex::encode(study), &who, &actor).await?;
         let notes = notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
@@ -341,34 +306,24 @@ impl Control for ControlService {
     async fn list_studies(
         &self,
         request: Request<v1::ListStudiesRequest>,
-    ) -> Result<Response<Self::ListStudiesStream>, Status> {
+    ) -> Reply<Self::ListStudiesStream> {
         let view = self.view(&Caller::of(&request)?);
-        let report = |study: &studies::StudyStatus| -> Result<v1::StudyReport, Status> {
-            let json = serde_json::to_string(study).map_err(|e| Status::internal(e.to_string()))?;
-            Ok(v1::StudyReport { json })
-        };
-        Ok(answers(studies::all(&view).await?.iter().map(report).collect()))
+        reports(&studies::all(&view).await?, |json| v1::StudyReport { json })
     }
 
     async fn list_projects(
         &self,
         request: Request<v1::ListProjectsRequest>,
-    ) -> Result<Response<Self::ListProjectsStream>, Status> {
+    ) -> Reply<Self::ListProjectsStream> {
         let view = self.view(&Caller::of(&request)?);
-        let report = |project: &projects::ProjectStatus| -> Result<v1::ProjectReport, Status> {
-            let json =
-                serde_json::to_string(project).map_err(|e| Status::internal(e.to_string()))?;
-            Ok(v1::ProjectReport { json })
-        };
-        Ok(answers(projects::all(&view).await?.iter().map(report).collect()))
+        reports(&projects::all(&view).await?, |json| v1::ProjectReport { json })
     }
 
     async fn change_project(
         &self,
         request: Request<v1::ChangeProjectRequest>,
-    ) -> Result<Response<v1::ChangeProjectReply>, Status> {
-        let caller = Caller::of(&request)?;
-        let change = ProjectChange::try_from(request.into_inner()).map_err(malformed)?;
+    ) -> Reply<v1::ChangeProjectReply> {
+        let (caller, change): (_, ProjectChange) = read(request)?;
         let (who, actor) = (caller.submitter(), self.actor(&caller));
         let notes = projects::change(&self.store, change, &who, &actor).await?;
         self.served.look();
@@ -392,17 +347,13 @@ impl ControlService {
     }
 
     /// A job whose results somebody may have.
-    async fn job_for(
-        &self,
-        caller: &Caller,
-        request: Request<v1::JobRequest>,
-    ) -> Result<Job, Status> {
-        let id = JobName::try_from(request.into_inner()).map_err(malformed)?;
-        let job = operations::named(&self.view(caller), id.as_str()).await?;
+    async fn job_for(&self, request: Request<v1::JobRequest>) -> Result<(Caller, Job), Status> {
+        let (caller, id): (_, JobName) = read(request)?;
+        let job = operations::named(&self.view(&caller), id.as_str()).await?;
         if let Some(member) = caller.member() {
             studies::check_results(&self.store, &job, member).await?;
         }
-        Ok(job)
+        Ok((caller, job))
     }
 }
 
@@ -425,17 +376,34 @@ fn unusable(error: anyhow::Error) -> Status {
     Status::unavailable(format!("the aggregator's own files: {error:#}"))
 }
 
-fn malformed(error: impl std::fmt::Display) -> Status {
+fn malformed(error: impl Display) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-fn report(status: &JobStatus) -> Result<v1::JobReport, Status> {
-    let json = serde_json::to_string(status).map_err(|e| Status::internal(e.to_string()))?;
-    Ok(v1::JobReport { json })
+/// Who calls, and what they ask for.
+fn read<M, T: TryFrom<M, Error: Display>>(request: Request<M>) -> Result<(Caller, T), Status> {
+    Ok((Caller::of(&request)?, T::try_from(request.into_inner()).map_err(malformed)?))
 }
 
-fn answers<T: Send + 'static>(all: Vec<Result<T, Status>>) -> Response<Answers<T>> {
-    Response::new(Box::pin(tokio_stream::iter(all)))
+/// Why files are not handed out.
+fn stays(error: anyhow::Error) -> Status {
+    Status::failed_precondition(format!("{error:#}"))
+}
+
+fn json(it: &impl Serialize) -> Result<String, Status> {
+    serde_json::to_string(it).map_err(|e| Status::internal(e.to_string()))
+}
+
+/// Each as JSON in a message of its own.
+fn reports<M: Send + 'static>(
+    all: &[impl Serialize],
+    report: fn(String) -> M,
+) -> Reply<Answers<M>> {
+    Ok(answers(all.iter().map(|one| json(one).map(report)).collect::<Result<_, _>>()?))
+}
+
+fn answers<T: Send + 'static>(all: Vec<T>) -> Response<Answers<T>> {
+    Response::new(Box::pin(tokio_stream::iter(all).map(Ok)))
 }
 
 /// Files as fast as the line takes them.

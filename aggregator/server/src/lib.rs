@@ -28,6 +28,7 @@ pub mod job_list;
 mod job_names;
 pub mod lifetime;
 pub mod lineage;
+mod listing;
 mod local;
 mod membership;
 pub mod metrics;

@@ -26,19 +26,11 @@ use crate::unix_now;
 const FOREIGN: &str = "foreign";
 
 /// Turns tokens and old certificates into new ones.
+#[derive(Clone)]
 pub struct MembershipService {
     pub(crate) store: Store,
     pub(crate) trust: Arc<Trust>,
-    pub(crate) signing_key: [u8; 32],
     pub(crate) identity: Arc<Identity>,
-}
-
-impl Clone for MembershipService {
-    fn clone(&self) -> Self {
-        let Self { store, trust, signing_key, identity } = self;
-        let (store, trust, identity) = (store.clone(), trust.clone(), identity.clone());
-        Self { store, trust, signing_key: *signing_key, identity }
-    }
 }
 
 #[tonic::async_trait]
@@ -63,7 +55,7 @@ impl Enrolment for MembershipService {
             _ => {}
         }
         let authorities = self.trust.authorities();
-        let until = codes::allowed_until(&self.store, &token).await.map_err(|e| unavailable(&e))?;
+        let until = codes::allowed_until(&self.store, &token).await.map_err(unavailable)?;
         // Before the certificate is made: one from before the last enrolment counts as replaced.
         let now = unix_now();
         // The request is checked before the token is used up: a mistake costs no token.
@@ -77,16 +69,16 @@ impl Enrolment for MembershipService {
         let key = ask.signing_key.as_ref();
         let hash = token.secret_hash();
         let before = match key {
-            Some(_) => self.store.agencies().await.map_err(|e| unavailable(&e))?,
+            Some(_) => self.store.agencies().await.map_err(unavailable)?,
             None => Vec::new(),
         };
         let enrolled = if until.is_some() {
             let added = self.store.enrol_by_code(&hash, &certificate, now).await;
-            added.map_err(|e| unavailable(&e))?.map_err(refused)?;
+            added.map_err(unavailable)?.map_err(refused)?;
             member.to_string()
         } else {
-            let enrolled = self.store.enrol(&hash, key, &certificate, now).await;
-            let enrolled = enrolled.map_err(|e| unavailable(&e))?;
+            let enrolled =
+                self.store.enrol(&hash, key, &certificate, now).await.map_err(unavailable)?;
             enrolled.map_err(|e| Status::permission_denied(e.to_string()))?
         };
         if enrolled != member.to_string() {
@@ -110,7 +102,7 @@ impl Enrolment for MembershipService {
         let reply = Enrolled {
             certificate_chain_pem: chain,
             ca_pem: authorities.trusted_pem(),
-            aggregator_signing_key: self.signing_key,
+            aggregator_signing_key: self.identity.verifying_key().0,
             member: member.clone(),
         };
         Ok(Response::new(reply.into()))
@@ -125,11 +117,10 @@ impl Membership for MembershipService {
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let trusted: Vec<String> = ask.trusted_authorities.iter().map(hex::encode).collect();
         let (name, now) = (member.to_string(), unix_now());
-        let said = self.store.trusts(&name, &trusted.join(" "), now).await;
-        said.map_err(|e| unavailable(&e))?;
+        self.store.trusts(&name, &trusted.join(" "), now).await.map_err(unavailable)?;
         if shown.foreign {
             let seen = self.store.seen(&remembered(&name, &shown, FOREIGN, None), now).await;
-            seen.map_err(|e| unavailable(&e))?;
+            seen.map_err(unavailable)?;
         }
         let authorities = self.trust.authorities();
         let issuer = authorities.issuing().fingerprint().to_string();
@@ -142,12 +133,11 @@ impl Membership for MembershipService {
             Some(request) => {
                 let parent = Some(shown.serial.clone());
                 // Only the provider gives more time. A new key or authority needs none.
-                let is_vouched =
-                    self.store.has_account(&name).await.map_err(|e| unavailable(&e))?;
+                let is_vouched = self.store.has_account(&name).await.map_err(unavailable)?;
                 let until = is_vouched.then_some(shown.not_after);
                 let (pem, new) =
                     self.issue(authorities.issuing(), request, &member, parent, until)?;
-                let renewed = self.store.renewed(&new, now).await.map_err(|e| unavailable(&e))?;
+                let renewed = self.store.renewed(&new, now).await.map_err(unavailable)?;
                 renewed.map_err(refused)?;
                 let (from, serial) = (&shown.serial, &new.serial);
                 tracing::info!(%member, %from, %serial, "certificate renewed");
@@ -157,8 +147,7 @@ impl Membership for MembershipService {
             }
             None if shown.foreign => (None, false),
             None => {
-                let known = self.store.certificate(&shown.key.0).await;
-                let known = known.map_err(|e| unavailable(&e))?;
+                let known = self.store.certificate(&shown.key.0).await.map_err(unavailable)?;
                 (None, known.is_none_or(|known| known.certificate.issuer != issuer))
             }
         };
@@ -171,7 +160,7 @@ impl Membership for MembershipService {
 impl MembershipService {
     async fn note(&self, member: &Member, act: Act) -> Result<(), Status> {
         let actor = Actor::new(self.identity.clone(), member.to_string());
-        actor.note(&self.store, act).await.map_err(|e| unavailable(&e))
+        actor.note(&self.store, act).await.map_err(unavailable)
     }
 
     /// A certificate that ends at `until`, or after the usual lifetime.
@@ -243,7 +232,7 @@ fn refused(refusal: CertificateRefusal) -> Status {
     }
 }
 
-fn unavailable(error: &StoreError) -> Status {
+fn unavailable(error: StoreError) -> Status {
     tracing::error!(%error, "membership");
     Status::unavailable("the aggregator cannot write its state; try again later")
 }

@@ -8,7 +8,6 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -22,36 +21,11 @@ use tributary_daemon::process;
 /// The hub looks at its work several times a second; silent for this long, it is stuck.
 const SILENT: Duration = Duration::from_secs(120);
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Phase {
-    phase: &'static str,
-}
+/// The one label of a sample: its name and value.
+type Label<T = &'static str> = [(&'static str, T); 1];
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Agency {
-    agency: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Job {
-    // Not `job`: Prometheus gives that name to the scrape itself.
-    job_id: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Certificate {
-    certificate: &'static str,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Outcome {
-    outcome: &'static str,
-}
-
-impl Outcome {
-    fn of(complete: bool) -> Self {
-        Self { outcome: if complete { "completed" } else { "stopped" } }
-    }
+fn outcome(complete: bool) -> Label {
+    [("outcome", if complete { "completed" } else { "stopped" })]
 }
 
 /// The aggregator's metrics.
@@ -66,24 +40,24 @@ pub struct Metrics {
     ready: Gauge,
     writable: Gauge,
     sessions: Gauge,
-    connected: Family<Agency, Gauge>,
-    job: Family<Job, Gauge>,
+    connected: Family<Label<String>, Gauge>,
+    job: Family<Label<String>, Gauge>,
     /// The jobs that train, in the order in which they came.
     training: Mutex<Vec<(String, u32, u32)>>,
-    certified_of: Family<Job, Gauge>,
+    certified_of: Family<Label<String>, Gauge>,
     round: Gauge,
     rounds: Gauge,
     certified: Counter,
     failed: Counter,
-    jobs: Family<Outcome, Counter>,
+    jobs: Family<Label, Counter>,
     // Apart from those that train: their names would be ever new samples, and their seconds hide hours.
-    questions: Family<Outcome, Counter>,
+    questions: Family<Label, Counter>,
     question_seconds: Histogram,
     round_seconds: Histogram,
-    phase_seconds: Family<Phase, Histogram, fn() -> Histogram>,
+    phase_seconds: Family<Label, Histogram, fn() -> Histogram>,
     received: Counter,
     sent: Counter,
-    not_after: Family<Certificate, Gauge>,
+    not_after: Family<Label, Gauge>,
     resident: Gauge,
     peak: Gauge,
     /// Of the targets of `[[follow]]`.
@@ -152,7 +126,7 @@ impl Metrics {
         };
         new.writable.set(1);
         // A counter that first appears with 1 has not increased, as Prometheus sees it.
-        for outcome in [true, false].map(Outcome::of) {
+        for outcome in [true, false].map(outcome) {
             new.jobs.get_or_create(&outcome).inc_by(0);
             new.questions.get_or_create(&outcome).inc_by(0);
         }
@@ -177,13 +151,13 @@ impl Metrics {
     /// A session is open.
     pub fn session_opened(&self, agency: &str) {
         self.sessions.inc();
-        self.connected.get_or_create(&Agency { agency: agency.to_owned() }).set(1);
+        self.connected.get_or_create(&[("agency", agency.to_owned())]).set(1);
     }
 
     /// A session is gone.
     pub fn session_closed(&self, agency: &str) {
         self.sessions.dec();
-        self.connected.get_or_create(&Agency { agency: agency.to_owned() }).set(0);
+        self.connected.get_or_create(&[("agency", agency.to_owned())]).set(0);
     }
 
     /// A job trains, and is so far.
@@ -194,7 +168,7 @@ impl Metrics {
             Some((_, known, _)) => *known = round,
             None => training.push((id.to_owned(), round, rounds)),
         }
-        let job = Job { job_id: id.to_owned() };
+        let job = [("job_id", id.to_owned())];
         self.job.get_or_create(&job).set(1);
         self.certified_of.get_or_create(&job).set(round.into());
         self.show_first(&training);
@@ -204,7 +178,7 @@ impl Metrics {
     pub fn job_gone(&self, id: &str) {
         let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
         training.retain(|(known, ..)| known != id);
-        let job = Job { job_id: id.to_owned() };
+        let job = [("job_id", id.to_owned())];
         self.job.remove(&job);
         self.certified_of.remove(&job);
         self.show_first(&training);
@@ -229,18 +203,18 @@ impl Metrics {
 
     /// A job is over.
     pub fn job_over(&self, complete: bool) {
-        self.jobs.get_or_create(&Outcome::of(complete)).inc();
+        self.jobs.get_or_create(&outcome(complete)).inc();
     }
 
     /// A question is over, this long after it was offered.
     pub fn question_over(&self, complete: bool, took: Duration) {
-        self.questions.get_or_create(&Outcome::of(complete)).inc();
+        self.questions.get_or_create(&outcome(complete)).inc();
         self.question_seconds.observe(took.as_secs_f64());
     }
 
     /// A phase (one of the coordinator's names) is over.
     pub fn phase_over(&self, phase: &'static str, took: Duration) {
-        self.phase_seconds.get_or_create(&Phase { phase }).observe(took.as_secs_f64());
+        self.phase_seconds.get_or_create(&[("phase", phase)]).observe(took.as_secs_f64());
     }
 
     /// Bytes of frames from agencies.
@@ -257,7 +231,7 @@ impl Metrics {
     pub fn certificate(&self, certificate: &'static str, not_after: SystemTime) {
         let unix = not_after.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let unix = i64::try_from(unix).unwrap_or(i64::MAX);
-        self.not_after.get_or_create(&Certificate { certificate }).set(unix);
+        self.not_after.get_or_create(&[("certificate", certificate)]).set(unix);
     }
 }
 

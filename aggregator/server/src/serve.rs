@@ -58,11 +58,10 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let sign_in = crate::sign_in::SignIn::of(&config, dir.path())?;
     let (trust, watch) = Trust::start(&dir, &config, &store, metrics.clone()).await?;
     let (to_hub, from_sessions) = mpsc::channel(HUB_QUEUE);
-    let signing_key = identity.verifying_key().0;
+
     let membership = MembershipService {
         store: store.clone(),
         trust: trust.clone(),
-        signing_key,
         identity: identity.clone(),
     };
     let submitted = Arc::new(Notify::new());
@@ -86,7 +85,9 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let cluster = member.as_ref().map(|member| member.cluster.clone());
     let others = cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
     let federation = FederationService { hub: to_hub, next_id: Arc::default(), others };
-    let stop = stop_signal()?;
+    let mut signals = StopSignals::listen()?;
+    // A task, so that Ctrl-C is heard from now on.
+    let stop = tokio::spawn(async move { signals.next().await });
     ignore_hangups(
         "authorities, certificates and refusals are read as they are saved, aggregator.toml at a start",
     )?;
@@ -123,7 +124,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
             .with_metrics(metrics.clone())
             .with_submissions(submitted);
     let drain = Duration::from_secs(config.timeouts.drain_seconds.into());
-    let hub = tokio::spawn(hub.run(from_sessions, stopped(stop), drain));
+    let hub = tokio::spawn(hub.run(from_sessions, async move { drop(stop.await) }, drain));
     if let Some(listener) = observer {
         tracing::info!(listen = config.metrics.map(tracing::field::display), "metrics and health");
         tokio::spawn(tributary_daemon::observe::serve(listener, metrics));
@@ -168,20 +169,4 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     noted?;
     tracing::info!("aggregator stopped; its state is durable");
     Ok(())
-}
-
-async fn stopped(mut stop: watch::Receiver<bool>) {
-    // An error means that the sender is gone, which is as good as a signal.
-    let _ = stop.wait_for(|stop| *stop).await;
-}
-
-fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
-    let (tx, rx) = watch::channel(false);
-    let mut signals = StopSignals::listen()?;
-    tokio::spawn(async move {
-        signals.next().await;
-        let _ = tx.send(true);
-        tx.closed().await;
-    });
-    Ok(rx)
 }

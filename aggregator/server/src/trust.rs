@@ -158,8 +158,7 @@ impl Trust {
     /// Shows those who watch when certificates end.
     fn tell(&self, shown: &Shown) -> anyhow::Result<()> {
         self.metrics.certificate("server", shown.credentials.not_after()?);
-        let authority = certificate::leaf_from_pem(self.authorities().serving().certificate_pem())?;
-        self.metrics.certificate("authority", certificate::validity(&authority)?.not_after);
+        self.metrics.certificate("authority", self.authorities().serving().not_after());
         Ok(())
     }
 
@@ -171,16 +170,10 @@ impl Trust {
         let mut fresh = if due || authorities.serving().fingerprint() != shown.authority {
             show(&authorities, &self.config, files)?
         } else {
-            Shown {
-                credentials: ServerCredentials {
-                    chain_pem: shown.credentials.chain_pem.clone(),
-                    key_pem: shown.credentials.key_pem.clone(),
-                },
-                authority: shown.authority,
-                due: shown.due,
-                files,
-                lists_end: None,
-            }
+            let ServerCredentials { chain_pem, key_pem } = &shown.credentials;
+            let credentials =
+                ServerCredentials { chain_pem: chain_pem.clone(), key_pem: key_pem.clone() };
+            Shown { credentials, files, ..*shown }
         };
         fresh.lists_end = clients.lists_end;
         self.tls.replace(&fresh.credentials, clients.authorities)?;
@@ -263,16 +256,7 @@ fn foreign(dir: &DataDir, pki: &PkiConfig) -> anyhow::Result<(ForeignAuthority, 
     Ok((ForeignAuthority { agency, ca_pem, name, crl_pem }, unread))
 }
 
-/// Agencies that cannot connect because their own authority or its revocation list cannot be used now,
-/// each with the reason.
-///
-/// # Errors
-/// If an authority of the federation cannot be read.
-pub fn cut_off(dir: &DataDir, config: &Config) -> anyhow::Result<BTreeMap<String, String>> {
-    Ok(clients(&Authorities::load(dir)?, dir, config)?.refused)
-}
-
-/// Checks that everything that the configuration names can be used. Who is [`cut_off`] is a note on
+/// Checks that everything that the configuration names can be used. Who is cut off is a note on
 /// standard error: the service runs without them.
 ///
 /// # Errors
@@ -280,12 +264,13 @@ pub fn cut_off(dir: &DataDir, config: &Config) -> anyhow::Result<BTreeMap<String
 pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     let authorities = Authorities::load(dir)?;
     let shown = show(&authorities, config, Files::new())?;
-    for (agency, reason) in cut_off(dir, config)? {
+    let clients = clients(&authorities, dir, config)?;
+    for (agency, reason) in clients.refused {
         eprintln!("note: {agency} cannot connect: [[pki]]: {reason}");
     }
-    let clients = clients(&authorities, dir, config)?.authorities;
+
     let domain = TrustDomain::default();
-    ServerTls::new(&shown.credentials, clients, domain, Revocations::new([]).list())?;
+    ServerTls::new(&shown.credentials, clients.authorities, domain, Revocations::new([]).list())?;
     Ok(())
 }
 

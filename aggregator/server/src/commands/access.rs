@@ -8,6 +8,7 @@ use tributary_job::catalogue::{Asked, Study};
 use tributary_pages::in_lines;
 use tributary_value::calendar::utc_day;
 
+use super::output;
 use super::target::TargetArgs;
 use crate::operations::LOCAL;
 use crate::studies::usual_end;
@@ -26,8 +27,6 @@ pub enum Access {
     ///
     /// A data steward at each agency decides about it once. Jobs and questions then name the study, with `--study`.
     Request {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The study, TOML; `--new` prints one to fill in.
         #[arg(value_name = "STUDY.toml", required_unless_present = "new")]
         file: Option<PathBuf>,
@@ -40,8 +39,6 @@ pub enum Access {
     },
     /// Show a study and what each agency says to it; without STUDY, all that are open.
     Status {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The study's hash, or the beginning of it.
         study: Option<String>,
         /// As JSON: one object, or an array without STUDY.
@@ -52,15 +49,11 @@ pub enum Access {
     ///
     /// Those that wait or run go on. Once they are over the agencies hear that the study is, too.
     Close {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The study's hash, or the beginning of it.
         study: String,
     },
     /// List the studies, newest first, a line each.
     List {
-        #[command(flatten)]
-        target: TargetArgs,
         /// As JSON.
         #[arg(long)]
         json: bool,
@@ -68,49 +61,34 @@ pub enum Access {
 }
 
 impl Access {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::Request { target, file, project, .. } => match file {
-                Some(file) => request(&target, &file, project).await,
+            Self::Request { file, project, .. } => match file {
+                Some(file) => request(target, &file, project).await,
                 None => {
                     print!("{}", example());
                     Ok(())
                 }
             },
-            Self::Status { target, study: Some(study), json } => {
+            Self::Status { study: Some(study), json } => {
                 let status = target.open().await?.study(&study).await?;
-                if json {
-                    println!("{}", serde_json::to_string(&status)?);
-                } else {
-                    print!("{}", in_lines(&status.sections()));
-                }
-                Ok(())
+                output::one(json, &status, &status.sections())
             }
-            Self::Status { target, study: None, json } => {
+            Self::Status { study: None, json } => {
                 let mut studies = target.open().await?.studies().await?;
                 studies.retain(|study| !study.is_over);
-                if json {
-                    println!("{}", serde_json::to_string_pretty(&studies)?);
-                } else {
-                    studies.iter().for_each(|study| print!("{}", in_lines(&study.sections())));
-                }
-                Ok(())
+                output::each(json, &studies, |study| in_lines(&study.sections()))
             }
-            Self::Close { target, study } => {
+            Self::Close { study } => {
                 let mut client = target.open().await?;
                 let study = client.study(&study).await?;
                 client.close_study(&study.hash).await?.iter().for_each(|note| eprintln!("{note}"));
                 println!("study {} is closed: {}", study.short(), study.study.title);
                 Ok(())
             }
-            Self::List { target, json } => {
+            Self::List { json } => {
                 let studies = target.open().await?.studies().await?;
-                if json {
-                    println!("{}", serde_json::to_string_pretty(&studies)?);
-                } else {
-                    studies.iter().for_each(|study| println!("{}", study.to_line()));
-                }
-                Ok(())
+                output::each(json, &studies, |study| study.to_line() + "\n")
             }
         }
     }

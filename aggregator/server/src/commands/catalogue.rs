@@ -22,8 +22,6 @@ pub enum Catalogue {
     ///
     /// Searches names, titles, keywords, columns and descriptions. The beginning of a word is enough.
     Search {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The words.
         words: Vec<String>,
         /// As JSON.
@@ -32,8 +30,6 @@ pub enum Catalogue {
     },
     /// Show what an agency publishes about a dataset.
     Show {
-        #[command(flatten)]
-        target: TargetArgs,
         /// Agency and name, as in nih/flights.
         #[arg(value_name = "AGENCY/NAME")]
         dataset: String,
@@ -43,8 +39,6 @@ pub enum Catalogue {
     },
     /// Export the whole catalogue to a file, for other catalogues.
     Export {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The vocabulary.
         #[arg(long, value_enum, default_value_t = CatalogueFormat::DcatUs)]
         format: CatalogueFormat,
@@ -75,9 +69,9 @@ pub enum CatalogueFormat {
 }
 
 impl Catalogue {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::Search { target, words, json } => {
+            Self::Search { words, json } => {
                 let words = words.join(" ");
                 let fits = words.chars().count() <= MAX_TEXT_CHARS;
                 ensure!(fits, "search for at most {MAX_TEXT_CHARS} characters");
@@ -94,7 +88,7 @@ impl Catalogue {
                 }
                 Ok(())
             }
-            Self::Show { target, dataset, format } => {
+            Self::Show { dataset, format } => {
                 let wanted = Wanted::dataset(&dataset);
                 let wanted = wanted.context("give agency and dataset, as in nih/flights")?;
                 let mut client = target.open().await?;
@@ -118,7 +112,7 @@ impl Catalogue {
                 println!("{}", serde_json::to_string_pretty(&shown)?);
                 Ok(())
             }
-            Self::Export { target, format: CatalogueFormat::DcatUs, out } => {
+            Self::Export { format: CatalogueFormat::DcatUs, out } => {
                 let mut client = target.open().await?;
                 let found = client.find(Wanted::Words(Text::default())).await?;
                 let service = client.aggregator.clone();

@@ -8,13 +8,13 @@ use tributary_store::{Certificate, Store};
 use tributary_value::calendar::utc;
 
 use super::Dir;
-use super::node::{revoke, serial};
+use super::node::revoke;
 use super::target::TargetArgs;
 use crate::audit::{Act, Actor};
 use crate::authorities::{self, Authorities};
 use crate::data_dir::DataDir;
 use crate::unix_now;
-use tributary_wire::control::Revoke;
+use tributary_wire::control::{Revoke, Serial};
 
 /// List certificates, or revoke a single one.
 #[derive(Debug, Subcommand)]
@@ -79,7 +79,10 @@ impl CertificateCommand {
                 Ok(())
             }
             Self::Revoke { target, serial: text } => {
-                revoke(&target, Revoke::Certificate(serial(&text)?)).await
+                let list = "`aggregator certificate list` shows them";
+                let serial = Serial::new(&text)
+                    .with_context(|| format!("{text:?} is not a serial number; {list}"))?;
+                revoke(&target, Revoke::Certificate(serial)).await
             }
         }
     }

@@ -20,8 +20,6 @@ use crate::status::clean;
 pub enum FairnessCommand {
     /// Show each line of the job's gate, the figures of every group, and whose data widened the gap if the job asks.
     Show {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The job's identifier.
         job: String,
         /// As JSON.
@@ -31,8 +29,6 @@ pub enum FairnessCommand {
     /// Write the job's file again with [repair]: training then leaves records out, so that positive labels are as frequent
     /// in one group as in another. It goes by counts that the job has published.
     Repair {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The job's identifier.
         job: String,
         /// The new file; without it the job is printed.
@@ -49,10 +45,10 @@ struct Found {
 }
 
 impl FairnessCommand {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::Show { target, job, json } => {
-                let found = Found::of(&target, &job).await?;
+            Self::Show { job, json } => {
+                let found = Found::of(target, &job).await?;
                 if json {
                     println!("{}", serde_json::to_string_pretty(&found.json)?);
                     return Ok(());
@@ -63,8 +59,8 @@ impl FairnessCommand {
                 }
                 Ok(())
             }
-            Self::Repair { target, job, out } => {
-                let Found { fairness, specification, .. } = Found::of(&target, &job).await?;
+            Self::Repair { job, out } => {
+                let Found { fairness, specification, .. } = Found::of(target, &job).await?;
                 let text = repaired(&job, &specification, &fairness)?;
                 match out {
                     None => print!("{text}"),

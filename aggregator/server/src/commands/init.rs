@@ -11,9 +11,8 @@ use tributary_secagg::Identity;
 use tributary_daemon::shell::quoted;
 
 use crate::authorities;
-use crate::config::{CapacityConfig, Config, StoreConfig, TimeoutConfig};
+use crate::config::Config;
 use crate::data_dir::DataDir;
-use crate::lifetime::Lifetime;
 
 /// Create a data directory: certificate authority, signing key, configuration.
 #[derive(Debug, Args)]
@@ -57,28 +56,12 @@ impl Init {
         if !ip.is_unspecified() && !hosts.contains(&ip.to_string()) {
             hosts.push(ip.to_string());
         }
-        let config = Config {
-            listen: self.listen,
-            hosts,
-            log_json: false,
-            require_fips: false,
-            metrics: None,
-            certificate_lifetime: Lifetime::DEFAULT,
-            store: StoreConfig::default(),
-            cluster: None,
-            capacity: CapacityConfig::default(),
-            timeouts: TimeoutConfig::default(),
-            notices: Default::default(),
-            follow: Vec::new(),
-            pki: Vec::new(),
-            portal: None,
-            sign_in: None,
-        };
-        let text = toml::to_string(&config)?;
-        Config::parse(&text)
-            .map_err(anyhow::Error::msg)
-            .context("give the name under which nodes reach the service with --host")?;
-        Ok(text)
+        let given = format!("listen = \"{}\"\nhosts = {}", self.listen, toml::Value::from(hosts));
+        let config = Config::parse(&given).map_err(anyhow::Error::msg);
+        let config =
+            config.context("give the name under which nodes reach the service with --host")?;
+        // With the defaults, so that people see what there is.
+        Ok(toml::to_string(&config)?)
     }
 
     async fn create(&self, text: &str) -> anyhow::Result<()> {

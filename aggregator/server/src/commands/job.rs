@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::Subcommand;
 use tributary_job::JobSpec;
-use tributary_pages::in_lines;
 use tributary_wire::Text;
 use tributary_wire::control::{Arrangement, Wanted};
 
+use super::output;
 use super::target::TargetArgs;
 use crate::arrange;
-use crate::client::Client;
 use crate::first_job::{self, Wish};
 use crate::job_list::{self, Found, JobFilter, STATES};
 
@@ -29,8 +28,6 @@ pub enum JobCommand {
     )]
     New {
         #[command(flatten)]
-        target: TargetArgs,
-        #[command(flatten)]
         wish: Wish,
         /// For this project and its agencies, or `none`. Without it: your one project that has the dataset.
         #[arg(long)]
@@ -38,8 +35,6 @@ pub enum JobCommand {
     },
     /// Check a job file and queue it. Prints the job's identifier as the last line.
     Submit {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The job, TOML.
         job: PathBuf,
         /// Run fewer or more training rounds than the file says.
@@ -62,8 +57,6 @@ pub enum JobCommand {
     },
     /// List the jobs, the newest first: the day, where each stands, its dataset, who submitted it, and what it asks.
     List {
-        #[command(flatten)]
-        target: TargetArgs,
         /// Only jobs with all of these words in their name, dataset or purpose, or in what they ask.
         words: Vec<String>,
         /// Only jobs on this dataset.
@@ -87,8 +80,6 @@ pub enum JobCommand {
     },
     /// Show a job's progress, what it waits for, and who is missing.
     Status {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The job's identifier, or the beginning of its hash as agencies see it (8 digits or more).
         job: String,
         /// As JSON.
@@ -96,25 +87,18 @@ pub enum JobCommand {
         json: bool,
     },
     /// End a job that waits or runs. What its rounds cost stays charged.
-    Cancel {
-        #[command(flatten)]
-        target: TargetArgs,
-        /// The job's identifier, or the beginning of its hash as agencies see it (8 digits or more).
-        job: String,
-    },
+    Cancel(Which),
     /// Hold a waiting job back until it is released. Those behind it go on.
-    Hold(JobTarget),
+    Hold(Which),
     /// Release a job that was held back.
-    Release(JobTarget),
+    Release(Which),
     /// Put a waiting job before all others. The one that runs is not interrupted.
-    First(JobTarget),
+    First(Which),
     /// Hide a job that is over from lists. Its model and its evidence stay.
-    Retire(JobTarget),
+    Retire(Which),
     /// Write a job's manifest, round record and published sums into a folder, for
     /// `simulate verify` and `simulate finish`.
     Export {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The job's identifier, or the beginning of its hash as agencies see it (8 digits or more).
         job: String,
         /// The folder.
@@ -123,19 +107,16 @@ pub enum JobCommand {
     },
 }
 
-/// A job, and where it is.
 #[derive(Debug, clap::Args)]
-pub(super) struct JobTarget {
-    #[command(flatten)]
-    target: TargetArgs,
+pub struct Which {
     /// The job's identifier, or the beginning of its hash as agencies see it (8 digits or more).
     job: String,
 }
 
 impl JobCommand {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::New { target, wish, project } => {
+            Self::New { wish, project } => {
                 let (mut client, wanted) =
                     (target.open().await?, |words: &str| Wanted::Words(Text::clipped(words)));
                 let mut entries = client.find(wanted(&wish.dataset)).await?;
@@ -158,7 +139,7 @@ impl JobCommand {
                 print!("{text}");
                 Ok(())
             }
-            Self::Submit { target, job, rounds, agencies, from_job, study, project } => {
+            Self::Submit { job, rounds, agencies, from_job, study, project } => {
                 let text = std::fs::read_to_string(&job)
                     .with_context(|| format!("reading {}", job.display()))?;
                 let mut spec = specification(&text, rounds, agencies)
@@ -177,41 +158,35 @@ impl JobCommand {
                 if let Some(project) = project.await? {
                     spec = spec.in_project(project.name())?;
                 }
-                submit(&mut client, &spec, from_job.as_deref()).await
+                let (id, notes) = client.submit(&spec, from_job.as_deref()).await?;
+                notes.iter().for_each(|note| eprintln!("{note}"));
+                println!("{id}");
+                Ok(())
             }
-            Self::List { target, words, dataset, state, by, limit, all, json } => {
+            Self::List { words, dataset, state, by, limit, all, json } => {
                 let filter = JobFilter { words: words.join(" "), dataset, state, by, retired: all };
                 let most = limit.unwrap_or(if json || all { usize::MAX } else { LISTED });
                 let found = target.open().await?.find_jobs(&filter, most).await?;
-                if json {
-                    println!("{}", serde_json::to_string_pretty(&found.jobs)?);
-                    return Ok(());
-                }
-                found.jobs.iter().for_each(|job| println!("{}", job_list::entry(job)));
-                if let Some(next) = next_step(&found, &filter) {
+                output::each(json, &found.jobs, |job| job_list::entry(job) + "\n")?;
+                if let Some(next) = next_step(&found, &filter).filter(|_| !json) {
                     eprintln!("{next}");
                 }
                 Ok(())
             }
-            Self::Status { target, job, json } => {
+            Self::Status { job, json } => {
                 let status = target.open().await?.status(&job).await?;
-                if json {
-                    println!("{}", serde_json::to_string(&status)?);
-                } else {
-                    print!("{}", in_lines(&[status.section()]));
-                }
-                Ok(())
+                output::one(json, &status, &[status.section()])
             }
-            Self::Cancel { target, job } => {
+            Self::Cancel(Which { job }) => {
                 target.open().await?.cancel(&job).await?;
                 println!("job {job} is cancelled");
                 Ok(())
             }
-            Self::Hold(which) => which.arrange(Arrangement::Hold).await,
-            Self::Release(which) => which.arrange(Arrangement::Release).await,
-            Self::First(which) => which.arrange(Arrangement::First).await,
-            Self::Retire(which) => which.arrange(Arrangement::Retire).await,
-            Self::Export { target, job, out } => {
+            Self::Hold(which) => which.arrange(target, Arrangement::Hold).await,
+            Self::Release(which) => which.arrange(target, Arrangement::Release).await,
+            Self::First(which) => which.arrange(target, Arrangement::First).await,
+            Self::Retire(which) => which.arrange(target, Arrangement::Retire).await,
+            Self::Export { job, out } => {
                 target.open().await?.evidence(&job).await?.evidence(&out).await?;
                 println!("{}", out.display());
                 Ok(())
@@ -243,20 +218,12 @@ fn state(text: &str) -> Result<String, String> {
     is_one.then(|| text.to_owned()).ok_or_else(|| format!("one of {}", words.join(", ")))
 }
 
-impl JobTarget {
-    async fn arrange(self, arrangement: Arrangement) -> anyhow::Result<()> {
-        let Self { target, job } = self;
-        target.open().await?.arrange(&job, arrangement).await?;
-        println!("job {job} is {}", arrange::words(arrangement));
+impl Which {
+    async fn arrange(self, target: &TargetArgs, arrangement: Arrangement) -> anyhow::Result<()> {
+        target.open().await?.arrange(&self.job, arrangement).await?;
+        println!("job {} is {}", self.job, arrange::words(arrangement));
         Ok(())
     }
-}
-
-async fn submit(client: &mut Client, spec: &JobSpec, from_job: Option<&str>) -> anyhow::Result<()> {
-    let (id, notes) = client.submit(spec, from_job).await?;
-    notes.iter().for_each(|note| eprintln!("{note}"));
-    println!("{id}");
-    Ok(())
 }
 
 /// Parses a job file and applies the command line's overrides.

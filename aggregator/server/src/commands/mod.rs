@@ -12,6 +12,7 @@ mod job;
 mod lineage;
 mod model;
 mod node;
+mod output;
 mod portal;
 mod project;
 mod query;
@@ -25,6 +26,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
 
+use self::target::Anywhere;
 use crate::data_dir::DataDir;
 
 /// The central service of a Tributary federation: enrols agencies, runs jobs in secure rounds,
@@ -82,11 +84,10 @@ enum Command {
         json: bool,
     },
     /// Enrol agencies.
-    #[command(subcommand)]
-    Enrol(node::Enrol),
+    Enrol(Anywhere<node::Enrol>),
     /// List the enrolled agencies, or revoke one.
-    #[command(subcommand, visible_alias = "agency")]
-    Node(node::Node),
+    #[command(visible_alias = "agency")]
+    Node(Anywhere<node::Node>),
     /// Give people a role, or take it away.
     #[command(subcommand)]
     Role(role::RoleCommand),
@@ -99,25 +100,19 @@ enum Command {
     #[command(subcommand)]
     Ca(certificate::Ca),
     /// Submit jobs and follow them.
-    #[command(subcommand)]
-    Job(job::JobCommand),
+    Job(Anywhere<job::JobCommand>),
     /// Release models.
-    #[command(subcommand)]
-    Model(model::Model),
+    Model(Anywhere<model::Model>),
     /// Show whether a job's model is fair to groups of people, and write a job that repairs it.
-    #[command(subcommand)]
-    Fairness(fairness::FairnessCommand),
+    Fairness(Anywhere<fairness::FairnessCommand>),
     /// Show where a model or an answer comes from: which datasets, under which terms, by whose approval.
     Lineage(lineage::LineageArgs),
     /// Search the catalogue of the agencies' datasets.
-    #[command(subcommand)]
-    Catalogue(catalogue::Catalogue),
+    Catalogue(Anywhere<catalogue::Catalogue>),
     /// Make projects, whose work only their members see, and follow which agencies join them.
-    #[command(subcommand)]
-    Project(project::ProjectCommand),
+    Project(Anywhere<project::ProjectCommand>),
     /// Ask agencies for access to a dataset, once for many jobs and questions, and follow their answers.
-    #[command(subcommand)]
-    Access(access::Access),
+    Access(Anywhere<access::Access>),
     /// Ask the agencies that have a dataset a question in SQL.
     ///
     /// Each agency counts its own rows; only the sum over all of them is opened, with noise that hides every single row.
@@ -200,19 +195,19 @@ impl Cli {
                 Ok(())
             }
             Command::Status { dir, json } => status::status(&dir.open()?, json).await,
-            Command::Enrol(enrol) => enrol.run().await,
-            Command::Node(node) => node.run().await,
+            Command::Enrol(group) => group.command.run(&group.target).await,
+            Command::Node(group) => group.command.run(&group.target).await,
             Command::Role(role) => role.run().await,
             Command::Connect(connect) => connect.run().await,
             Command::Certificate(certificate) => certificate.run().await,
             Command::Ca(ca) => ca.run().await,
-            Command::Job(job) => job.run().await,
-            Command::Model(model) => model.run().await,
-            Command::Fairness(fairness) => fairness.run().await,
+            Command::Job(group) => group.command.run(&group.target).await,
+            Command::Model(group) => group.command.run(&group.target).await,
+            Command::Fairness(group) => group.command.run(&group.target).await,
             Command::Lineage(lineage) => lineage.run().await,
-            Command::Catalogue(catalogue) => catalogue.run().await,
-            Command::Access(access) => access.run().await,
-            Command::Project(project) => project.run().await,
+            Command::Catalogue(group) => group.command.run(&group.target).await,
+            Command::Access(group) => group.command.run(&group.target).await,
+            Command::Project(group) => group.command.run(&group.target).await,
             Command::Query(query) => query.run().await,
             Command::Portal(portal) => portal.run().await,
             Command::Audit(audit) => audit.run().await,
@@ -241,5 +236,16 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_place_is_named_anywhere_in_a_command() {
+        for line in
+            ["job list --identity ada", "job --identity ada list", "job list a --identity ada b"]
+        {
+            let cli = Cli::try_parse_from(format!("aggregator {line}").split(' ')).unwrap();
+            let Command::Job(group) = cli.command else { panic!("{line}") };
+            assert_eq!(group.target.option(), "--identity ada", "{line}");
+        }
     }
 }

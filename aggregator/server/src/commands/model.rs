@@ -15,8 +15,6 @@ pub enum Model {
     /// and the files by which other software loads it: of the newest certified state, or of the best evaluation where
     /// the job keeps that one.
     Export {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The job's identifier, or the beginning of its hash (8 digits or more).
         job: String,
         /// The file.
@@ -26,8 +24,6 @@ pub enum Model {
     /// Write a signed release into a folder: what `export` writes, where the model comes from in forms that other
     /// software reads, and a signature over all of it.
     Release {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The job's identifier, or the beginning of its hash (8 digits or more).
         job: String,
         /// The folder, which must not have files in it.
@@ -39,8 +35,6 @@ pub enum Model {
     /// For an operator who did not submit the job. The reason stands on the model's card, in its release and in the
     /// aggregator's own record, with the name of whoever decides. It cannot be taken back.
     Waive {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The job's identifier, or the beginning of its hash (8 digits or more).
         job: String,
         /// Why the model may be released all the same: one line of at most 256 characters.
@@ -50,11 +44,11 @@ pub enum Model {
 }
 
 impl Model {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::Export { target, job, out } => export(&target, &job, &out).await,
-            Self::Release { target, job, out } => release(&target, &job, &out).await,
-            Self::Waive { target, job, reason } => {
+            Self::Export { job, out } => export(target, &job, &out).await,
+            Self::Release { job, out } => release(target, &job, &out).await,
+            Self::Waive { job, reason } => {
                 target.open().await?.waive(&job, &reason).await?;
                 println!("the model of {job} may leave; its card says who decided so, and why");
                 Ok(())

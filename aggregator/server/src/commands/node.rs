@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use tributary_transport::Member;
 use tributary_wire::AgencyName;
-use tributary_wire::control::{IssuedToken, Revoke, Revoked, Serial};
+use tributary_wire::control::{IssuedToken, Revoke, Revoked};
 
 use super::target::TargetArgs;
 use crate::admission;
@@ -14,8 +14,6 @@ use crate::operations::agency_line;
 pub enum Enrol {
     /// Print a one-time token, as the last line, that enrols one agency.
     Token {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The agency's name: 1 to 63 of a-z, 0-9 and -.
         #[arg(long)]
         agency: String,
@@ -29,25 +27,20 @@ pub enum Enrol {
 #[derive(Debug, Subcommand)]
 pub enum Node {
     /// List the agencies with the fingerprints of their signing keys and their newest certificates.
-    List {
-        #[command(flatten)]
-        target: TargetArgs,
-    },
+    List,
     /// Refuse an agency from now on, with every certificate and unused token it has; its live
     /// connections are closed. A new token lets it enrol again, with a new certificate.
     Revoke {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The agency's name.
         agency: String,
     },
 }
 
 impl Enrol {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self::Token { target, agency, valid_hours } = self;
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
+        let Self::Token { agency, valid_hours } = self;
         let member = Member::Agency(AgencyName::new(agency)?);
-        token(&target, member, valid_hours).await
+        token(target, member, valid_hours).await
     }
 }
 
@@ -67,17 +60,17 @@ pub(super) async fn token(
 }
 
 impl Node {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::List { target } => {
+            Self::List => {
                 let agencies = target.open().await?.agencies().await?;
                 agencies.iter().for_each(|agency| println!("{}", agency_line(agency)));
                 Ok(())
             }
-            Self::Revoke { target, agency } => {
+            Self::Revoke { agency } => {
                 let agency: AgencyName = agency.parse()?;
                 let member = agency.into();
-                revoke(&target, Revoke::Member { member, keep_jobs: true }).await
+                revoke(target, Revoke::Member { member, keep_jobs: true }).await
             }
         }
     }
@@ -93,11 +86,4 @@ pub(super) async fn revoke(target: &TargetArgs, what: Revoke) -> anyhow::Result<
     println!("{name} is revoked; certificates refused from now on: {certificates}");
     notes.iter().for_each(|note| println!("{note}"));
     Ok(())
-}
-
-/// A serial number as people copy it from elsewhere.
-pub(super) fn serial(text: &str) -> anyhow::Result<Serial> {
-    Serial::new(text).ok_or_else(|| {
-        anyhow::anyhow!("{text:?} is not a serial number; `aggregator certificate list` shows them")
-    })
 }

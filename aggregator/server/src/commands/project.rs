@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use anyhow::{Context, anyhow};
 use clap::Subcommand;
 use tributary_job::catalogue::Asked;
-use tributary_pages::in_lines;
 use tributary_value::calendar::utc_day;
 use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
 
+use super::output;
 use super::target::TargetArgs;
 use crate::operations::LOCAL;
 use crate::projects::{self, file::Project};
@@ -27,8 +27,6 @@ const EXAMPLE_DAY: &str = "2027-06-30";
 pub enum ProjectCommand {
     /// Make a project, and ask its agencies to join. For operators.
     Create {
-        #[command(flatten)]
-        target: TargetArgs,
         /// The project, TOML; `--new` prints one to fill in.
         #[arg(value_name = "PROJECT.toml", required_unless_present = "new")]
         file: Option<PathBuf>,
@@ -38,16 +36,12 @@ pub enum ProjectCommand {
     },
     /// List your projects, a line each; operators and auditors see all.
     List {
-        #[command(flatten)]
-        target: TargetArgs,
         /// As JSON.
         #[arg(long)]
         json: bool,
     },
     /// Show a project, its members, and what each agency says to it.
     Show {
-        #[command(flatten)]
-        target: TargetArgs,
         /// Its name.
         project: String,
         /// As JSON.
@@ -60,8 +54,6 @@ pub enum ProjectCommand {
     Remove(Members),
     /// Close a project for good: its jobs and studies end. Members still see what it has found. For operators.
     Close {
-        #[command(flatten)]
-        target: TargetArgs,
         /// Its name.
         project: String,
     },
@@ -70,8 +62,6 @@ pub enum ProjectCommand {
 /// Members of a project.
 #[derive(Debug, clap::Args)]
 pub struct Members {
-    #[command(flatten)]
-    target: TargetArgs,
     /// The project's name.
     project: String,
     /// People, as in researcher/ada, and groups of the organisation's sign-in, as in group:cardiology.
@@ -80,10 +70,10 @@ pub struct Members {
 }
 
 impl ProjectCommand {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
             Self::Create { file: None, .. } => print!("{}", example()),
-            Self::Create { target, file: Some(file), .. } => {
+            Self::Create { file: Some(file), .. } => {
                 let text = tributary_files::read_text(&file).context("reading the project")?;
                 // All mistakes are named here: what comes back from elsewhere has room for one line.
                 let asked = Asked { by: LOCAL.to_owned(), on: utc_day(unix_now()) };
@@ -91,35 +81,28 @@ impl ProjectCommand {
                     let file = file.display();
                     anyhow!("{file}: {problem}\n`aggregator project create --new` prints a project to fill in")
                 })?;
-                change(&target, ProjectChange::Create(text)).await?;
+                change(target, ProjectChange::Create(text)).await?;
                 let name = project.name;
                 println!(
                     "project {name} is made; `aggregator project show {name}` says who has joined"
                 );
             }
-            Self::List { target, json } => {
+            Self::List { json } => {
                 let all = target.open().await?.projects().await?;
-                if json {
-                    println!("{}", serde_json::to_string_pretty(&all)?);
-                } else if all.is_empty() {
+                output::each(json, &all, |project| project.to_line() + "\n")?;
+                if all.is_empty() && !json {
                     eprintln!("no project: an operator makes one, and adds its members");
-                } else {
-                    all.iter().for_each(|project| println!("{}", project.to_line()));
                 }
             }
-            Self::Show { target, project, json } => {
+            Self::Show { project, json } => {
                 let all = target.open().await?.projects().await?;
                 let status = projects::named(&all, &project)?;
-                if json {
-                    println!("{}", serde_json::to_string(status)?);
-                } else {
-                    print!("{}", in_lines(&status.sections()));
-                }
+                output::one(json, status, &status.sections())?;
             }
-            Self::Add(members) => members.change(true).await?,
-            Self::Remove(members) => members.change(false).await?,
-            Self::Close { target, project } => {
-                change(&target, ProjectChange::Close(Text::clipped(&project))).await?;
+            Self::Add(members) => members.change(target, true).await?,
+            Self::Remove(members) => members.change(target, false).await?,
+            Self::Close { project } => {
+                change(target, ProjectChange::Close(Text::clipped(&project))).await?;
                 println!("project {project} is closed");
             }
         }
@@ -128,11 +111,11 @@ impl ProjectCommand {
 }
 
 impl Members {
-    async fn change(self, adds: bool) -> anyhow::Result<()> {
+    async fn change(self, target: &TargetArgs, adds: bool) -> anyhow::Result<()> {
         let named: Vec<Text> = self.members.iter().map(Text::clipped).collect();
         let (add, remove) = if adds { (named, Vec::new()) } else { (Vec::new(), named) };
         let project = Text::clipped(&self.project);
-        change(&self.target, ProjectChange::Members { project, add, remove }).await?;
+        change(target, ProjectChange::Members { project, add, remove }).await?;
         let word = if adds { "added to" } else { "removed from" };
         println!("{word} project {}: {}", self.project, self.members.join(", "));
         Ok(())

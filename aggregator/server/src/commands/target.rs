@@ -8,16 +8,28 @@ use tributary_daemon::shell::quoted;
 use crate::client::Client;
 use crate::data_dir::DataDir;
 
+/// Under which the options stand in the help of every command.
+const HEADING: &str = "Which aggregator";
+
+/// A group of commands that all work on this machine or elsewhere.
+#[derive(Debug, clap::Args)]
+pub(super) struct Anywhere<C: clap::Subcommand> {
+    #[command(flatten)]
+    pub(super) target: TargetArgs,
+    #[command(subcommand)]
+    pub(super) command: C,
+}
+
 /// On this machine, or elsewhere.
 #[derive(Debug, clap::Args)]
 pub(super) struct TargetArgs {
     /// Directory with keys, state and configuration, made by `aggregator init`: works on this
     /// machine.
-    #[arg(long, env = "TRIBUTARY_AGGREGATOR_DIR", value_name = "DIR")]
+    #[arg(long, env = "TRIBUTARY_AGGREGATOR_DIR", value_name = "DIR", global = true, help_heading = HEADING)]
     data_dir: Option<PathBuf>,
     /// Folder with a role's certificate, made by `aggregator connect`: works at the aggregator that
     /// issued it, over the network. It takes precedence over a data directory.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", global = true, help_heading = HEADING)]
     identity: Option<PathBuf>,
 }
 

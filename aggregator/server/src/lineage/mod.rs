@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use tributary_job::JobHash;
 use tributary_model::provenance::Lineage;
 use tributary_store::{Job, Released, Store, StoredWithdrawal};
 use tributary_value::calendar::{utc, utc_day};
@@ -189,12 +188,9 @@ pub(crate) fn planned(job: &Job) -> Result<tributary_job::Job, OperationError> {
 
 /// The job with this hash, which released models carry.
 async fn by_hash(view: &View, hash: &[u8; 32]) -> Result<Job, OperationError> {
-    let is_it = |job: &Job| {
-        let manifest = job.manifest.as_deref();
-        manifest.is_some_and(|text| JobHash::of(text.as_bytes()).0 == *hash)
-    };
+    let hash = hex::encode(hash);
+    let is_it = |job: &Job| job_names::hash_of(job).as_ref() == Some(&hash);
     let unknown = || {
-        let hash = hex::encode(hash);
         OperationError::Unknown(format!(
             "no job with the hash {hash}: it ran at another aggregator"
         ))

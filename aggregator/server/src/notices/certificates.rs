@@ -46,9 +46,7 @@ pub(super) async fn ending(
         .filter(|(_, (begins, ends))| ends_soon(*begins, *ends, time(now)))
         .map(|(whose, (_, ends))| (whose, ends))
         .collect();
-    let authority =
-        Authorities::load(dir).ok().and_then(|all| of_pem(all.serving().certificate_pem()));
-    let authority = authority.map(|valid| valid.not_after);
+    let authority = Authorities::load(dir).ok().map(|all| all.serving().not_after());
     let is_near =
         |ends: &SystemTime| ends.duration_since(time(now)).unwrap_or_default() < OF_AUTHORITY;
     ending.extend(authority.filter(is_near).map(|ends| ("the authority".to_owned(), ends)));

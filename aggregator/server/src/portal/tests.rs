@@ -16,14 +16,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tributary_store::{JobState, Store};
 use tributary_transport::access::Caller;
-use tributary_transport::{RevocationSet, Revocations, Role};
+use tributary_transport::{Member, RevocationSet, Revocations, Role};
 
 use super::access::PAGES;
 use super::figures::tests::{begun, queued, without_spread};
 use super::*;
 use crate::audit::Actor;
 use crate::catalogue::tests::{enrolled, entitled};
-use tributary_transport::Member;
 
 const SCRIPT: &str = "<script>alert(1)</script>";
 

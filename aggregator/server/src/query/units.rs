@@ -6,6 +6,7 @@ use tributary_job::JobSpec;
 
 use super::columns::unit_of;
 use crate::catalogue::Entry;
+use crate::listing::some_of;
 
 /// Most agencies that are named with a unit.
 const NAMED: usize = 5;
@@ -47,9 +48,5 @@ fn mixed(column: &str, asked: &[&Entry]) -> Option<String> {
 }
 
 fn named(agencies: &[&str]) -> String {
-    let names: Vec<&str> = agencies.iter().copied().take(NAMED).collect();
-    match agencies.len().saturating_sub(NAMED) {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
-    }
+    some_of(agencies, NAMED).unwrap_or_default()
 }

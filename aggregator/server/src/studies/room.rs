@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use tributary_job::catalogue::Study;
 use tributary_store::{Store, StoredStudy};
+use tributary_value::calendar::DAY;
 
 use super::is_over;
 use crate::operations::OperationError;
@@ -17,9 +18,6 @@ pub(super) const MOST_OPEN: usize = 100;
 /// Studies that one person may ask for in [`DAY`], whatever became of them, and most of theirs that are kept once they are
 /// closed and no job names them.
 pub(super) const MOST_A_DAY: usize = 2 * MOST_OPEN;
-
-/// Seconds.
-const DAY: i64 = 24 * 3600;
 
 /// Checks that somebody may ask for one study more.
 pub(super) async fn check(store: &Store, submitter: &str, at: i64) -> Result<(), OperationError> {

@@ -15,6 +15,7 @@ use tributary_wire::limits::MAX_TEXT_CHARS;
 
 use super::ask;
 use crate::catalogue::{self, Entry, dcat, search, text};
+use crate::listing::some_of;
 use crate::portal::page_content::{self, PageContent, Problem};
 use crate::portal::turns::in_turn;
 use crate::portal::visitor::Visitor;
@@ -135,11 +136,7 @@ fn counted<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> String {
         true => (*name).to_owned(),
         false => format!("{name} (at {count} of {cards})"),
     };
-    let mut named = counts.iter().take(NAMED).map(words).collect::<Vec<_>>().join(", ");
-    if counts.len() > NAMED {
-        named += &format!(" and {} more", counts.len() - NAMED);
-    }
-    named
+    some_of(counts.iter().map(words), NAMED).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use tributary_store::JobState;
 use tributary_value::calendar::{DAY, utc_day};
 
 use super::progress;
+use crate::listing::some_of;
 use crate::portal::overview::Overview;
 use crate::projects::ProjectStatus;
 use crate::query::not_yet;
@@ -103,10 +104,7 @@ fn keeps(job: &JobStatus) -> Option<String> {
 
 /// A few agencies by name; `None` without any.
 fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
-    let all: Vec<&str> = all.collect();
-    let more = all.len().checked_sub(NAMED).filter(|more| *more > 0);
-    let more = more.map(|more| format!(" and {more} more")).unwrap_or_default();
-    (!all.is_empty()).then(|| all.get(..NAMED).unwrap_or(&all).join(", ") + &more)
+    some_of(all, NAMED)
 }
 
 /// Agencies at which a study stands in one of these ways.

@@ -15,6 +15,7 @@ use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 
 use super::*;
+use crate::view::View;
 use crate::catalogue::tests::published;
 use crate::query::{Inquiry, Noise};
 
