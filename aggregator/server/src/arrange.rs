@@ -1,4 +1,4 @@
-//! The queue as people see and arrange it: held back, released, first, put away. The same for the
+//! The queue as people see and arrange it: held back, resumed, first, put away. The same for the
 //! command line beside the service and for calls from elsewhere; who may do it was decided before.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -177,7 +177,8 @@ pub async fn arrange(
         };
         return Err(OperationError::Refused(format!("job {id} is {}: {wanted}", job.state)));
     }
-    let how = words(arrangement);
+    // The record keeps the word that its readers know.
+    let how = if arrangement == Arrangement::Release { "released" } else { words(arrangement) };
     tracing::info!(job = %id, how, "job arranged");
     Ok(actor.note(store, Act::JobArranged { job: job.id, how }).await?)
 }
@@ -186,7 +187,7 @@ pub async fn arrange(
 pub fn words(arrangement: Arrangement) -> &'static str {
     match arrangement {
         Arrangement::Hold => "held back",
-        Arrangement::Release => "released",
+        Arrangement::Release => "resumed",
         Arrangement::First => "first in the queue",
         Arrangement::Retire => "retired",
     }

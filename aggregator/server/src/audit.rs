@@ -134,7 +134,7 @@ pub enum Act {
         /// Its identifier.
         job: String,
     },
-    /// A job was held back, released, put first or put away.
+    /// A job was held back, resumed, put first or put away.
     JobArranged {
         /// Its identifier.
         job: String,
@@ -240,7 +240,8 @@ pub enum Act {
         ends: String,
     },
     /// A model was given out.
-    ModelReleased {
+    #[serde(rename = "model-released")]
+    ModelExported {
         /// Of which job.
         job: String,
     },

@@ -13,7 +13,7 @@ use tributary_store::Store;
 use crate::config::Config;
 use crate::data_dir::{DataDir, unwritable};
 use crate::sign_in::SignIn;
-use crate::{notices, release, running};
+use crate::{notices, running, signed_release};
 
 /// Checks a data directory; returns warnings. Nothing is changed, and no database is migrated.
 ///
@@ -44,8 +44,8 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let key = config.portal.as_ref().and_then(|portal| portal.key.as_ref());
     warnings.extend(key.and_then(|key| file_modes::exposed_key(&dir.path().join(key))));
     warnings.extend(follow::check(&notices::targets(dir, config)?));
-    if let Err(error) = release::key::fingerprint(dir) {
-        warnings.push(format!("no model can be released with a signature: {error:#}"));
+    if let Err(error) = signed_release::key::fingerprint(dir) {
+        warnings.push(format!("no signed release can be made: {error:#}"));
     }
     match running::service(dir)? {
         Some(service) if service.listen != config.listen => warnings.push(format!(

@@ -210,7 +210,7 @@ impl Control for ControlService {
         let (caller, job) = self.job_for(request).await?;
         let (_, files) =
             crate::export::model(&self.store, &job, &caller.submitter()).await.map_err(stays)?;
-        self.note(&caller, Act::ModelReleased { job: job.id }).await?;
+        self.note(&caller, Act::ModelExported { job: job.id }).await?;
         Ok(pieces(files))
     }
 
@@ -227,9 +227,10 @@ impl Control for ControlService {
         let (caller, job) = self.job_for(request).await?;
         let (to, identity, key) =
             (caller.submitter(), self.identity.clone(), self.dir.release_key());
-        let files =
-            crate::release::files(&self.store, &job, &to, &key, identity).await.map_err(stays)?;
-        self.note(&caller, Act::ModelReleased { job: job.id }).await?;
+        let files = crate::signed_release::files(&self.store, &job, &to, &key, identity)
+            .await
+            .map_err(stays)?;
+        self.note(&caller, Act::ModelExported { job: job.id }).await?;
         Ok(pieces(files))
     }
 

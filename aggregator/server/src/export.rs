@@ -56,19 +56,19 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
     Ok(files)
 }
 
-/// A job's released model with its card for this member, and how many rounds the job has seen.
+/// A job's model with its card for this member, and how many rounds the job has seen.
 ///
 /// # Errors
-/// As [`release`].
+/// As [`trained_model`].
 pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u32, FileSender)> {
-    let Release { rounds, model, card, .. } = release(store, job).await?;
+    let TrainedModel { rounds, model, card, .. } = trained_model(store, job).await?;
     let mut files = FileSender::new(store.clone());
     // Bytes are shared: hashing a model of gigabytes elsewhere takes no copy of it.
     let model = Bytes::from(model);
     let hashed = model.clone();
     let hash = move || tributary_model::provenance::sha256(&hashed);
     let sha256 = tokio::task::spawn_blocking(hash).await?;
-    note_released(store, job, &sha256, member).await?;
+    note_export(store, job, &sha256, member).await?;
     files.add(MODEL, model);
     for (name, text) in card.files()? {
         files.add(name, text);
@@ -80,24 +80,24 @@ pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u3
 ///
 /// # Errors
 /// From the store.
-pub async fn note_released(
+pub async fn note_export(
     store: &Store,
     job: &Job,
     sha256: &str,
     member: &str,
 ) -> anyhow::Result<()> {
-    let mut released = tributary_store::Released {
+    let mut export = tributary_store::ModelExport {
         job: job.id.clone(),
         sha256: [0; 32],
         member: member.to_owned(),
         at: unix_now(),
     };
-    hex::decode_to_slice(sha256, &mut released.sha256)?;
-    Ok(store.put_released(&released).await?)
+    hex::decode_to_slice(sha256, &mut export.sha256)?;
+    Ok(store.put_export(&export).await?)
 }
 
-/// What a job releases.
-pub struct Release {
+/// What a job has trained, as it is exported.
+pub struct TrainedModel {
     /// Certified rounds so far.
     pub rounds: u32,
     /// What the model's file says about itself.
@@ -113,7 +113,7 @@ pub struct Release {
 ///
 /// # Errors
 /// If there is none, the job is not over yet, or its model did not pass its gate and nobody has let it out.
-pub async fn release(store: &Store, job: &Job) -> anyhow::Result<Release> {
+pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedModel> {
     let planned = trained(job)?;
     let groups = gate::check_leaves(store, &job.id, &planned).await?;
     let (spec, plan) = (planned.spec(), planned.plan());
@@ -146,13 +146,13 @@ pub async fn release(store: &Store, job: &Job) -> anyhow::Result<Release> {
     }
     metadata.insert("tributary.certificate".into(), hex::encode(&certificate));
     let model = tributary_model::export::encode_model(&plan.layout, state.released(), &metadata)?;
-    Ok(Release { rounds: state.completed, description, model, card })
+    Ok(TrainedModel { rounds: state.completed, description, model, card })
 }
 
-/// The card of what [`release`] gives out. The model is not read for it: it may have gigabytes.
+/// The card of what [`trained_model`] gives out. The model is not read for it: it may have gigabytes.
 ///
 /// # Errors
-/// As [`release`].
+/// As [`trained_model`].
 pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
     let planned = trained(job)?;
     let groups = gate::check_leaves(store, &job.id, &planned).await?;
@@ -197,7 +197,7 @@ async fn card_of(
     })
 }
 
-/// What the evaluation of the released parameters says, if there was one.
+/// What the evaluation of the exported parameters says, if there was one.
 fn held_out(
     sums: &[(u32, Vec<u8>)],
     state: &ModelState,

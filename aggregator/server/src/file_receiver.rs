@@ -17,7 +17,7 @@ use tributary_model::provenance::SIGNATURE;
 use tributary_model::{card, hugging_face};
 use tributary_wire::control::FileChunk;
 
-/// Name of a released model among the files of an answer.
+/// Name of an exported model among the files of an answer.
 pub const MODEL: &str = "model.safetensors";
 
 /// What makes a folder one of evidence.
@@ -85,7 +85,7 @@ impl FileReceiver {
     ///
     /// # Errors
     /// As for [`Self::evidence`], and if there are others.
-    pub async fn release(mut self, out: &Path) -> anyhow::Result<()> {
+    pub async fn signed_release(mut self, out: &Path) -> anyhow::Result<()> {
         check_free(out)?;
         let staged = Staged::within(out)?;
         // Whatever the papers are called: nothing is there that they could replace.
@@ -118,7 +118,7 @@ impl FileReceiver {
         Ok(paths)
     }
 
-    /// Writes a released model, with its card and the files beside it by which other software loads it.
+    /// Writes an exported model, with its card and the files beside it by which other software loads it.
     ///
     /// # Errors
     /// As for [`Self::evidence`].
@@ -322,11 +322,11 @@ mod tests {
             let model = piece(MODEL, "bytes", None);
             receiver(vec![model, piece("../bad", "x", None), piece(last, "signed", None)])
         };
-        whole("prov.json").release(&out).await.unwrap_err();
+        whole("prov.json").signed_release(&out).await.unwrap_err();
         assert_eq!(names(&out), [""; 0]);
-        whole(SIGNATURE).release(&out).await.unwrap();
+        whole(SIGNATURE).signed_release(&out).await.unwrap();
         assert_eq!(names(&out), [MODEL, SIGNATURE]);
-        let again = whole(SIGNATURE).release(&out).await.unwrap_err().to_string();
+        let again = whole(SIGNATURE).signed_release(&out).await.unwrap_err().to_string();
         assert!(again.contains("name a new folder"), "{again}");
     }
 

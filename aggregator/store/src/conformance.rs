@@ -11,7 +11,7 @@ use crate::model::{
 use crate::origins::StoredWaiver;
 use crate::testing::on_both;
 use crate::{
-    LargeValue, Released, Store, StoredAnswer, StoredSource, StoredStudy, StoredWithdrawal,
+    LargeValue, ModelExport, Store, StoredAnswer, StoredSource, StoredStudy, StoredWithdrawal,
 };
 
 #[tokio::test]
@@ -392,17 +392,17 @@ async fn origins_are_kept_in_order_and_links_are_used_up(store: &Store) {
     assert!(store.put_withdrawal(&gone(5)).await.unwrap());
     assert!(!store.put_withdrawal(&gone(6)).await.unwrap());
     assert_eq!(store.withdrawals().await.unwrap(), [gone(5)]);
-    let released = Released {
+    let export = ModelExport {
         job: "origin-1".to_owned(),
         sha256: [4; 32],
         member: "researcher/ada".to_owned(),
         at: 7,
     };
-    store.put_released(&released).await.unwrap();
+    store.put_export(&export).await.unwrap();
     for job in [None, Some("origin-1")] {
-        assert_eq!(store.released(job).await.unwrap(), std::slice::from_ref(&released));
+        assert_eq!(store.exports(job).await.unwrap(), std::slice::from_ref(&export));
     }
-    assert!(store.released(Some("other")).await.unwrap().is_empty());
+    assert!(store.exports(Some("other")).await.unwrap().is_empty());
 
     store.put_link(&[1; 32], "researcher/ada", 10, 1).await.unwrap();
     store.put_link(&[2; 32], "auditor/bob", 5, 1).await.unwrap();

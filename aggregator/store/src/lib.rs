@@ -47,7 +47,7 @@ pub use model::{
 };
 pub use objects::{BucketAccess, Credentials, Objects};
 pub use occasions::{JobStanding, Occasion, UnnotedAnswer};
-pub use origins::{Released, StoredWithdrawal};
+pub use origins::{ModelExport, StoredWithdrawal};
 pub use owners::{Ownership, Process};
 pub use parts::LargeValue;
 pub use piecewise::PiecewiseValue;

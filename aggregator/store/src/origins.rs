@@ -22,7 +22,7 @@ pub struct StoredWithdrawal {
 
 /// A model file that was given out.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Released {
+pub struct ModelExport {
     /// The job.
     pub job: String,
     /// Hash of the file.
@@ -103,24 +103,24 @@ impl Store {
     }
 
     /// Notes that a model file was given out.
-    pub async fn put_released(&self, released: &Released) -> Result<(), StoreError> {
+    pub async fn put_export(&self, export: &ModelExport) -> Result<(), StoreError> {
         let insert = "INSERT INTO released (job, sha256, member, at) VALUES ($1, $2, $3, $4)";
         query(insert)
-            .bind(&released.job)
-            .bind(released.sha256)
-            .bind(&released.member)
-            .bind(released.at)
+            .bind(&export.job)
+            .bind(export.sha256)
+            .bind(&export.member)
+            .bind(export.at)
             .execute(&self.pool)
             .await?;
         Ok(())
     }
 
     /// Model files that were given out, the oldest first: of one job, or of all.
-    pub async fn released(&self, job: Option<&str>) -> Result<Vec<Released>, StoreError> {
+    pub async fn exports(&self, job: Option<&str>) -> Result<Vec<ModelExport>, StoreError> {
         let select = "SELECT job, sha256, member, at FROM released WHERE $1 IS NULL OR job = $1 ORDER BY sequence";
         let rows = query(select).bind(job).fetch_all(&self.pool).await?;
         each(&rows, |(job, hash, member, at)| {
-            Ok(Released { job, sha256: array(hash, "released.sha256")?, member, at })
+            Ok(ModelExport { job, sha256: array(hash, "released.sha256")?, member, at })
         })
     }
 }

@@ -10,7 +10,7 @@ use tributary_daemon::database;
 
 pub(crate) use server::of_server;
 
-/// Number, name and statements of each step, as in `migrations/`. A step that was released never changes.
+/// Number, name and statements of each step, as in `migrations/`. A step of a published version never changes.
 pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (1, "initial", include_str!("../migrations/0001_initial.sql")),
     (10, "identity", include_str!("../migrations/0010_identity.sql")),

@@ -22,7 +22,7 @@ impl Client {
     ///
     /// # Errors
     /// The aggregator's words.
-    pub async fn release(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
+    pub async fn signed_release(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
         let stream = self.client.fetch_release(name(job)?).await;
         let stream = stream
             .map_err(newer("signs no releases (`aggregator model export` gives the model alone)"));

@@ -13,7 +13,7 @@ use super::{Cluster, LEASE, RENEWAL};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::trust::Trust;
-use crate::{release, unix_now};
+use crate::{signed_release, unix_now};
 
 /// Takes a lease. Returns also what describes this process at any later moment: its keys may change while it runs.
 ///
@@ -39,7 +39,7 @@ pub(super) async fn join(
         since,
         software: env!("CARGO_PKG_VERSION").to_owned(),
         authority: sha256(trust.authorities().trusted_pem().as_bytes()),
-        release_key: release::key::fingerprint(&dir).ok().flatten().unwrap_or_default(),
+        release_key: signed_release::key::fingerprint(&dir).ok().flatten().unwrap_or_default(),
     };
     let own = describe();
     store.join(&own, LEASE).await?;
@@ -92,7 +92,7 @@ async fn others(store: &Store, name: &str, is_alone: bool) -> anyhow::Result<Vec
 
 /// A process would make a key of its own with its first release. So the first makes it now, and others must have that.
 fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
-    let (own, path) = (release::key::fingerprint(dir)?, dir.release_key());
+    let (own, path) = (signed_release::key::fingerprint(dir)?, dir.release_key());
     let mut theirs = others.iter().filter(|other| !other.release_key.is_empty());
     if let Some(other) = theirs.clone().next()
         && !theirs.any(|other| Some(&other.release_key) == own.as_ref())

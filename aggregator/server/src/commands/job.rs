@@ -43,7 +43,7 @@ pub enum JobCommand {
         /// Only the first so many agencies of the file.
         #[arg(long)]
         agencies: Option<usize>,
-        /// Start from the released model of this job (its identifier), which must be over. Model, features and label
+        /// Start from the model of this job (its identifier), which must be over. Model, features and label
         /// must be the same; agencies, rounds, learning rates and noise may differ.
         #[arg(long, value_name = "JOB")]
         from_job: Option<String>,
@@ -88,10 +88,11 @@ pub enum JobCommand {
     },
     /// End a job that waits or runs. What its rounds cost stays charged.
     Cancel(Which),
-    /// Hold a waiting job back until it is released. Those behind it go on.
+    /// Hold a waiting job back until `resume`. Those behind it go on.
     Hold(Which),
-    /// Release a job that was held back.
-    Release(Which),
+    /// Let a job that was held back take its turn.
+    #[command(alias = "release")]
+    Resume(Which),
     /// Put a waiting job before all others. The one that runs is not interrupted.
     First(Which),
     /// Hide a job that is over from lists. Its model and its evidence stay.
@@ -183,7 +184,7 @@ impl JobCommand {
                 Ok(())
             }
             Self::Hold(which) => which.arrange(target, Arrangement::Hold).await,
-            Self::Release(which) => which.arrange(target, Arrangement::Release).await,
+            Self::Resume(which) => which.arrange(target, Arrangement::Release).await,
             Self::First(which) => which.arrange(target, Arrangement::First).await,
             Self::Retire(which) => which.arrange(target, Arrangement::Retire).await,
             Self::Export { job, out } => {

@@ -18,7 +18,7 @@ use crate::status::clean;
 pub struct LineageArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// The file of a released model, or a job's identifier or hash.
+    /// The file of an exported model, or a job's identifier or hash.
     #[arg(value_name = "MODEL|JOB", required_unless_present = "dataset")]
     what: Option<String>,
     /// Show instead which models and answers have this dataset in them, and who was given them: agency and name, as in
@@ -88,10 +88,10 @@ fn job_of(file: &Path) -> anyhow::Result<[u8; 32]> {
     let shown = file.display();
     // Its words name their cause themselves.
     let described = read_description(file)
-        .map_err(|error| anyhow!("{shown} is not the file of a released model ({error})"))?;
+        .map_err(|error| anyhow!("{shown} is not the file of an exported model ({error})"))?;
     let job = described
         .job
-        .with_context(|| format!("{shown} names no job: it is a baseline and no released model"))?;
+        .with_context(|| format!("{shown} names no job: it is a baseline and no exported model"))?;
     let mut hash = [0; 32];
     hex::decode_to_slice(&job, &mut hash).with_context(|| format!("{shown}: the job's hash"))?;
     Ok(hash)
@@ -116,7 +116,7 @@ mod tests {
         let table = dir.path().join("table.csv");
         std::fs::write(&table, "age,stay,returned\n1,2,yes\n").unwrap();
         let said = format!("{:#}", job_of(&table).unwrap_err());
-        assert!(said.contains("table.csv is not the file of a released model"), "{said}");
+        assert!(said.contains("table.csv is not the file of an exported model"), "{said}");
         assert_eq!(said.matches("too large").count(), 1, "{said}");
     }
 }

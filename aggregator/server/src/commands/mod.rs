@@ -101,7 +101,7 @@ enum Command {
     Ca(certificate::Ca),
     /// Submit jobs and follow them.
     Job(Anywhere<job::JobCommand>),
-    /// Release models.
+    /// Export models, alone or as signed releases.
     Model(Anywhere<model::Model>),
     /// Show whether a job's model is fair to groups of people, and write a job that repairs it.
     Fairness(Anywhere<fairness::FairnessCommand>),
@@ -246,6 +246,15 @@ mod tests {
             let cli = Cli::try_parse_from(format!("aggregator {line}").split(' ')).unwrap();
             let Command::Job(group) = cli.command else { panic!("{line}") };
             assert_eq!(group.target.option(), "--identity ada", "{line}");
+        }
+    }
+
+    #[test]
+    fn a_held_job_is_resumed_under_the_old_name_too() {
+        for name in ["resume", "release"] {
+            let cli = Cli::try_parse_from(["aggregator", "job", name, "toy-1"]).unwrap();
+            let Command::Job(group) = cli.command else { panic!("{name}") };
+            assert!(matches!(group.command, job::JobCommand::Resume(_)), "{name}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `aggregator model`: release what a job has trained, and let a model out that did not pass.
+//! `aggregator model`: hand out what a job has trained, and let a model out that did not pass.
 
 use std::path::{Path, PathBuf};
 
@@ -8,10 +8,10 @@ use clap::Subcommand;
 use super::target::TargetArgs;
 use crate::file_receiver::check_free;
 
-/// Release models.
+/// Export models, alone or as signed releases.
 #[derive(Debug, Subcommand)]
 pub enum Model {
-    /// Write a job's released model as safetensors, with its provenance in the metadata, and beside it its card
+    /// Write a job's model as safetensors, with its provenance in the metadata, and beside it its card
     /// and the files by which other software loads it: of the newest certified state, or of the best evaluation where
     /// the job keeps that one.
     Export {
@@ -30,14 +30,14 @@ pub enum Model {
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
-    /// Allow the release of a model that failed its job's fairness gate, or whose groups were never compared.
+    /// Allow the export of a model that failed its job's fairness gate, or whose groups were never compared.
     ///
-    /// For an operator who did not submit the job. The reason stands on the model's card, in its release and in the
+    /// For an operator who did not submit the job. The reason stands on the model's card, in its signed release and in the
     /// aggregator's own record, with the name of whoever decides. It cannot be taken back.
     Waive {
         /// The job's identifier, or the beginning of its hash (8 digits or more).
         job: String,
-        /// Why the model may be released all the same: one line of at most 256 characters.
+        /// Why the model may be exported all the same: one line of at most 256 characters.
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
@@ -77,7 +77,7 @@ fn check_folder_of(file: &Path) -> anyhow::Result<()> {
 async fn release(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
     // Before the aggregator notes that it gave something out.
     check_free(out)?;
-    target.open().await?.release(job).await?.release(out).await?;
+    target.open().await?.signed_release(job).await?.signed_release(out).await?;
     println!("{}: the signed release of {job}; `simulate verify` checks it", out.display());
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::data_dir::DataDir;
 use crate::running::{self, Service};
 use crate::status::{JobStatus, stays_away};
 use crate::view::View;
-use crate::{arrange, check, cluster, release, unix_now};
+use crate::{arrange, check, cluster, signed_release, unix_now};
 
 /// Jobs that are over of which people hear: the newest.
 const OVER: usize = 10;
@@ -72,7 +72,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         println!("{}", overview.to_json());
     } else {
         let key = dir.identity()?.verifying_key().fingerprint();
-        let release_key = release::key::fingerprint(dir);
+        let release_key = signed_release::key::fingerprint(dir);
         let release_key =
             release_key.unwrap_or_else(|error| Some(format!("not usable: {error:#}")));
         print!("{}", in_lines(&overview.sections(&key.to_string(), release_key.as_deref())));

@@ -96,7 +96,7 @@ async fn a_model_has_the_files_of_other_software_beside_it_wherever_it_is_fetche
         assert_eq!(files, files_in(&here));
         // Whoever got it is noted with its hash.
         let hash = provenance::sha256(&fs::read(here.join(MODEL)).unwrap());
-        let given = store.released(Some(id)).await.unwrap().into_iter();
+        let given = store.exports(Some(id)).await.unwrap().into_iter();
         let given: Vec<_> = given.map(|g| (g.member, hex::encode(g.sha256))).collect();
         let expected = ["local", "researcher/ada"].map(|who| (who.to_owned(), hash.clone()));
         assert_eq!(given, expected);
@@ -117,7 +117,7 @@ async fn a_model_leaves_when_its_job_is_over_and_evidence_before() {
         );
         evidence(&store, &job).await.unwrap();
     }
-    assert!(store.released(None).await.unwrap().is_empty());
+    assert!(store.exports(None).await.unwrap().is_empty());
     // One that was cancelled has a newest model, too.
     release(&store, &Job { state: JobState::Failed, ..over }).await.unwrap();
 }

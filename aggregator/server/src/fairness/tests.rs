@@ -145,7 +145,7 @@ async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
     let (_dir, store) = store().await;
     let job = add(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     for refused in [
-        export::release(&store, &job).await.err().unwrap().to_string(),
+        export::trained_model(&store, &job).await.err().unwrap().to_string(),
         export::card(&store, &job).await.unwrap_err().to_string(),
     ] {
         for part in [
@@ -174,7 +174,7 @@ async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
     let record = store.own_record().await.unwrap().join("\n");
     assert!(record.contains("model-waived") && record.contains("A pilot"), "{record}");
 
-    let card = export::release(&store, &job).await.unwrap().card;
+    let card = export::trained_model(&store, &job).await.unwrap().card;
     let waiver = card.fairness.as_ref().unwrap().waiver.as_ref().unwrap();
     assert_eq!((waiver.by.as_str(), waiver.reason.as_str()), ("operator/bob", "A pilot"));
     assert_eq!(export::card(&store, &job).await.unwrap(), card);
@@ -221,7 +221,7 @@ async fn nobody_lets_an_own_model_out_by_another_way() {
 async fn only_what_is_kept_in_can_be_let_out() {
     let (_dir, store) = store().await;
     let fine = add(&store, "fair", "local", Some([0.7, 0.71])).await;
-    let card = export::release(&store, &fine).await.unwrap().card;
+    let card = export::trained_model(&store, &fine).await.unwrap().card;
     assert!(card.fairness.unwrap().passes());
     let refused = decide(&store, "fair", "operator/bob").await.unwrap_err();
     assert!(refused.contains("has passed its gate"), "{refused}");
@@ -233,10 +233,10 @@ async fn only_what_is_kept_in_can_be_let_out() {
 
     // Nobody has counted, and so nobody knows.
     let short = add(&store, "short", "local", None).await;
-    let refused = export::release(&store, &short).await.err().unwrap().to_string();
+    let refused = export::trained_model(&store, &short).await.err().unwrap().to_string();
     assert!(refused.contains("ended before its groups were compared"), "{refused}");
     waive(&store, "short", "A pilot", None, &actor("local/root (uid 0)")).await.unwrap();
-    let card = export::release(&store, &short).await.unwrap().card;
+    let card = export::trained_model(&store, &short).await.unwrap().card;
     assert!(card.to_string().contains("local/root (uid 0) let it out on"), "{card}");
 }
 
@@ -249,7 +249,7 @@ async fn a_card_says_how_many_were_tried_before() {
     }
     lineage::tests::add(&store, "plain", None, &[&["north", "east"]]).await;
     let fine = add(&store, "third", "researcher/ada", Some([0.7, 0.71])).await;
-    let card = export::release(&store, &fine).await.unwrap().card;
+    let card = export::trained_model(&store, &fine).await.unwrap().card;
     assert_eq!(card.fairness.as_ref().unwrap().earlier, 2);
     assert!(card.to_string().contains("2 jobs before this one"), "{card}");
     assert_eq!(export::card(&store, &fine).await.unwrap(), card);

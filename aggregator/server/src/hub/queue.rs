@@ -92,7 +92,7 @@ impl Hub {
         let connected = |name: &str| self.sessions.contains_key(name);
         let stays_away = |name: &str| self.books.is_away(name);
         let lacks = match job.held {
-            true => Some("held back: `aggregator job release` lets it take its turn".to_owned()),
+            true => Some("held back: `aggregator job resume` lets it take its turn".to_owned()),
             false => waiting.lacks(connected, stays_away, |name| keys.contains_key(name)),
         };
         match lacks.or(unjoined) {

@@ -49,8 +49,8 @@ pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUse
     let withdrawals = store.withdrawals().await?;
     let gone = withdrawals.iter().find(|gone| gone.agency == agency && gone.dataset == dataset);
     let mut given: BTreeMap<String, Vec<Given>> = BTreeMap::new();
-    for released in store.released(None).await? {
-        given.entry(released.job.clone()).or_default().push(Given::of(&released));
+    for export in store.exports(None).await? {
+        given.entry(export.job.clone()).or_default().push(Given::of(&export));
     }
     let mut found = DatasetUses {
         dataset: format!("{agency}/{dataset}"),

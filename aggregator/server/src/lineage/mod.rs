@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tributary_model::provenance::Lineage;
-use tributary_store::{Job, Released, Store, StoredWithdrawal};
+use tributary_store::{Job, ModelExport, Store, StoredWithdrawal};
 use tributary_value::calendar::{utc, utc_day};
 use tributary_wire::control::Traced;
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
@@ -96,17 +96,17 @@ pub async fn message(view: &View, traced: &Traced) -> Result<String, OperationEr
     Ok(json)
 }
 
-/// Where what a job would release comes from, and to whom it went.
+/// Where a job's model or answer comes from, and to whom it went.
 async fn origin(store: &Store, job: Job) -> Result<Origin, OperationError> {
     let mut lineage = shown(store, &job).await?;
     let earlier = lineage.earlier.iter_mut().flat_map(|job| &mut job.datasets);
     let cards = lineage.datasets.iter_mut().chain(earlier).filter_map(|used| used.card.as_mut());
     cards.for_each(|card| card.columns.clear());
-    let given = store.released(Some(&job.id)).await?.iter().map(Given::of).collect();
+    let given = store.exports(Some(&job.id)).await?.iter().map(Given::of).collect();
     Ok(Origin { id: job.id, lineage, given })
 }
 
-/// The lineage of what a job would release now, with that of each job whose model it went on from.
+/// The lineage of a job's model or answer as it is now, with that of each job whose model it went on from.
 ///
 /// # Errors
 /// [`OperationError::Refused`] if the job has no certified round, or what is stored does not hold.
@@ -186,7 +186,7 @@ pub(crate) fn planned(job: &Job) -> Result<tributary_job::Job, OperationError> {
     tributary_job::Job::from_canonical(manifest).map_err(|error| refuse(error.to_string()))
 }
 
-/// The job with this hash, which released models carry.
+/// The job with this hash, which exported models carry.
 async fn by_hash(view: &View, hash: &[u8; 32]) -> Result<Job, OperationError> {
     let hash = hex::encode(hash);
     let is_it = |job: &Job| job_names::hash_of(job).as_ref() == Some(&hash);
@@ -199,12 +199,8 @@ async fn by_hash(view: &View, hash: &[u8; 32]) -> Result<Job, OperationError> {
 }
 
 impl Given {
-    fn of(released: &Released) -> Self {
-        Self {
-            sha256: hex::encode(released.sha256),
-            to: released.member.clone(),
-            at: utc(released.at),
-        }
+    fn of(export: &ModelExport) -> Self {
+        Self { sha256: hex::encode(export.sha256), to: export.member.clone(), at: utc(export.at) }
     }
 
     /// The day, `YYYY-MM-DD`.

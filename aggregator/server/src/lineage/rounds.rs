@@ -1,4 +1,4 @@
-//! The certified rounds behind what a job releases, with the agencies whose vectors are in each.
+//! The certified rounds behind a job's model or answer, with the agencies whose vectors are in each.
 
 use tributary_job::Job;
 use tributary_job::evaluation::Keep;
@@ -12,7 +12,7 @@ use crate::published_sums;
 /// Lines that are read at a time by whoever looks for one.
 const LINES: u64 = 16;
 
-/// How many secure rounds the job's released parameters have seen, or its answer, when this is the last certified one.
+/// How many secure rounds the job's exported parameters have seen, or its answer, when this is the last certified one.
 /// The state is not read for it: it may have gigabytes.
 ///
 /// # Errors
@@ -27,7 +27,7 @@ pub(super) async fn behind(
     Ok(job.plan().rounds_behind(completed, &evaluations(store, id, job).await?))
 }
 
-/// Whether an agency's vectors are in what a job releases. Mostly the first round says so, and the others are not looked
+/// Whether an agency's vectors are in a job's model or answer. Mostly the first round says so, and the others are not looked
 /// at: a dataset may be in a thousand jobs.
 ///
 /// # Errors
@@ -80,7 +80,7 @@ pub(super) fn round(line: &str) -> Result<Option<(u32, Vec<String>)>, StoreError
     Ok(Some((round, survivors)))
 }
 
-/// Sums of the evaluations by which a job chooses what it releases, in integer units; none where it does not choose.
+/// Sums of the evaluations by which a job chooses its model, in integer units; none where it does not choose.
 async fn evaluations(store: &Store, id: &str, job: &Job) -> Result<Vec<Vec<i64>>, StoreError> {
     let plan = job.plan();
     if plan.rules.is_none_or(|rules| rules.keep != Keep::Best) {

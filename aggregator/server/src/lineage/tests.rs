@@ -142,15 +142,15 @@ async fn a_dataset_is_in_a_model_that_went_on_from_one_with_it() {
     let (_dir, store) = store().await;
     let old = add(&store, "old", None, &[&["north", "east"]]).await;
     add(&store, "next", Some(("old", &old)), &[&["east", "south"]]).await;
-    let released = Released {
+    let export = ModelExport {
         job: "next".into(),
         sha256: [7; 32],
         member: "researcher/ada".into(),
         at: 86_400,
     };
-    store.put_released(&released).await.unwrap();
-    store.put_released(&released).await.unwrap();
-    let given = vec![Given::of(&released); 2];
+    store.put_export(&export).await.unwrap();
+    store.put_export(&export).await.unwrap();
+    let given = vec![Given::of(&export); 2];
     let found = uses(&View::whole(&store), "north", "toy").await.unwrap();
     let expected = [
         Use { job: "old".into(), through: None, given: Vec::new() },

@@ -98,7 +98,7 @@ pub async fn release(visitor: Visitor, Path(id): Path<String>) -> Result<Respons
     let job = job_for(&visitor, &id).await?;
     let files = in_turn(async move {
         let (key, identity) = (&portal.release_key, portal.identity.clone());
-        crate::release::files(&portal.store, &job, &who, key, identity).await
+        crate::signed_release::files(&portal.store, &job, &who, key, identity).await
     });
     let files = leaves(files.await?)?.map_err(stays)?;
     let at = u64::try_from(unix_now()).unwrap_or(0);
@@ -126,7 +126,7 @@ async fn hand_out(
     bytes: u64,
     pieces: impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static,
 ) -> Result<Response, Problem> {
-    visitor.note(Act::ModelReleased { job }).await?;
+    visitor.note(Act::ModelExported { job }).await?;
     let guest = visitor.session.clone().ok_or_else(sign_in)?.who;
     let pieces = guest.while_let_in(visitor.portal.revocations.clone(), pieces);
     Ok(page_content::download_pieces(name, bytes, pieces))

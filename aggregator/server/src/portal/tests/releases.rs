@@ -26,7 +26,7 @@ async fn a_signed_release_is_one_file_and_notes_who_has_it() {
         let head = site.send("HEAD", &format!("/models/over/{file}"), &ada, "").await;
         assert_eq!((status(&head), header(&head, "allow")), (405, "GET"), "{head}");
     }
-    assert!(site.store.released(None).await.unwrap().is_empty(), "a look takes nothing");
+    assert!(site.store.exports(None).await.unwrap().is_empty(), "a look takes nothing");
 
     let all = site.releases.clone().try_acquire_many_owned(RELEASES as u32).unwrap();
     let later = site.get("/models/over/release.tar", &ada).await;
@@ -51,7 +51,7 @@ async fn a_signed_release_is_one_file_and_notes_who_has_it() {
 
     let answer = site.exchange("GET", "/models/over/model.safetensors", &ada, "").await;
     assert!(parts(&answer).1 == model, "the same model");
-    let given = site.store.released(Some("over")).await.unwrap().into_iter();
+    let given = site.store.exports(Some("over")).await.unwrap().into_iter();
     let given: Vec<_> = given.map(|one| (one.member, hex::encode(one.sha256))).collect();
     let expected = ("researcher/ada".to_owned(), sha256(&model));
     assert_eq!(given, [expected.clone(), expected]);

@@ -16,7 +16,7 @@ use tributary_secagg::Identity;
 use tributary_store::{Job, Store};
 use tributary_value::calendar::utc;
 
-use crate::export::{self, Release};
+use crate::export::{self, TrainedModel};
 use crate::file_receiver::MODEL;
 use crate::file_sender::FileSender;
 use crate::{lineage, unix_now};
@@ -38,7 +38,7 @@ pub async fn files(
     key: &Path,
     identity: Arc<Identity>,
 ) -> anyhow::Result<FileSender> {
-    let Release { description, model, card, .. } = export::release(store, job).await?;
+    let TrainedModel { description, model, card, .. } = export::trained_model(store, job).await?;
     let lineage = lineage::of(store, job).await?;
     let signer = Signer::open(key, identity)?;
     let at = utc(unix_now());
@@ -53,7 +53,7 @@ pub async fn files(
     };
     // Seconds of hashing, where a model has gigabytes.
     let (hash, files) = tokio::task::spawn_blocking(make).await??;
-    export::note_released(store, job, &hash, member).await?;
+    export::note_export(store, job, &hash, member).await?;
     let mut sender = FileSender::new(store.clone());
     for (name, content) in files {
         sender.add(name, content);
