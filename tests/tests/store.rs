@@ -127,6 +127,7 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
             aggregator.call(command).refused(&["has moved to PostgreSQL", "store reopen"]);
         }
         aggregator.call(&["store", "reopen"]).ok();
+        assert!(aggregator.call(&["audit", "export"]).ok().contains("state-reopened"));
         aggregator.call(&["job", "list"]).ok();
         fs::write(dir.join("aggregator.toml"), &on_server).unwrap();
         put_away(&dir);

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use tributary_daemon::disk::{self, DiskCause};
 use tributary_job::JobSpec;
 use tributary_store::{Job, JobState, Queued, Store, StoreError, Topic};
 use tributary_transport::Member;
@@ -26,8 +25,8 @@ const LOOKS: (u32, Duration) = (15, Duration::from_millis(100));
 pub struct QueuePositions {
     queue: Vec<Queued>,
     retired: BTreeSet<String>,
-    /// Why no job goes on, if the disk is to blame.
-    disk: Option<DiskCause>,
+    /// Why no job goes on, if the store is to blame.
+    obstacle: Option<String>,
     /// Agencies whose nodes stay away until somebody there acts, and since when.
     away: BTreeMap<String, i64>,
     walls: JobWalls,
@@ -44,12 +43,11 @@ impl QueuePositions {
         let mut queue = store.queue().await?;
         let trains = queue.iter().any(|queued| queued.state == JobState::Training);
         // Whoever looks may have fewer rights than the service.
-        let disk = trains.then(|| disk::problem(store.folder())).flatten();
-        let disk = disk.map(|problem| problem.cause).filter(|cause| *cause != DiskCause::Denied);
+        let obstacle = if trains { store.obstacle().await } else { None };
         let away = if trains { store.away().await? } else { BTreeMap::new() };
         let walls = view.job_walls().await?;
         queue.retain(|queued| walls.shows(&queued.id));
-        Ok(Self { queue, retired, disk, away, walls })
+        Ok(Self { queue, retired, obstacle, away, walls })
     }
 
     /// Where a job stands, its place included. Its project is left out.
@@ -65,7 +63,7 @@ impl QueuePositions {
         let texts = [&mut status.reason, &mut status.step].into_iter();
         texts.chain(status.sits_out.values_mut()).for_each(|text| *text = self.walls.told(text));
         status.stay_away(&self.away);
-        if let Some(cause) = self.disk.filter(|_| job.state == JobState::Training) {
+        if let Some(cause) = self.obstacle.as_ref().filter(|_| job.state == JobState::Training) {
             status.stand_still(&format!("the aggregator cannot write its state, {cause}"));
         }
         let position = self.queue.iter().position(|queued| queued.id == job.id);
@@ -239,5 +237,26 @@ mod tests {
         let retired: Vec<_> =
             statuses(&View::whole(&store)).await.unwrap().iter().map(|s| s.retired).collect();
         assert_eq!(retired, [true, false, false]);
+    }
+
+    #[tokio::test]
+    async fn a_job_stands_still_while_the_object_store_takes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, place) =
+            (Store::open(&dir.path().join("a.db")).await.unwrap(), dir.path().join("objects"));
+        let store =
+            store.with_objects(tributary_store::Objects::folder(place.clone())).await.unwrap();
+        store.submit("a", "toy", "spec", "local", 1, None).await.unwrap();
+        let training = Some((JobState::Training, String::new()));
+        store.commit("a", &Commit { state: training, ..Commit::default() }).await.unwrap();
+        let step = async || status(&View::whole(&store), "a").await.unwrap().step;
+        let round = Commit { sum: Some((0, vec![1])), ..Commit::default() };
+        std::fs::write(&place, "no folder").unwrap();
+        store.commit("a", &round).await.unwrap_err();
+        let said = step().await;
+        assert!(said.starts_with("stands still") && said.contains("object store"), "{said}");
+        std::fs::remove_file(&place).unwrap();
+        store.commit("a", &round).await.unwrap();
+        assert_eq!(step().await, "");
     }
 }

@@ -277,6 +277,11 @@ pub enum Act {
         /// When the copy was made, Unix seconds.
         made_at: i64,
     },
+    /// A state that had moved is in use again, without what was done at the new place.
+    StateReopened {
+        /// Where it had moved to.
+        copy: String,
+    },
 }
 
 impl Act {

@@ -11,6 +11,7 @@ use tributary_daemon::disk;
 use tributary_round::{Capacity, Timeouts};
 use tributary_secagg::Identity;
 use tributary_store::{Queued, Store, StoreError};
+use tributary_transport::LogThrottle;
 use tributary_wire::session::{Hello, ToNode};
 
 mod askers;
@@ -77,6 +78,8 @@ pub struct Hub {
     busy_asked: Instant,
     /// When the disk was looked at last.
     disk_looked: Option<Instant>,
+    /// Every tick fails while the database is away: one line a minute says so.
+    outage: LogThrottle,
     /// Told when a job was submitted.
     submitted: Arc<Notify>,
     draining: bool,
@@ -128,6 +131,7 @@ impl Hub {
             askers: Default::default(),
             busy_asked: Instant::now(),
             disk_looked: None,
+            outage: LogThrottle::new(1, Duration::from_secs(60)),
             submitted: Arc::default(),
             draining: false,
             duplicates: Default::default(),
@@ -281,7 +285,9 @@ impl Hub {
         if !is_temporary(&error) || *self.writer.stop.borrow() {
             return Err(error);
         }
-        tracing::error!("{error:#}. It is tried again");
+        if self.outage.next(Instant::now()).is_some() {
+            tracing::error!("{error:#}. It is tried again");
+        }
         Ok(())
     }
 }

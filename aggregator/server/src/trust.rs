@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use tributary_store::Store;
 use tributary_transport::{
-    ClientAuthorities, Fingerprint, ForeignAuthority, Member, RevocationList, RevocationSet,
-    Revocations, ServerCredentials, ServerTls, TrustDomain, certificate,
+    ClientAuthorities, Fingerprint, ForeignAuthority, LogThrottle, Member, RevocationList,
+    RevocationSet, Revocations, ServerCredentials, ServerTls, TrustDomain, certificate,
 };
 
 use crate::authorities::Authorities;
@@ -32,6 +32,8 @@ pub struct Trust {
     revocations: Revocations,
     tls: Arc<ServerTls>,
     metrics: Arc<Metrics>,
+    /// Every look fails while the database is away: one line a minute says so.
+    outage: LogThrottle,
 }
 
 /// What the service shows itself with, and since which state of the files.
@@ -82,6 +84,7 @@ impl Trust {
             revocations,
             tls: Arc::new(tls),
             metrics,
+            outage: LogThrottle::new(1, Duration::from_secs(60)),
         });
         trust.tell(&shown)?;
         // Apart: a file on a mount that hangs must not keep a revocation waiting.
@@ -126,6 +129,7 @@ impl Trust {
                 }
             }
             // An error must not revive the revoked: what is known stays.
+            Err(_) if self.outage.next(Instant::now()).is_none() => {}
             Err(error) => tracing::warn!(%error, "looking for revocations"),
         }
     }

@@ -9,6 +9,8 @@ mod server_tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use tributary_daemon::disk::{self, DiskCause};
+
 use self::admission::Expected;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
@@ -135,6 +137,25 @@ impl Store {
         let (database, cause) = (self.name(), FailureCause::ReadOnly);
         let read_only = StoreError::Server { database, cause, error: "it is read-only".to_owned() };
         select.fetch_one(&self.pool).await.map_or_else(Some, |is| is.then_some(read_only))
+    }
+
+    /// Why no round can be stored now, if disk, database or object store is to blame: in words for every member, which
+    /// name no place.
+    pub async fn obstacle(&self) -> Option<String> {
+        let disk = disk::problem(&self.folder).map(|problem| problem.cause);
+        // A command may run as somebody who may not write where the service does.
+        if let Some(cause) = disk.filter(|cause| *cause != DiskCause::Denied) {
+            return Some(cause.to_string());
+        }
+        let words = match self.server_problem().await.map(|problem| problem.failure_cause()) {
+            Some(FailureCause::ReadOnly) => "its database is read-only",
+            Some(_) => "its database does not answer",
+            None if self.objects.as_ref().is_some_and(Objects::is_failing) => {
+                "its object store takes nothing"
+            }
+            None => return None,
+        };
+        Some(words.to_owned())
     }
 
     /// The database's clock, Unix milliseconds.

@@ -7,6 +7,7 @@ use clap::Subcommand;
 use tributary_daemon::shell::quoted;
 
 use super::Dir;
+use crate::audit::{Act, Actor};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::running;
@@ -69,6 +70,9 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
 async fn reopen(dir: &DataDir) -> anyhow::Result<()> {
     match dir.reopen_state().await? {
         Some(copy) => {
+            let (store, event) = (dir.store().await?, Act::StateReopened { copy: copy.clone() });
+            Actor::local(dir)?.note(&store, event).await?;
+            store.close().await;
             println!("the state is in use again, as it was when it was copied");
             println!("next: delete the copy, {copy}, and revoke again whoever was revoked there");
         }

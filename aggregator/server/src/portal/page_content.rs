@@ -8,7 +8,7 @@ use bytes::Bytes;
 use maud::{Markup, html};
 use tokio_stream::{Stream, StreamExt as _};
 use tributary_daemon::web;
-use tributary_store::StoreError;
+use tributary_store::{FailureCause, StoreError};
 
 use crate::operations::OperationError;
 
@@ -88,13 +88,34 @@ impl From<OperationError> for Problem {
             OperationError::Refused(_) => {
                 Self::new(StatusCode::CONFLICT, "This is not possible now", &text)
             }
-            OperationError::Store(error) => Self::broken(&error),
+            OperationError::Store(error) => error.into(),
         }
     }
 }
 
 impl From<StoreError> for Problem {
     fn from(error: StoreError) -> Self {
-        Self::broken(&error)
+        let mut problem = Self::broken(&error);
+        if error.failure_cause() == FailureCause::Away {
+            let why = "Its database or object store does not answer. Jobs stand still until then, and go on by themselves.";
+            problem.0.main = html! { (problem.0.main) p { (why) } };
+        }
+        problem
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_says_that_jobs_stand_still_and_not_where_the_database_is() {
+        let page = |cause| {
+            let (database, error) = ("at db.example".to_owned(), "no answer".to_owned());
+            Problem::from(StoreError::Server { database, cause, error }).0.main.into_string()
+        };
+        let away = page(FailureCause::Away);
+        assert!(away.contains("stand still") && !away.contains("db.example"), "{away}");
+        assert!(!page(FailureCause::Operation).contains("stand still"));
     }
 }

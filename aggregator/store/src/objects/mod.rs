@@ -9,7 +9,8 @@ mod connector;
 mod folder;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
 
@@ -23,6 +24,9 @@ use crate::model::StoreError;
 /// The SHA-256 of an object's bytes.
 pub(crate) type Name = [u8; 32];
 
+/// Longer than one write takes to fail.
+const STILL_TRYING: Duration = Duration::from_secs(180);
+
 /// A place for objects.
 #[derive(Debug, Clone)]
 pub struct Objects {
@@ -31,6 +35,8 @@ pub struct Objects {
     /// The state's own folder there.
     below: String,
     kind: Kind,
+    /// When the last write failed, if it did.
+    failed: Arc<Mutex<Option<Instant>>>,
 }
 
 #[derive(Debug, Clone)]
@@ -97,7 +103,15 @@ impl Objects {
             Kind::Bucket(bucket) => bucket.put(&key, bytes).await,
             Kind::Unusable(why) => Err(refused(why)),
         };
+        *self.failed.lock().unwrap_or_else(PoisonError::into_inner) =
+            done.is_err().then(Instant::now);
         done.map_err(|failure| self.named(failure))
+    }
+
+    /// Whether this process's last write has failed, so lately that somebody is still trying. Asks nobody.
+    pub(crate) fn is_failing(&self) -> bool {
+        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        failed.is_some_and(|at| at.elapsed() < STILL_TRYING)
     }
 
     /// The bytes that have this name and size.
@@ -140,7 +154,7 @@ impl Objects {
     }
 
     fn new(place: String, kind: Kind) -> Self {
-        Self { place, below: String::new(), kind }
+        Self { place, below: String::new(), kind, failed: Arc::default() }
     }
 
     fn key(&self, name: &Name) -> String {
