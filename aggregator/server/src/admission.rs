@@ -14,6 +14,7 @@ use tributary_wire::control::{Revoke, Revoked};
 
 use crate::audit::{Act, Actor};
 use crate::listing::some_of;
+use crate::operation_error::invalid;
 use crate::operations::OperationError;
 use crate::sign_in::people;
 use crate::unix_now;
@@ -51,8 +52,7 @@ pub async fn issue_token(
     people::check_free(store, member).await?;
     let seconds = u64::from(valid_hours) * 3600;
     let expires = SystemTime::now() + Duration::from_secs(seconds);
-    let token = EnrolmentToken::new(member.clone(), authority, expires);
-    let token = token.map_err(|error| OperationError::Invalid(error.to_string()))?;
+    let token = EnrolmentToken::new(member.clone(), authority, expires).map_err(invalid)?;
     let until = unix_now().saturating_add(i64::from(valid_hours) * 3600);
     store.put_token(&token.secret_hash(), &member.to_string(), until).await?;
     tracing::info!(%member, valid_hours, "token issued");

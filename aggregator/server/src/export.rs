@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use tributary_evidence::{SOURCES, WITHDRAWALS};
+use tributary_evidence::{MANIFEST, SOURCES, WITHDRAWALS};
 use tributary_job::evaluation::Quality;
 use tributary_job::{ModelState, canonical_json};
 use tributary_model::description::KEY_FROM_JOB;
@@ -10,7 +10,7 @@ use tributary_model::{ModelCard, ModelDescription};
 use tributary_store::{CertifiedState, Job, LargeValue, Store};
 
 use crate::fairness::gate;
-use crate::file_receiver::{MANIFEST, MODEL};
+use crate::file_receiver::MODEL;
 use crate::file_sender::FileSender;
 use crate::published_sums::{evaluation_sums, fairness_sums, outline};
 use crate::{lineage, predecessor, unix_now};
@@ -28,16 +28,8 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
     record.push('\n');
     files.add("rounds.jsonl", record);
     // After the record, in which nobody takes part who has not spoken before.
-    let mut sources = String::new();
-    for source in lineage::sources::said(store, &job.id).await? {
-        sources += &canonical_json(&source)?;
-        sources.push('\n');
-    }
-    let mut withdrawals = String::new();
-    for withdrawal in lineage::sources::withdrawn(store, manifest_text(job)?).await? {
-        withdrawals += &canonical_json(&withdrawal)?;
-        withdrawals.push('\n');
-    }
+    let sources = json_lines(&lineage::sources::said(store, &job.id).await?)?;
+    let withdrawals = json_lines(&lineage::sources::withdrawn(store, manifest_text(job)?).await?)?;
     for (name, lines) in [(SOURCES, sources), (WITHDRAWALS, withdrawals)] {
         if !lines.is_empty() {
             files.add(name, lines);
@@ -211,6 +203,10 @@ fn held_out(
 
 fn manifest_text(job: &Job) -> anyhow::Result<&str> {
     job.manifest.as_deref().with_context(|| format!("job {} has not begun: {}", job.id, job.reason))
+}
+
+fn json_lines(all: &[impl serde::Serialize]) -> anyhow::Result<String> {
+    all.iter().map(|one| Ok(canonical_json(one)? + "\n")).collect()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use tokio_stream::{Stream, StreamExt as _};
-use tributary_evidence::{RECORD, SOURCES, START, SUMS, WITHDRAWALS};
+use tributary_evidence::{MANIFEST, RECORD, SOURCES, START, SUMS, WITHDRAWALS};
 use tributary_files::{PartialFile, if_there, save};
 use tributary_model::provenance::SIGNATURE;
 use tributary_model::{card, hugging_face};
@@ -19,9 +19,6 @@ use tributary_wire::control::FileChunk;
 
 /// Name of an exported model among the files of an answer.
 pub const MODEL: &str = "model.safetensors";
-
-/// What makes a folder one of evidence.
-pub const MANIFEST: &str = "manifest.json";
 
 /// Where evidence lies in its folder until all of it is there. No file of an answer has such a name.
 const INCOMPLETE: &str = ".incomplete";

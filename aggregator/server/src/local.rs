@@ -4,7 +4,6 @@
 //! It is for the account of the service and for root alone, who can read the keys beside it and may do everything. Must not
 //! know what is called.
 
-use anyhow::Context as _;
 use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
 use tonic::transport::{Channel, Endpoint, Server};
@@ -35,7 +34,7 @@ pub async fn within(dir: &DataDir) -> anyhow::Result<Channel> {
         let pipe = ours.take().map(TokioIo::new);
         async { pipe.ok_or_else(|| std::io::Error::other("the state was closed")) }
     });
-    Ok(endpoint()?.connect_with_connector(connect).await?)
+    Ok(endpoint().connect_with_connector(connect).await?)
 }
 
 /// Notes whose command it is.
@@ -46,9 +45,9 @@ fn named(mut request: Request<()>) -> Result<Request<()>, Status> {
     Ok(request)
 }
 
-fn endpoint() -> anyhow::Result<Endpoint> {
+fn endpoint() -> Endpoint {
     // Nobody resolves it.
-    Endpoint::try_from("http://local").context("the address of this machine")
+    Endpoint::from_static("http://local")
 }
 
 #[cfg(unix)]
@@ -107,13 +106,13 @@ mod socket {
     }
 
     /// The running service; `None` where there is none, or none with a socket.
-    pub async fn reach(dir: &DataDir) -> anyhow::Result<Option<Channel>> {
+    pub async fn reach(dir: &DataDir) -> Option<Channel> {
         let path = path(dir);
         let connect = service_fn(move |_| {
             let path = path.clone();
             async move { UnixStream::connect(path).await.map(TokioIo::new) }
         });
-        Ok(endpoint()?.connect_with_connector(connect).await.ok())
+        endpoint().connect_with_connector(connect).await.ok()
     }
 
     fn path(dir: &DataDir) -> PathBuf {

@@ -18,3 +18,8 @@ pub enum OperationError {
     #[error(transparent)]
     Store(#[from] StoreError),
 }
+
+/// What was asked for is wrong, as this error says.
+pub(crate) fn invalid(error: impl std::fmt::Display) -> OperationError {
+    OperationError::Invalid(error.to_string())
+}

@@ -13,6 +13,7 @@ use tributary_value::calendar::utc;
 use tributary_wire::control::{AgencyReport, Serial};
 
 use crate::audit::{Act, Actor};
+use crate::operation_error::invalid;
 use crate::resource_estimate::ResourceEstimate;
 use crate::view::View;
 use crate::{open_settings, predecessor, projects, studies, unix_now};
@@ -210,10 +211,6 @@ pub(crate) fn rehearse(spec: &JobSpec, goes_on: bool) -> Result<Plan, OperationE
     }
     Plan::expected(spec, &vec![STAND_IN_RECORDS; spec.agencies.len()], goes_on)
         .map_err(|e| OperationError::Invalid(format!("the job cannot run as it is: {e}")))
-}
-
-fn invalid(error: impl std::fmt::Display) -> OperationError {
-    OperationError::Invalid(error.to_string())
 }
 
 #[cfg(test)]

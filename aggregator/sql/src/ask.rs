@@ -6,7 +6,6 @@ use tributary_job::query::{
 };
 
 use crate::columns::Columns;
-use crate::compare::twice;
 use crate::question::{Aggregate, Condition, Having, Name, Order, Part, Question, Value, same};
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Kind, Schema};
@@ -140,10 +139,7 @@ impl<'a> Builder<'a> {
         let problem = match kind.as_ref() {
             Kind::Number { .. } => return Ok(column),
             Kind::Text { numbers: Some(bounds), .. } => {
-                match self.columns.take_numbers(&column, *bounds) {
-                    true => return Ok(column),
-                    false => twice(own),
-                }
+                return self.columns.take_numbers(name, &column, *bounds).map(|()| column);
             }
             Kind::Truth => {
                 format!("{column} is true or false: count with COUNT(*) FILTER (WHERE {column})")
@@ -168,10 +164,7 @@ impl<'a> Builder<'a> {
             return match kind.as_ref() {
                 Kind::Truth => Ok(Key::Values { column }),
                 Kind::Text { values: Some(values), .. } if values.len() <= most => {
-                    match self.columns.take_texts(&column) {
-                        true => Ok(Key::Values { column }),
-                        false => refuse(name.at, twice(own)),
-                    }
+                    self.columns.take_texts(name, &column).map(|()| Key::Values { column })
                 }
                 Kind::Text { .. } => {
                     let problem = format!(

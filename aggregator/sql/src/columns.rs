@@ -75,17 +75,31 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Says that a question tells the column's texts apart; whether it may.
-    pub(crate) fn take_texts(&mut self, own: &str) -> bool {
+    /// Says that a question tells the column's texts apart.
+    pub(crate) fn take_texts(&mut self, name: &Name, own: &str) -> Result<(), Refusal> {
         self.texts.insert(own.to_owned());
-        !self.numbers.contains(own)
+        self.check_taken(name, own)
     }
 
-    /// Takes a column of texts for numbers: cells that are none count as missing. Whether it may.
-    pub(crate) fn take_numbers(&mut self, own: &str, (min, max): (f64, f64)) -> bool {
+    /// Takes a column of texts for numbers: cells that are none count as missing.
+    pub(crate) fn take_numbers(
+        &mut self,
+        name: &Name,
+        own: &str,
+        (min, max): (f64, f64),
+    ) -> Result<(), Refusal> {
         self.numbers.insert(own.to_owned());
         self.read.insert(own.to_owned(), Column::Number { min, max: above(min, max) });
-        !self.texts.contains(own)
+        self.check_taken(name, own)
+    }
+
+    /// No column is both in one question.
+    fn check_taken(&self, name: &Name, own: &str) -> Result<(), Refusal> {
+        if self.texts.contains(own) && self.numbers.contains(own) {
+            let problem = "is taken for numbers and for texts in one question: ask two";
+            return refuse(name.at, format!("{} {problem}", name.text));
+        }
+        Ok(())
     }
 
     /// Lets a column of texts tell one more value apart.

@@ -196,7 +196,7 @@ fn equal(
     kind: &Kind,
     text: &str,
 ) -> Result<Compared, Refusal> {
-    take_texts(columns, name, &column)?;
+    columns.take_texts(name, &column)?;
     let Kind::Text { values: Some(values), .. } = kind else {
         columns.list(&column, text);
         return Ok(Filter::In { column, values: vec![text.to_owned()] }.into());
@@ -222,21 +222,4 @@ fn equal(
         format!("{} is never '{text}'{meant} Its values are {}{more}", name.text, shown.join(", "))
             .replace("' Its", "'. Its")
     }))
-}
-
-/// Says that a question tells a column's texts apart.
-pub(crate) fn take_texts(
-    columns: &mut Columns<'_>,
-    name: &Name,
-    column: &str,
-) -> Result<(), Refusal> {
-    match columns.take_texts(column) {
-        true => Ok(()),
-        false => refuse(name.at, twice(&name.text)),
-    }
-}
-
-/// That a column cannot be both in one question.
-pub(crate) fn twice(own: &str) -> String {
-    format!("{own} is taken for numbers and for texts in one question: ask two")
 }

@@ -8,7 +8,7 @@ use tributary_value::matching::{self, exact_number, fold, is_coded};
 use tributary_value::number::EXACT;
 
 use crate::columns::Columns;
-use crate::compare::{Compared, Remark, day, number, take_texts, twice};
+use crate::compare::{Compared, Remark, day, number};
 use crate::question::{Constant, Name};
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
@@ -47,10 +47,10 @@ pub(crate) fn range(
     let as_number = number(constant).filter(|_| is_number);
     let Some(values) = values else {
         return match (as_number, numbers) {
-            (Some(to), Some((min, max))) => match columns.take_numbers(&column, (*min, *max)) {
-                true => Ok(Filter::Compare { column, is, to }.into()),
-                false => refuse(name.at, twice(own)),
-            },
+            (Some(to), Some(bounds)) => {
+                columns.take_numbers(name, &column, *bounds)?;
+                Ok(Filter::Compare { column, is, to }.into())
+            }
             _ => refuse(
                 name.at,
                 format!(
@@ -74,7 +74,7 @@ pub(crate) fn range(
         };
         return refuse(name.at, problem);
     };
-    take_texts(columns, name, &column)?;
+    columns.take_texts(name, &column)?;
     let chosen = |wanted: bool| {
         let chosen = values.iter().zip(&within).filter(move |(_, is)| **is == Some(wanted));
         Filter::In {

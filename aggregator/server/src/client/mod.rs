@@ -57,7 +57,7 @@ impl Client {
     /// If neither can be done.
     pub async fn here(dir: DataDir) -> anyhow::Result<Self> {
         #[cfg(unix)]
-        let running = local::reach(&dir).await?;
+        let running = local::reach(&dir).await;
         #[cfg(not(unix))]
         let running = None;
         let channel = match running {

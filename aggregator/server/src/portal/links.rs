@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use rand_core::RngCore as _;
 use tokio::sync::Semaphore;
 use tributary_store::Store;
 use tributary_transport::Member;
@@ -12,6 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::audit::{Act, Actor};
 use crate::operations::OperationError;
+use crate::sign_in::Secret;
 use crate::unix_now;
 
 /// How long a link holds that its reader opens at once.
@@ -39,13 +39,13 @@ pub async fn make(
                        make them";
         OperationError::Refused(problem.to_owned())
     })?;
-    let secret = draw()?;
+    let secret = Secret::draw().map_err(OperationError::Refused)?;
     let (now, member) = (unix_now(), member.to_string());
     let seconds = i64::try_from(valid.as_secs()).unwrap_or(i64::MAX);
-    store.put_link(&hash(&secret), &member, now.saturating_add(seconds), now).await?;
+    store.put_link(&hash(secret.reveal()), &member, now.saturating_add(seconds), now).await?;
     tracing::info!(%member, "a link into the portal was made");
     actor.note(store, Act::LinkIssued { member, valid_seconds: valid.as_secs() }).await?;
-    Ok(PortalLink { link: Zeroizing::new(format!("{address}/enter/{}", *secret)) })
+    Ok(PortalLink { link: Zeroizing::new(format!("{address}/enter/{}", secret.reveal())) })
 }
 
 /// Uses a link up, by its secret: whom it signs in, if it is one.
@@ -57,15 +57,6 @@ pub async fn take(store: &Store, secret: &str) -> Result<Option<Member>, Operati
     let _turn = TRIES.acquire().await;
     let member = store.take_link(&hash(secret), unix_now()).await?;
     Ok(member.and_then(|member| member.parse().ok()))
-}
-
-fn draw() -> Result<Zeroizing<String>, OperationError> {
-    let mut secret = Zeroizing::new([0u8; 32]);
-    let random = tributary_dp::SecretRng::from_os();
-    random
-        .map_err(|error| OperationError::Refused(error.to_string()))?
-        .fill_bytes(secret.as_mut_slice());
-    Ok(Zeroizing::new(hex::encode(secret.as_slice())))
 }
 
 fn hash(secret: &str) -> [u8; 32] {

@@ -27,6 +27,7 @@ use tributary_wire::limits::MAX_STUDY_BYTES;
 use self::joined::Joined;
 use crate::audit::{Act, Actor};
 use crate::catalogue::{self, Entry};
+use crate::operation_error::invalid;
 use crate::operations::{LOCAL, OperationError};
 use crate::view::{HiddenDatasets, View};
 use crate::{projects, unix_now};
@@ -363,8 +364,4 @@ impl Moment {
 
 fn unknown(hash: &str) -> OperationError {
     OperationError::Unknown(format!("no study {hash}; `aggregator access list` shows them"))
-}
-
-fn invalid(error: impl std::fmt::Display) -> OperationError {
-    OperationError::Invalid(error.to_string())
 }

@@ -8,6 +8,7 @@ use tributary_pages::{Table, Text, one_of};
 
 use super::fields::{hint, marked};
 use crate::job_list::{self, JobFilter};
+use crate::operation_error::invalid;
 use crate::operations::OperationError;
 use crate::portal::page_content::{PageContent, Problem};
 use crate::portal::turns::in_turn;
@@ -125,8 +126,7 @@ pub(super) async fn study_in(
     file: &str,
     asked: Asked,
 ) -> Result<String, OperationError> {
-    let study =
-        Study::from_toml(file, asked).map_err(|e| OperationError::Invalid(e.to_string()))?;
+    let study = Study::from_toml(file, asked).map_err(invalid)?;
     let (all, wanted) = (projects::all(view).await?, Some(typed).filter(|name| !name.is_empty()));
     Ok(match projects::choose(&all, wanted, &study.dataset, &study.agencies)? {
         Some(project) => format!("project = \"{}\"\n{file}", project.name()),
