@@ -202,7 +202,9 @@ mod tests {
     const TOY: &str = include_str!("../../../simulations/scenarios/toy-job.toml");
 
     async fn ids(store: &Store, filter: &JobFilter) -> Vec<String> {
-        let found = find(&View::whole(store), filter, 0, usize::MAX).await.unwrap();
+        let view = View::whole(store);
+        let found =
+            find(&view, &listed(&view).await.unwrap(), filter, 0, usize::MAX).await.unwrap();
         assert!(found.jobs.iter().all(|job| filter.fits(job)), "both see the same");
         found.jobs.into_iter().map(|job| job.id).collect()
     }
@@ -239,7 +241,8 @@ mod tests {
         ] {
             assert_eq!(ids(&store, &filter).await, expected, "{filter:?}");
         }
-        let second = find(&View::whole(&store), &no(), 1, 1).await.unwrap();
+        let view = View::whole(&store);
+        let second = find(&view, &listed(&view).await.unwrap(), &no(), 1, 1).await.unwrap();
         assert_eq!((second.jobs.len(), second.fit, second.there), (1, 4, 4));
         let text = entry(&second.jobs[0]);
         assert!(

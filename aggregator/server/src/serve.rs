@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc};
 use tributary_daemon::logs;
 use tributary_daemon::process::{StopSignals, ignore_hangups};
 use tributary_transport::{ServerOptions, routes, with_control};
@@ -58,7 +58,6 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let sign_in = crate::sign_in::SignIn::of(&config, dir.path())?;
     let (trust, watch) = Trust::start(&dir, &config, &store, metrics.clone()).await?;
     let (to_hub, from_sessions) = mpsc::channel(HUB_QUEUE);
-
     let membership = MembershipService {
         store: store.clone(),
         trust: trust.clone(),

@@ -272,7 +272,6 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     for (agency, reason) in clients.refused {
         eprintln!("note: {agency} cannot connect: [[pki]]: {reason}");
     }
-
     let domain = TrustDomain::default();
     ServerTls::new(&shown.credentials, clients.authorities, domain, Revocations::new([]).list())?;
     Ok(())

@@ -24,8 +24,6 @@ impl Store {
     pub async fn put_books(&self, books: &[StoredBook]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for StoredBook { agency, entries, mark } in books {
-            // No book has more entries than that: it is an agency's own matter what it says.
-
             query("INSERT INTO book (agency, entries, mark) VALUES ($1, $2, $3)
                  ON CONFLICT (agency) DO UPDATE SET entries = excluded.entries, mark = excluded.mark,
                      away_since = NULL")

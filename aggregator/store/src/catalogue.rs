@@ -127,7 +127,6 @@ impl Store {
         .await?;
         each(&rows, |(agency, key, dataset, records, card, signature)| {
             let (signing_key, card) = (array(key, "agency.signing_key")?, signed(card, signature)?);
-
             Ok(Offered { agency, signing_key, dataset, records, card })
         })
     }

@@ -3,7 +3,6 @@
 //! A certificate is known by its key: one key, one certificate, so that revoking either is the same.
 
 use crate::Store;
-
 use crate::model::{
     Certificate, CertificateRefusal, MAX_VALID, NewCertificate, Person, RevokedIdentities,
     StoreError, TrustedAuthorities,
@@ -103,7 +102,6 @@ impl Store {
         )
         .fetch_all(&mut tx)
         .await?;
-
         Ok(refused)
     }
 }

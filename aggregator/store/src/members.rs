@@ -70,8 +70,8 @@ impl Store {
             Some(key) => {
                 query(
                     "INSERT INTO agency (name, signing_key, enrolled_at) VALUES ($1, $2, $3)
-                 ON CONFLICT (name) DO UPDATE SET signing_key = excluded.signing_key,
-                     enrolled_at = excluded.enrolled_at, revoked_at = NULL",
+                     ON CONFLICT (name) DO UPDATE SET signing_key = excluded.signing_key,
+                         enrolled_at = excluded.enrolled_at, revoked_at = NULL",
                 )
                 .bind(&member)
                 .bind(key)
@@ -84,8 +84,8 @@ impl Store {
             None => {
                 query(
                     "INSERT INTO person (member, enrolled_at) VALUES ($1, $2)
-                 ON CONFLICT (member) DO UPDATE SET enrolled_at = excluded.enrolled_at,
-                     revoked_at = NULL",
+                     ON CONFLICT (member) DO UPDATE SET enrolled_at = excluded.enrolled_at,
+                         revoked_at = NULL",
                 )
                 .bind(&member)
                 .bind(now)
@@ -160,7 +160,7 @@ impl Store {
         // Whoever has the certificate may have made links with it.
         query(
             "DELETE FROM portal_link
-         WHERE member IN (SELECT member FROM certificate WHERE serial = $1)",
+             WHERE member IN (SELECT member FROM certificate WHERE serial = $1)",
         )
         .bind(serial)
         .execute(&mut tx)
@@ -168,12 +168,12 @@ impl Store {
         // A thief may have renewed: what came of a certificate goes with it.
         let done = query(
             "WITH RECURSIVE line (serial, member) AS (
-             SELECT serial, member FROM certificate WHERE serial = $1
-             UNION
-             SELECT c.serial, c.member FROM certificate c
-                 JOIN line ON c.renewed_from = line.serial AND c.member = line.member)
-         UPDATE certificate SET revoked_at = coalesce(revoked_at, $2)
-         WHERE (serial, member) IN (SELECT serial, member FROM line)",
+                 SELECT serial, member FROM certificate WHERE serial = $1
+                 UNION
+                 SELECT c.serial, c.member FROM certificate c
+                     JOIN line ON c.renewed_from = line.serial AND c.member = line.member)
+             UPDATE certificate SET revoked_at = coalesce(revoked_at, $2)
+             WHERE (serial, member) IN (SELECT serial, member FROM line)",
         )
         .bind(serial)
         .bind(now)

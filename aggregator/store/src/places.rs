@@ -16,7 +16,6 @@ impl Store {
     /// So many lines at most from the number `first` on.
     pub async fn own_lines_from(&self, first: u64, most: u32) -> Result<Vec<String>, StoreError> {
         let select = "SELECT line FROM own_record WHERE sequence >= $1 ORDER BY sequence LIMIT $2";
-
         query_scalar(select).bind(first).bind(most).fetch_all(&self.pool).await
     }
 

@@ -41,7 +41,8 @@ fn of_agencies(agencies: usize) -> Forecast {
     };
     let entries: Vec<Entry> = (0..agencies).map(entry).collect();
     let question = Question::parse(SQL).unwrap();
-    let inquiry = Inquiry::new(&question, &entries, None, Noise::Multiplier(20.0)).unwrap();
+    let inquiry =
+        Inquiry::within(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
     inquiry.forecast(&inquiry.there()).unwrap()
 }
 

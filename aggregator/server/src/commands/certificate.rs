@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use tributary_store::{Certificate, Store};
 use tributary_value::calendar::utc;

@@ -110,7 +110,7 @@ async fn a_model_leaves_when_its_job_is_over_and_evidence_before() {
     let over = add(&store, "babble", BABBLE, None).await;
     for state in [JobState::Waiting, JobState::Training] {
         let job = Job { state, ..over.clone() };
-        let refused = release(&store, &job).await.err().unwrap().to_string();
+        let refused = trained_model(&store, &job).await.err().unwrap().to_string();
         assert!(
             refused.contains(&state.to_string()) && refused.contains("job cancel"),
             "{refused}"
@@ -119,7 +119,7 @@ async fn a_model_leaves_when_its_job_is_over_and_evidence_before() {
     }
     assert!(store.exports(None).await.unwrap().is_empty());
     // One that was cancelled has a newest model, too.
-    release(&store, &Job { state: JobState::Failed, ..over }).await.unwrap();
+    trained_model(&store, &Job { state: JobState::Failed, ..over }).await.unwrap();
 }
 
 #[tokio::test]
@@ -183,7 +183,7 @@ async fn a_card_is_that_of_the_release_and_needs_no_model() {
         store.commit("toy", &step).await.unwrap();
     }
     let job = store.job("toy").await.unwrap().unwrap();
-    let released = release(&store, &job).await.unwrap().card;
+    let released = trained_model(&store, &job).await.unwrap().card;
     assert_eq!(card(&store, &job).await.unwrap(), released);
     assert_eq!((released.training.rounds, released.training.rounds_run), (2, 3), "{released}");
 }

@@ -119,7 +119,6 @@ pub fn covering<'a>(
 pub async fn inquire(view: &View, typed: &Typed, entries: &[Entry]) -> Result<Inquiry, Trouble> {
     let noise = typed.noise()?;
     let question = Question::parse(&typed.sql).map_err(|refusal| about_text(refusal.into()))?;
-
     let column = typed.person.trim();
     if column.is_empty() && protects_persons(question.table(), entries) {
         let problem = "agencies protect persons in this dataset, and not single rows: name the column that tells them \
@@ -161,7 +160,6 @@ pub async fn prepare(
     studies::check_job(view.store(), &spec, &kinds, who).await.map_err(about_study)?;
     let forecast = inquiry.forecast(&there).map_err(about_text)?;
     let without = inquiry.reasons(&there).collect();
-
     let remarks = inquiry.remarks.iter().cloned();
     let warnings = remarks.chain(mixed_units(&spec, entries)).collect();
     Ok(Prepared::New(Box::new(New { spec, forecast, without, warnings })))

@@ -64,7 +64,6 @@ impl Draft {
 
     /// From the fields of a form, of which `operations` comes once for each that is ticked.
     pub fn of(fields: Vec<(String, String)>) -> Self {
-        // The one field that comes several times: once for each box that is ticked.
         let (ticked, others): (Vec<_>, _) =
             fields.into_iter().partition(|(name, _)| name == "operations");
         let draft = serde_json::from_value(others.into_iter().collect()).unwrap_or_default();

@@ -8,7 +8,6 @@ pub mod access;
 mod answers;
 mod asking;
 mod charts;
-
 mod draft;
 mod figures;
 mod gate;

@@ -93,7 +93,6 @@ impl Overview {
         let datasets = catalogue::all(view).await?;
         let agencies = if has(Role::Operator) { Some(agencies(view.store()).await?) } else { None };
         let withdrawals = view.withdrawals().await?;
-
         Ok(Self {
             of,
             running,

@@ -103,7 +103,6 @@ pub async fn release(visitor: Visitor, Path(id): Path<String>) -> Result<Respons
     let files = leaves(files.await?)?.map_err(stays)?;
     let at = u64::try_from(unix_now()).unwrap_or(0);
     let (bytes, pieces) = file_archive::tar(files, id.clone(), at);
-
     let pieces = pieces.map(move |piece| {
         let _until_the_last = &place;
         piece

@@ -11,7 +11,6 @@ use tributary_transport::v1::control_server::Control as _;
 use tributary_wire::v1;
 
 use super::*;
-use crate::view::View;
 use crate::control::{ControlService, Served};
 use crate::projects::tests::{ADA, EVE, create, join};
 

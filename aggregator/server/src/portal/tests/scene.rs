@@ -15,9 +15,9 @@ use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 
 use super::*;
-use crate::view::View;
 use crate::catalogue::tests::published;
 use crate::query::{Inquiry, Noise};
+use crate::view::View;
 
 /// What was asked.
 pub(super) const SQL: &str = "SELECT COUNT(*) AS n, AVG(dep_delay) AS late FROM flights";
