@@ -534,6 +534,9 @@ pub struct DemoArgs {
     #[arg(long, value_name = "N", default_value_t = 200,
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: u32,
+    /// Do not train the comparisons without privacy, which take longer than the federation.
+    #[arg(long)]
+    pub no_comparisons: bool,
     /// Show the report in a browser at the end, and leave a small federation of real processes running, whose web pages
     /// open there too, until Ctrl-C.
     #[arg(long)]

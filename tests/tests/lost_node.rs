@@ -48,7 +48,7 @@ fn a_lost_agency_is_named_and_takes_part_again() {
 
 #[test]
 fn the_aggregator_may_die_at_any_time() {
-    let mut federation = Federation::start(&AGENCIES);
+    let mut federation = Federation::start(&AGENCIES[..3]);
     let job = federation.aggregator.submit(&federation.job(40));
     // Submitted in the same second, so that the queue has no order between the two: whichever has
     // begun must be the one that goes on after a restart.

@@ -62,7 +62,7 @@ pub fn run(args: &DemoArgs) -> Result<()> {
         rounds: None,
         protocol: None,
         assets: None,
-        no_comparisons: false,
+        no_comparisons: args.no_comparisons,
         with_trees: true,
         trainer_program: None,
         trainers: None,

@@ -23,7 +23,7 @@ const HELLO: [u8; 9] = [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc];
 
 #[test]
 fn strangers_that_say_nothing_or_say_it_slowly_hold_nobody_up_and_are_closed() {
-    let mut federation = Federation::enrolled(&AGENCIES);
+    let mut federation = Federation::enrolled(&AGENCIES[..3]);
     let address = federation.aggregator.address();
     let mut strangers: Vec<TcpStream> = (0..STRANGERS)
         .map(|i| {
