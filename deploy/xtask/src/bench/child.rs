@@ -124,7 +124,7 @@ mod tests {
         let script = "sleep 600 & echo $!; wait";
         let error = shell(dir.path(), script, Duration::from_millis(300)).unwrap_err().to_string();
         assert!(error.contains("was stopped after"), "{error}");
-        let pid = std::fs::read_to_string(dir.path().join("cell.out")).unwrap();
+        let pid = fs::read_to_string(dir.path().join("cell.out")).unwrap();
         assert!(ends(pid.trim().parse().unwrap()));
     }
 
