@@ -45,11 +45,10 @@ mod tests {
 
     #[test]
     fn known_distances() {
-        let of = strsim::osa_distance;
-        assert_eq!(of("kitten", "sitting"), 3);
-        assert_eq!(of("titel", "title"), 1);
-        assert_eq!(of("", "abc"), 3);
-        assert_eq!(of("abc", ""), 3);
-        assert_eq!(of("same", "same"), 0);
+        assert_eq!(distance("kitten", "sittin"), Some(2));
+        assert_eq!(distance("kitten", "sitting"), None);
+        assert_eq!(distance("titel", "title"), Some(1));
+        assert_eq!(distance("", "abc"), None);
+        assert_eq!(distance("same", "same"), Some(0));
     }
 }
