@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use aws_lc_rs::hmac;
 use base64::Engine as _;
@@ -18,6 +19,9 @@ use super::notice::{Notice, Sender};
 use super::otlp;
 use crate::https;
 
+/// After this time the system's authorities are read again: one of them may have been withdrawn.
+const TRUSTED_FOR: Duration = Duration::from_secs(60);
+
 /// A web hook.
 #[derive(Clone)]
 pub(super) struct WebHook {
@@ -28,7 +32,7 @@ pub(super) struct WebHook {
     secret: Option<PathBuf>,
     ca: Option<PathBuf>,
     /// The client, and the text of `ca` when it was made: the system's authorities take long to read.
-    kept: Arc<Mutex<Option<(String, ureq::Agent)>>>,
+    kept: Arc<Mutex<Option<(String, Instant, ureq::Agent)>>>,
 }
 
 impl WebHook {
@@ -111,7 +115,7 @@ impl WebHook {
         })
     }
 
-    /// The client of the last call, unless `ca` has changed.
+    /// The client of the last call, unless it is old or `ca` has changed.
     fn agent(&self) -> Result<ureq::Agent, String> {
         let ca = self
             .ca
@@ -119,7 +123,10 @@ impl WebHook {
             .and_then(|file| std::fs::read_to_string(file).ok())
             .unwrap_or_default();
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, agent)) = kept.as_ref().filter(|(known, _)| *known == ca) {
+        if let Some((known, made, agent)) = kept.as_ref()
+            && *known == ca
+            && made.elapsed() < TRUSTED_FOR
+        {
             return Ok(agent.clone());
         }
         // A call on a connection that the other side has dropped would fail.
@@ -132,7 +139,7 @@ impl WebHook {
             let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
             config = config.tls_config(https::trusting(&trusted, provider));
         }
-        Ok(kept.insert((ca, config.build().into())).1.clone())
+        Ok(kept.insert((ca, Instant::now(), config.build().into())).2.clone())
     }
 }
 
