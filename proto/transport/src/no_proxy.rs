@@ -9,7 +9,9 @@ use hyper_util::client::proxy::matcher::Matcher;
 /// Whether a list spares a host at a port. An IPv6 address may be in brackets on both sides.
 pub(crate) fn is_exempt(list: &str, host: &str, port: Option<u16>) -> bool {
     let entries = list.split(|c: char| c == ',' || c.is_whitespace());
-    let entries: Vec<String> = entries.filter_map(|entry| at_port(entry, port)).map(bare).collect();
+    let entries = entries.filter_map(|entry| at_port(entry, port)).map(bare);
+    // `*.` is no wildcard, and must not become one.
+    let entries: Vec<String> = entries.filter(|entry| entry != "*").collect();
     // It names a proxy for all that it does not spare; which one does not matter here.
     let matcher = Matcher::builder().all("proxy").no(entries.join(",")).build();
     let host = if host.contains(':') { format!("[{}]", bare(host)) } else { bare(host) };
@@ -21,7 +23,7 @@ fn at_port(entry: &str, port: Option<u16>) -> Option<&str> {
     match entry.rsplit_once(':') {
         // The colons of an IPv6 address without brackets are its own.
         Some((name, only)) if !name.contains(':') || name.contains(']') => {
-            (name != "*" && only.parse::<u16>().ok()? == port?).then_some(name)
+            (only.parse::<u16>().ok()? == port?).then_some(name)
         }
         // To the matcher `*` means names alone.
         _ => Some(if entry == "*" { "*,0.0.0.0/0,::/0" } else { entry }),
@@ -51,7 +53,7 @@ mod tests {
         expect(true, "agg.example.gov.", &["example.gov"]);
         let other = ["xample.gov", "example.com", "agg.example", "x.agg.example.gov", "", ".", ","];
         expect(false, host, &other);
-        expect(false, host, &["*.example.gov", "10.0.0.0/8"]);
+        expect(false, host, &["*.example.gov", "10.0.0.0/8", "*.", "[*]", "*:7443", "*.:7443"]);
         expect(false, "", &["*", "a"]);
     }
 
