@@ -6,6 +6,8 @@ mod reload;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::Job;
+use tributary_secagg::ServerMessage;
+use tributary_secagg::messages::Kind;
 use tributary_wire::session::{RefusalCode, ReportCode, ToNode};
 
 use super::deferral::{Deferral, does_not_fit};
@@ -17,6 +19,10 @@ use crate::consent::studies::card_of;
 use crate::consent::{Case, Grounds, Verdict, judge, pins};
 use crate::policy::Refusal;
 use crate::policy::RosterTrust;
+
+/// What the aggregator sends in an attempt after the upload.
+const LAST_STEPS: [Kind; 5] =
+    [Kind::SurvivorManifest, Kind::SurvivorQc, Kind::SumChunk, Kind::RoundResult, Kind::ResultQc];
 
 /// Bytes that a job leaves besides its manifest, about: entries of the book and of the audit record.
 const OF_ENTRIES: usize = 4096;
@@ -42,12 +48,15 @@ impl Engine {
         self.told_studies.look_again();
     }
 
-    /// Whether the driver has to read what people have decided before it hands this frame over. Not within an attempt that
-    /// is paid for: whatever begins with such a frame is judged again with the next one, before any record is read.
+    /// Whether the driver has to read what people have decided before it hands this frame over. Not before those that
+    /// end an attempt which is paid for: they begin nothing and charge nothing.
     pub fn needs_decisions(&self, frame: &ToNode) -> bool {
         match frame {
             ToNode::Checkpoint(_) => false,
-            ToNode::Secagg(frame) => !self.jobs.get(&frame.job).is_some_and(ActiveJob::has_paid),
+            ToNode::Secagg(frame) => !self.jobs.get(&frame.job).is_some_and(|job| {
+                let kind = || ServerMessage::decode(&frame.frame, &job.limits()).map(|m| m.kind());
+                job.has_paid() && kind().is_ok_and(|kind| LAST_STEPS.contains(&kind))
+            }),
             _ => true,
         }
     }

@@ -5,7 +5,10 @@ mod sources;
 mod withdrawn;
 
 use tributary_job::{JobSpec, MAX_WAITING_QUESTIONS, Manifest};
-use tributary_secagg::{EpochFacts, Identity, NodeMessage, NodeSet, ServerMessage, ServerRound};
+use tributary_secagg::messages::RoundResult;
+use tributary_secagg::{
+    Digest, EpochFacts, Identity, NodeMessage, NodeSet, ServerMessage, ServerRound,
+};
 use tributary_wire::Text;
 use tributary_wire::session::{FromNode, JobAnswer, JobEnd, JobOutcome, RefusalCode, ToNode};
 
@@ -399,24 +402,26 @@ fn a_round_of_an_approved_job_is_charged_and_recorded() {
 }
 
 #[test]
-fn decisions_are_needed_again_as_soon_as_an_attempt_begins_in_place_of_a_paid_one() {
+fn only_the_last_steps_of_a_paid_attempt_do_without_fresh_decisions() {
     let mut scene = Scene::new();
     scene.approve("2026-01-31T00:00:00Z");
     scene.everybody_accepts();
-    let needs = |scene: &Scene| {
-        let (job, frame) = (scene.federation.job.hash().0, Vec::new().into());
+    let needs = |scene: &Scene, message: &ServerMessage| {
+        let (job, frame) = (scene.federation.job.hash().0, message.encode().into());
         let frame = ToNode::Secagg(tributary_wire::session::Secagg { job, frame });
         scene.federation.engines[0].needs_decisions(&frame)
     };
-    assert!(needs(&scene));
+    let zero = Digest::ZERO;
+    let last = RoundResult { context: zero, manifest: zero, sum_root: zero, signature: [0; 64] };
+    let last = ServerMessage::from(last);
     let facts = scene.federation.agree(1);
-    assert_eq!(attempt_up_to_the_charge(&mut scene, &facts, |scene| assert!(needs(scene))), 1);
-    assert!(!needs(&scene));
+    let unpaid = |scene: &mut Scene| assert!(needs(scene, &last));
+    assert_eq!(attempt_up_to_the_charge(&mut scene, &facts, unpaid), 1);
+    assert!(!needs(&scene, &last));
+    // The aggregator begins another attempt without having ended this one.
     let (config, view) = (scene.federation.server(), scene.federation.view(1));
     let (_, out) = ServerRound::open(&config, &facts, view, NodeSet::full(5)).unwrap();
-    let start = crate::fixtures::sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
-    assert!(matches!(scene.federation.tell(0, &start)[..], [NodeMessage::RoundCommit(_)]));
-    assert!(needs(&scene));
+    assert!(needs(&scene, &crate::fixtures::sends(out)[0].1));
 }
 
 #[test]
