@@ -68,13 +68,14 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
 }
 
 async fn reopen(dir: &DataDir) -> anyhow::Result<()> {
+    let actor = Actor::local(dir)?;
     match dir.reopen_state().await? {
         Some(copy) => {
-            let (store, event) = (dir.store().await?, Act::StateReopened { copy: copy.clone() });
-            Actor::local(dir)?.note(&store, event).await?;
-            store.close().await;
             println!("the state is in use again, as it was when it was copied");
             println!("next: delete the copy, {copy}, and revoke again whoever was revoked there");
+            let store = dir.store().await?;
+            actor.note(&store, Act::StateReopened { copy }).await?;
+            store.close().await;
         }
         None => println!("the state has not moved; nothing was changed"),
     }
