@@ -151,8 +151,12 @@ impl ResultCache {
     pub fn find<T: DeserializeOwned>(&self, name: &str, key: &str) -> Option<T> {
         let read = |path: PathBuf| fs::read(path).ok().filter(|text| key_of(text) == key);
         let text = read(self.path(name)).or_else(|| {
-            // Comparisons that train the job's own network have one key for all.
-            let is_own = |text: &Vec<u8>| field(text, "name").is_none_or(|own| own == name);
+            // Comparisons that train the job's own network have one key for all. Version 0.1.0 named some results without
+            // their seed.
+            let seeded = name.rsplit_once('-').filter(|(_, seed)| seed.parse::<u32>().is_ok());
+            let names = [name, seeded.map_or(name, |(kind, _)| kind)];
+            let is_own =
+                |text: &Vec<u8>| field(text, "name").is_none_or(|own| names.contains(&&*own));
             let text = read(self.earlier(key)).filter(is_own)?;
             self.put(name, key, &text).ok()?;
             Some(text)
@@ -286,6 +290,10 @@ mod tests {
         }
         assert_eq!(cache.find::<Value>("pooled", "aa"), None);
         assert!(cache.find::<Value>("alone", "aa").is_some());
+        for key in ["cc", "dd"] {
+            cache.keep("federated-0", key, &json!({ "key": key, "name": "federated" })).unwrap();
+        }
+        assert!(cache.find::<Value>("federated-0", "cc").is_some());
     }
 
     #[test]

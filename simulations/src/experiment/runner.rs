@@ -72,7 +72,14 @@ impl<'a> Runner<'a> {
         // The result has them, too. Names of federated cells tell them apart already.
         let is_told = cell.what != TrainingMethod::Federated && !cell.settings.is_empty();
         let settings = is_told.then(|| format!("{:?}", cell.settings));
-        parts.extend([&faults, &others, &settings].into_iter().filter_map(|part| part.as_deref()));
+        // Keys from before the setting stay as they are.
+        let experiment = &self.sweep.experiment;
+        let before = if matches!(experiment.comparisons, Contest::SameNetwork) { 0 } else { CURVE };
+        let points = experiment.curve.unwrap_or(CURVE);
+        let has_other_curve = cell.what == TrainingMethod::Federated && points != before;
+        let curve = has_other_curve.then(|| format!("curve {points}"));
+        let further = [&faults, &others, &settings, &curve];
+        parts.extend(further.into_iter().filter_map(|part| part.as_deref()));
         let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
         result_key::key("tributary/utility/v1", &cell.job, &parts)
     }
