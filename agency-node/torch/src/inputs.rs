@@ -62,7 +62,7 @@ impl Inputs {
         self
     }
 
-    /// With a label for each row, [`IGNORED`] in those that fill up.
+    /// With a label for each row, `IGNORED` in those that fill up.
     pub fn with_labels(mut self, labels: Vec<i64>) -> Self {
         self.columns.push(Column { values: Values::Whole(labels, IGNORED), width: None });
         self
