@@ -29,7 +29,7 @@ pub fn budget(id: &str, levels: &[Level], limit: f64, name: impl Fn(i32) -> Stri
         }
         points
     };
-    let mut chart = Chart::new("Privacy spent by day", "");
+    let mut chart = Chart::new("Privacy spent by day", "day");
     chart.levels.push(Mark::new("limit", limit, 2));
     chart.line("spent", line(|level| level.spent));
     if levels.iter().any(|level| level.committed > level.spent) {

@@ -137,7 +137,8 @@ fn plot(
             }
         }
     }
-    canvas.top = bottom;
+    // A wide first name reaches under the lowest number.
+    canvas.top = bottom + 4.0;
     let widest = places.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
     // Names at the edges move inwards, by up to half their width.
     let every = ((1.5 * widest + 6.0) / apart).ceil().max(1.0) as usize;
