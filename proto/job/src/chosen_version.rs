@@ -3,7 +3,7 @@
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
 use crate::spec::JobSpec;
-use crate::version::{Version, has_parts, has_target, needs_twelve};
+use crate::version::{Version, has_parts, has_target, needs};
 
 impl Version {
     /// The version that a job gets whose agencies have declared so many records, where every agency knows it: later ones
@@ -17,8 +17,9 @@ impl Version {
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], goes_on: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
-        if needs_twelve(spec) {
-            return Self::TWELVE;
+        if let Some(version) = [Self::THIRTEEN, Self::TWELVE].into_iter().find(|v| needs(spec, *v))
+        {
+            return version;
         }
         if spec.query.is_some() {
             if is_known(&Self::TWELVE) && declared.iter().any(|rows| *rows > MAX_RECORDS_PER_NODE) {

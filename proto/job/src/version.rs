@@ -13,9 +13,11 @@
 //! count, and have no more noise than they need. Version 11 is for jobs with a target epsilon, whatever else they do: they
 //! have the noise that it takes by the distribution of their privacy loss. Version 12 is for jobs with something that came
 //! with it, and for those that evaluate, whose held-out records and others each pay for their own part alone
-//! (`version/twelve.rs`), whatever else they do. All others have version 3 at most.
+//! (`version/twelve.rs`), whatever else they do. Version 13 is for jobs that use a feature listed in `version/thirteen.rs`.
+//! All others have version 3 at most.
 
 mod feature;
+mod thirteen;
 mod twelve;
 
 use tributary_dp::{Accountant, Unit};
@@ -25,7 +27,7 @@ use crate::spec::{JobSpec, LabelValues};
 pub(crate) use twelve::has_parts;
 
 /// The newest version that this software speaks.
-pub const MANIFEST_VERSION: u32 = 12;
+pub const MANIFEST_VERSION: u32 = 13;
 
 /// The newest version that a job gets which trains a model from its beginning with a given noise, or without any, unless
 /// it evaluates, or its tables are so large that it needs [`Version::WITH_ROOM`].
@@ -75,6 +77,9 @@ impl Version {
     /// The one that a job gets which has something of `version/twelve.rs`.
     pub const TWELVE: Self = Self(12);
 
+    /// The version of a job that uses a feature listed in `version/thirteen.rs`.
+    pub const THIRTEEN: Self = Self(13);
+
     /// What an agency whose software is older than [`Self::GOING_ON`] cannot do, for whoever waits for it.
     pub const BEFORE_GOING_ON: &'static str = "the one there cannot go on from another job's model";
 
@@ -98,7 +103,8 @@ impl Version {
     #[must_use]
     pub fn usual_for(spec: &JobSpec, goes_on: bool) -> Self {
         match (&spec.query, goes_on) {
-            _ if needs_twelve(spec) => Self::TWELVE,
+            _ if needs(spec, Self::THIRTEEN) => Self::THIRTEEN,
+            _ if needs(spec, Self::TWELVE) => Self::TWELVE,
             _ if (feature::NETWORKS.is_in)(spec) => Self::WITH_NETWORK,
             _ if spec.names_groups() => Self::NEWEST_WITH_GROUPS,
             _ if spec.study.is_some() => Self::WITH_STUDY,
@@ -270,7 +276,9 @@ const EARLIER: [(Version, &Feature); 5] = [
 /// What a job has that some version does not know, each with the first one that does.
 pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'static Feature)> {
     let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
-    EARLIER.into_iter().chain(twelve).filter(move |(_, feature)| (feature.is_in)(spec))
+    let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
+    let all = EARLIER.into_iter().chain(twelve).chain(thirteen);
+    all.filter(move |(_, feature)| (feature.is_in)(spec))
 }
 
 /// The first of those that came last.
@@ -278,9 +286,9 @@ fn newest_feature(spec: &JobSpec) -> Option<(Version, &'static Feature)> {
     features(spec).min_by_key(|(since, _)| std::cmp::Reverse(*since))
 }
 
-/// Whether a job has something that came with version 12.
-pub(crate) fn needs_twelve(spec: &JobSpec) -> bool {
-    features(spec).any(|(since, _)| since == Version::TWELVE)
+/// Whether a job uses a feature that `version` introduced.
+pub(crate) fn needs(spec: &JobSpec, version: Version) -> bool {
+    features(spec).any(|(since, _)| since == version)
 }
 
 /// Whether the noise of training follows from an epsilon.
