@@ -5,15 +5,18 @@
 //! and of the model, not of causes. Knows a trainer and its inputs, but neither rounds nor pages.
 
 mod column;
+mod predictor;
 mod sample;
 
 use serde::{Deserialize, Serialize};
 use tributary_job::Normalisation;
 use tributary_job::spec::{DataSpec, LabelValues, ModelSpec};
+use tributary_training::trees::ForestProbe;
 use tributary_training::{Dataset, Trainer, TrainerError};
 
 use crate::draws::{shuffle, stream};
 use column::{Column, POINTS, columns};
+use predictor::{ForestPredictor, InputPredictor, Predictor};
 use sample::Sample;
 
 /// Most rows that are asked about.
@@ -110,29 +113,43 @@ pub fn measure(
     let mut rows: Vec<u32> = (0..table.len() as u32).collect();
     shuffle(&mut rows, &mut stream(SEED, "rows for effects", &[]));
     rows.truncate(most);
-    let sample = Sample::new(table, rows, norm, models);
-    let Some(loss) = sample.loss(trainer, sample.inputs())? else { return Ok(None) };
+    let sample = Sample::new(table, rows, norm);
+    if let (ModelSpec::Trees(trees), [parameters]) = (model, models) {
+        let probe = ForestProbe::new((trees, spec), parameters, table, sample.rows())?;
+        let mut predictor = ForestPredictor { probe, sample: &sample };
+        return measure_with(&mut predictor, spec, &columns, (table, &sample));
+    }
+    let mut predictor = InputPredictor::new(trainer, models, &sample, (table, norm));
+    measure_with(&mut predictor, spec, &columns, (table, &sample))
+}
+
+/// Permutes each column in turn, then traces the curves of the most important ones.
+fn measure_with(
+    predictor: &mut dyn Predictor,
+    spec: &DataSpec,
+    columns: &[Column<'_>],
+    (table, sample): (&Dataset, &Sample),
+) -> Result<Option<Effects>, TrainerError> {
+    let loss = predictor.loss(None)?;
     let mut found = Vec::with_capacity(columns.len());
-    let mut inputs = sample.inputs().to_vec();
     for (number, column) in columns.iter().enumerate() {
         let mut order: Vec<usize> = (0..sample.len()).collect();
         shuffle(&mut order, &mut stream(SEED, "cells of a column", &[number as u64]));
-        sample.put(&mut inputs, &column.inputs, |row| order.get(row).copied().unwrap_or(row));
-        let Some(shuffled) = sample.loss(trainer, &inputs)? else { return Ok(None) };
-        found.push((column, shuffled - loss));
-        sample.put(&mut inputs, &column.inputs, |row| row);
+        let rise = predictor.loss(Some((column, &order)))? - loss;
+        if !rise.is_finite() {
+            return Ok(None);
+        }
+        found.push((column, rise));
     }
     found.sort_by(|(_, a), (_, b)| b.total_cmp(a));
     let answers = answers(spec, sample.labels());
     let shown: Vec<usize> = answers.iter().map(|(output, _)| *output).collect();
     let mut curves = Vec::new();
     for (column, _) in found.iter().take(CURVES) {
-        let mut points = Vec::new();
-        for (value, with_it) in column.values(&table.columns(), sample.rows()) {
-            sample.put(&mut inputs, &column.inputs, |_| with_it);
-            points.push(Point { value, means: sample.means(trainer, &inputs, &shown)? });
-        }
-        sample.put(&mut inputs, &column.inputs, |row| row);
+        let (values, sources): (Vec<_>, Vec<_>) =
+            column.values(&table.columns(), sample.rows()).into_iter().unzip();
+        let points = values.into_iter().zip(predictor.means(column, &sources, &shown)?);
+        let points: Vec<Point> = points.map(|(value, means)| Point { value, means }).collect();
         let is_finite = points.iter().flat_map(|point| &point.means).all(|mean| mean.is_finite());
         // A single value has no effect that could be seen.
         if is_finite && points.len() > 1 {

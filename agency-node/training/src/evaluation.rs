@@ -129,6 +129,9 @@ pub fn predict(
     rows: &[u32],
     norm: &Normalisation,
 ) -> Result<Vec<f32>, TrainerError> {
+    if let Some(cached) = trainer.predict_table(parameters, dataset, rows)? {
+        return Ok(cached);
+    }
     let mut probabilities = Vec::with_capacity(rows.len());
     let mut inputs = Vec::new();
     for chunk in rows.chunks(CHUNK) {

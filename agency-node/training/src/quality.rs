@@ -11,6 +11,7 @@ use tributary_job::evaluation::{AMOUNTS_LEN, Bins, LOSS_CAP, RECORD_NORM, TOKENS
 use crate::batch::Rows;
 use crate::clipping::ClipNorm;
 use crate::dataset::Dataset;
+use crate::evaluation::predict;
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
 use crate::{amounts, softmax};
 
@@ -56,9 +57,7 @@ pub fn contribution(
     }
     let classes = trainer.outputs();
     clipped_sum(units, bins.1 * 2 + 1, once, |rows| {
-        dataset.features(rows, norm, &mut inputs);
-        let probabilities =
-            trainer.predict(parameters, Rows::new(&inputs, dataset.input_width())?)?;
+        let probabilities = predict(trainer, parameters, dataset, rows, norm)?;
         let labels = dataset.labels(rows);
         Ok(move |at: usize, own: &mut [f64]| {
             if let Some((row, label)) = probabilities.chunks(classes).nth(at).zip(labels.get(at)) {

@@ -142,6 +142,20 @@ pub trait Trainer: Send {
     fn predict(&mut self, parameters: &[f32], features: Rows<'_>)
     -> Result<Vec<f32>, TrainerError>;
 
+    /// [`Trainer::predict`] for rows of a table, with the same bits, by a trainer that caches the outputs of a table's
+    /// records between calls; `None` from all others.
+    ///
+    /// # Errors
+    /// As [`Trainer::predict`].
+    fn predict_table(
+        &mut self,
+        _parameters: &[f32],
+        _table: &Dataset,
+        _rows: &[u32],
+    ) -> Result<Option<Vec<f32>>, TrainerError> {
+        Ok(None)
+    }
+
     /// What a language model loses on each window of tokens. The bits of a window's losses depend on that
     /// window and the parameters alone; which tokens are hidden from an encoder, on the window alone, so that
     /// models can be compared. Where numbers are learned a row is a window, its numbers are tokens of which none is right,

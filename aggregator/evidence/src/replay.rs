@@ -80,6 +80,29 @@ impl Replay {
 /// [`EvidenceError::Refused`] at the first thing that does not hold; else what `visit` returns.
 pub fn replay<E: From<EvidenceError>>(
     run: &RunDir,
+    visit: impl FnMut(&Plan, &ModelState) -> Result<(), E>,
+) -> Result<Replay, E> {
+    replay_with(run, StateHashes::Every, visit)
+}
+
+/// Which state hashes of an uncertified simulation a replay compares with the record. Certified rounds are always checked
+/// in full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StateHashes {
+    /// The hash after every round.
+    Every,
+    /// Only the hash after the last round, for a process that has just written the evidence itself. That still shows that
+    /// the sums on disk lead to the model, and hashing is most of what replaying a round of boosted trees costs.
+    Last,
+}
+
+/// As [`replay`], with a choice of the state hashes that are compared.
+///
+/// # Errors
+/// As [`replay`].
+pub fn replay_with<E: From<EvidenceError>>(
+    run: &RunDir,
+    hashes: StateHashes,
     mut visit: impl FnMut(&Plan, &ModelState) -> Result<(), E>,
 ) -> Result<Replay, E> {
     let job = Job::from_canonical(run.read_manifest()?.trim_end())
@@ -96,7 +119,7 @@ pub fn replay<E: From<EvidenceError>>(
     visit(plan, &state)?;
     let places = job.manifest().roster.iter().map(|entry| entry.agency.as_str()).zip(0..);
     let places: BTreeMap<&str, u16> = places.collect();
-    for round in &record.rounds {
+    for (number, round) in (1..).zip(&record.rounds) {
         let step = Step { job: &job, places: &places, state: &state, round };
         let at = |problem: String| {
             EvidenceError::refused(format!("round {}", round.entry.round), problem)
@@ -108,7 +131,9 @@ pub fn replay<E: From<EvidenceError>>(
         let sum = run.read_sum(round.entry.round)?;
         let next = match &certified {
             Some(certificate) => step.next(certificate, &sum),
-            None => step.stated(&sum),
+            None => {
+                step.stated(&sum, hashes == StateHashes::Every || number == record.rounds.len())
+            }
         };
         let next = next.map_err(at)?;
         previous = certified.map_or(Digest::ZERO, |certificate| certificate.digest());
@@ -227,13 +252,13 @@ impl Step<'_> {
 
     /// The state after a round of a simulation that nobody has certified, if the sum leads to the state that the record
     /// states.
-    fn stated(&self, sum: &[u8]) -> Result<ModelState, String> {
+    fn stated(&self, sum: &[u8], checks_hash: bool) -> Result<ModelState, String> {
         if !self.round.entry.certificate.is_empty() {
             return Err("has a certificate, and simulations that mask nothing make none".into());
         }
         let (_, survivors) = self.members()?;
         let next = self.applied(&self.lanes(sum)?, survivors.len())?;
-        if next.hash(&self.job.hash()).to_string() != self.round.entry.state_hash {
+        if checks_hash && next.hash(&self.job.hash()).to_string() != self.round.entry.state_hash {
             return Err("the sum leads to another state than the record states".into());
         }
         Ok(next)

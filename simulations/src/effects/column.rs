@@ -22,7 +22,7 @@ pub(super) struct Column<'a> {
     /// Its place among the inputs of a row.
     pub(super) inputs: Range<usize>,
     /// Its place among the columns of a dataset.
-    place: usize,
+    pub(super) place: usize,
     kind: Kind<'a>,
 }
 

@@ -5,12 +5,15 @@ use std::path::Path;
 
 use tributary_job::family::Mlp;
 use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
+use tributary_job::{JobSpec, ModelState};
 use tributary_training::{Assets, Batch, Rows, TrainerKind};
 
 use super::*;
 use crate::conditions::Protocol;
+use crate::data::{DataDir, all_rows};
 use crate::federation::{Setup, run};
 use crate::finish::{Finish, finish};
+use crate::replay::Replay;
 use crate::scenario::Scenario;
 use crate::summary::Summary;
 use crate::trainers;
@@ -179,4 +182,80 @@ fn a_run_says_what_matters_to_its_trees() {
     assert_eq!(Summary::read(&out.join("summary.json")).unwrap(), summary);
     let page = std::fs::read_to_string(out.join("report.html")).unwrap();
     assert!(page.contains("id=\"effects\""));
+}
+
+/// Trains trees on [`table`] with the defaults of a privacy section; returns the job, its final state and the table.
+fn trained_trees(
+    label: &str,
+    model: &str,
+    privacy: &str,
+    text: &str,
+) -> (JobSpec, ModelState, Dataset) {
+    let job = format!(
+        "name = \"t\"\ndescription = \"Test.\"\nagencies = [\"a\", \"b\", \"c\", \"d\", \"e\"]\ndataset = \"d\"\n\
+         model = {{ family = \"trees\"{model} }}\ntraining = {{ rounds = 30 }}\nprivacy = {{ {privacy} }}\n\
+         [data]\nlabel = {{ column = \"y\", {label} }}\nfeatures = [\n\
+         {{ kind = \"numeric\", column = \"hour\", min = 0, max = 24 }},\n\
+         {{ kind = \"category\", column = \"city\", values = [\"west\", \"north\", \"east\"] }}]\n"
+    );
+    let mut job = JobSpec::from_toml(&job).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let (data, declared) = (DataDir::new(dir.path()), [1000; 5]);
+    for agency in &job.agencies {
+        std::fs::create_dir(dir.path().join(agency)).unwrap();
+        std::fs::write(data.train(agency), text).unwrap();
+    }
+    job.settle(&declared);
+    let (trainer, conditions) = (TrainerKind::Reference, &Default::default());
+    let setup = Setup { job: &job, data: &data, declared: &declared, trainer, seed: 1, conditions };
+    let evidence = run(&setup, &mut |_| ()).unwrap().evidence.write(&dir.path().join("run"));
+    let state = Replay::of(&evidence.unwrap()).unwrap().released();
+    let table = Dataset::read_csv(text.as_bytes(), &job.data).unwrap();
+    (job, state, table)
+}
+
+#[test]
+fn the_shortcuts_for_trees_agree_with_predicting_from_inputs() {
+    let late = table(|hour, north| f64::from(u8::from(hour > if north { 9.0 } else { 15.0 })));
+    let shift = table(|hour, north| (hour / 9.0).floor() * f64::from(u8::from(!north)));
+    let binary = "positive = \"1\", negative = \"0\"";
+    let times = format!("{binary}, duration = \"noise\"");
+    for privacy in ["mode = \"none\"", "mode = \"record\", epsilon = 4.0"] {
+        for (label, model, text) in [
+            (binary, "", &late),
+            ("classes = [\"0\", \"1\", \"2\"]", "", &shift),
+            ("min = 0, max = 2", "", &shift),
+            (&times, ", intervals = [300, 600, 900]", &late),
+        ] {
+            let (job, state, table) = trained_trees(label, model, privacy, text);
+            let (model, norm) = ((&job.model, &job.data), &state.normalisation);
+            let mut trainer =
+                trainers::make(TrainerKind::Reference, model, &Assets::none()).unwrap();
+
+            let (rows, mut inputs) = (all_rows(&table), Vec::new());
+            table.features(&rows, norm, &mut inputs);
+            let inputs = Rows::new(&inputs, table.input_width()).unwrap();
+            let cached = trainer.predict_table(&state.parameters, &table, &rows).unwrap();
+            assert_eq!(
+                cached,
+                Some(trainer.predict(&state.parameters, inputs).unwrap()),
+                "{label}"
+            );
+
+            // Two copies of a model are averaged by rewriting inputs; a single forest is probed.
+            let [probed, rewritten] = [1, 2].map(|copies| {
+                let models = vec![state.parameters.clone(); copies];
+                let found =
+                    measure(trainer.as_mut(), model, &models, &table, norm).unwrap().unwrap();
+                let means =
+                    found.curves.iter().flat_map(|c| &c.points).flat_map(|p| p.means.clone());
+                let rises = found.importance.iter().map(|column| column.loss_rise);
+                rises.chain(means).chain([found.loss, found.rows as f64]).collect::<Vec<f64>>()
+            });
+            assert!(probed[0] > 0.01 && probed.len() == rewritten.len(), "{label}: {probed:?}");
+            let largest =
+                probed.iter().zip(&rewritten).map(|(a, b)| (a - b).abs()).fold(0.0, f64::max);
+            assert!(largest < 1e-4, "{label}, {privacy}: {largest}");
+        }
+    }
 }

@@ -28,7 +28,7 @@ use crate::card;
 use crate::data::{DataDir, Tables};
 use crate::error::{SimulationError, json, make_folder, write_file};
 use crate::evidence::{RECORD, RunDir};
-use crate::replay::{Replay, replay};
+use crate::replay::{Replay, StateHashes, replay_with};
 use crate::scenario::Scenario;
 use crate::summary::Summary;
 use crate::trainers::TrainerKind;
@@ -100,16 +100,25 @@ pub fn finish(
     task: &Finish<'_>,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
-    finish_after(task, None, progress)
+    finish_with(task, None, StateHashes::Every, progress)
 }
 
-/// As [`finish`], with what was measured of the same job and test table during the run.
+/// As [`finish`], for the process that has just simulated the job, with what it measured on the test table during the run.
 ///
 /// # Errors
 /// As [`finish`].
 pub fn finish_after(
     task: &Finish<'_>,
     ahead: Option<Ahead>,
+    progress: &mut dyn FnMut(&str),
+) -> Result<Summary, SimulationError> {
+    finish_with(task, ahead, StateHashes::Last, progress)
+}
+
+fn finish_with(
+    task: &Finish<'_>,
+    ahead: Option<Ahead>,
+    hashes: StateHashes,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
     let started = Instant::now();
@@ -123,7 +132,7 @@ pub fn finish_after(
     let (summary, trees) = std::thread::scope(|scope| {
         // While the record is verified all cores but one have nothing to do.
         let trees = task.with_trees.then(|| scope.spawn(|| tree_comparison::train(task, &tables)));
-        let summary = conclude(task, (&tables, tester.flatten()), progress);
+        let summary = conclude(task, (&tables, tester.flatten()), hashes, progress);
         let stopped = |_| Err(SimulationError::Trainer("the boosted trees broke off".into()));
         (summary, trees.map(|trees| trees.join().unwrap_or_else(stopped)))
     });
@@ -141,13 +150,14 @@ pub fn finish_after(
 fn conclude(
     task: &Finish<'_>,
     (tables, tester): (&Tables, Option<Tester>),
+    hashes: StateHashes,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
     let what = "verifying the record and replaying every round";
     progress(what);
     let tester = tester.map_or_else(|| Tester::new(task.trainer, task.job, &tables.assets), Ok)?;
     let (mut meter, records) = (Meter::new(tester, task.job, &tables.test), tables.test.len());
-    let replayed = replay(task.run, |plan, state| {
+    let replayed = replay_with(task.run, hashes, |plan, state| {
         let round = format!("{what}: {} of {}", state.completed, plan.rounds);
         progress(&round);
         meter.visit(plan, state, &mut |done| {

@@ -109,7 +109,8 @@ impl Records {
     }
 
     fn bytes(&self) -> usize {
-        self.codes.bytes() + size_of::<f32>() * (self.outputs.len() + self.steps.len())
+        let floats = self.trees.len() + self.outputs.len() + self.steps.len();
+        self.codes.bytes() + size_of::<f32>() * floats
     }
 
     /// Brings the outputs to those of a forest.

@@ -8,6 +8,7 @@ mod codes;
 mod counts;
 mod explained;
 mod kept;
+mod probe;
 mod sums;
 
 use std::num::NonZeroUsize;
@@ -26,6 +27,7 @@ use crate::times::Times;
 use crate::trainer::{ClippedSum, EventLosses, Trainer, TrainerError, check_call};
 pub(crate) use explained::last_splits;
 use kept::Kept;
+pub use probe::ForestProbe;
 use sums::Summing;
 
 const NAME: &str = "trees";
@@ -64,6 +66,16 @@ impl TreesTrainer {
     #[must_use]
     pub fn with_threads(self, threads: NonZeroUsize) -> Self {
         Self { threads, ..self }
+    }
+
+    /// Applies the link function to raw outputs, `[rows, outputs]`.
+    fn to_predictions(&self, forest: &Forest<'_>, mut all: Vec<f32>) -> Vec<f32> {
+        all.chunks_exact_mut(self.outputs).for_each(|outputs| self.target.say(outputs));
+        if self.times.is_some() {
+            let baseline = forest.baseline();
+            all.iter_mut().for_each(|output| *output = Times::probability(baseline, *output));
+        }
+        all
     }
 
     fn sum(
@@ -187,13 +199,22 @@ impl Trainer for TreesTrainer {
         check_call(self.dimension, self.trees.inputs(), parameters, features)?;
         let forest = forest(&self.trees, self.outputs, parameters)?;
         let records = self.kept.of_rows(&self.trees, &forest, features, self.threads);
-        let mut all = records.outputs.clone();
-        all.chunks_exact_mut(self.outputs).for_each(|outputs| self.target.say(outputs));
-        if self.times.is_some() {
-            let baseline = forest.baseline();
-            all.iter_mut().for_each(|output| *output = Times::probability(baseline, *output));
-        }
-        Ok(all)
+        let outputs = records.outputs.clone();
+        Ok(self.to_predictions(&forest, outputs))
+    }
+
+    fn predict_table(
+        &mut self,
+        parameters: &[f32],
+        table: &Dataset,
+        rows: &[u32],
+    ) -> Result<Option<Vec<f32>>, TrainerError> {
+        let (forest, width) = (forest(&self.trees, self.outputs, parameters)?, self.outputs);
+        let records = self.kept.of_table(&self.trees, &forest, table, self.threads);
+        let outputs =
+            rows.iter().flat_map(|row| &records.outputs[*row as usize * width..][..width]);
+        let outputs = outputs.copied().collect();
+        Ok(Some(self.to_predictions(&forest, outputs)))
     }
 
     fn event_losses(

@@ -111,7 +111,10 @@ impl Plan {
     #[must_use]
     pub fn stops(&self, state: &ModelState) -> bool {
         let history = self.rules.as_ref().zip(state.evaluations.as_ref());
+        // Only an evaluation can end a job, and judging reads every sum so far.
+        let last = state.completed.checked_sub(1).and_then(|round| self.operation(round));
         state.completed < self.rounds
+            && last.is_some_and(|last| last.operation.measures())
             && history.is_some_and(|(rules, e)| rules.judge(&e.sums).stops)
     }
 

@@ -1,5 +1,8 @@
 //! Threads that compute one agency's vector after the other and add them up. Integers: no order changes the sum.
 
+use std::cmp::Reverse;
+use std::num::NonZeroUsize;
+
 use tributary_dp::SecretRng;
 use tributary_engine::engine::unmasked::{self, Addend, UnmaskedJob};
 use tributary_job::{ModelState, OperationPlan};
@@ -70,7 +73,19 @@ impl Workers {
             }
         }
         let compute = |worker: &mut Worker, task: &Task| (task.agency, worker.compute(view, task));
-        let mut answers = parallel::map_with(workers, tasks, compute, done);
+        let mut answers = if workers.iter().all(|worker| worker.trainer.sums_tables()) {
+            // Such a trainer caches the outputs of each table: an agency that moved between workers would be updated in all.
+            let shares = balanced_shares(tasks, busy, |task| view.agencies[task.agency].data.len());
+            let work = |(worker, share): (&mut Worker, Vec<&Task>)| {
+                share.into_iter().map(|task| compute(worker, task)).collect::<Vec<_>>()
+            };
+            let progress = |shares: usize| done(shares * tasks.len() / busy);
+            let threads = NonZeroUsize::new(busy).unwrap_or(NonZeroUsize::MIN);
+            let answers = parallel::map(threads, workers.iter_mut().zip(shares), work, progress);
+            answers.into_iter().flatten().collect()
+        } else {
+            parallel::map_with(workers, tasks, compute, done)
+        };
         answers.sort_by_key(|(agency, _)| *agency);
         let mut kept = Vec::new();
         for (agency, answer) in answers {
@@ -79,8 +94,9 @@ impl Workers {
                 answer.map_err(|text| SimulationError::Federation(format!("{name}: {text}")))?;
             kept.extend(value.map(|value| (agency, value)));
         }
-        let mut workers = workers.iter();
-        let mut total = workers.next().map(|first| first.sums.clone()).unwrap_or_default();
+        let mut workers = workers.iter_mut();
+        let mut total =
+            workers.next().map(|first| std::mem::take(&mut first.sums)).unwrap_or_default();
         for worker in workers {
             for (total, sum) in total.iter_mut().zip(&worker.sums) {
                 add(total, sum);
@@ -117,6 +133,21 @@ impl Worker {
     }
 }
 
+/// Divides items into `count` shares of about equal size: the largest first, each to the share that is smallest so far. The
+/// same items always give the same shares.
+fn balanced_shares<T>(items: &[T], count: usize, size: impl Fn(&T) -> usize) -> Vec<Vec<&T>> {
+    let mut largest_first: Vec<&T> = items.iter().collect();
+    largest_first.sort_by_key(|item| Reverse(size(item)));
+    let mut shares = vec![(0, Vec::new()); count];
+    for item in largest_first {
+        if let Some((total, share)) = shares.iter_mut().min_by_key(|(total, _)| *total) {
+            *total += size(item);
+            share.push(item);
+        }
+    }
+    shares.into_iter().map(|(_, share)| share).collect()
+}
+
 fn add(total: &mut [i64], values: &[i64]) {
     total.iter_mut().zip(values).for_each(|(total, value)| *total += value);
 }
@@ -134,4 +165,15 @@ pub fn load(
     };
     let done = |count| doing(&format!("agencies read their tables: {count} of {}", names.len()));
     parallel::map(parallel::cores(), names, read, done).into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shares_hold_every_item_once_and_are_about_equal() {
+        let shares = balanced_shares(&[2, 9, 3, 5, 1], 2, |size| *size);
+        assert_eq!(shares, [vec![&9, &1], vec![&5, &3, &2]]);
+    }
 }

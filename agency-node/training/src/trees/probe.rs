@@ -1,0 +1,172 @@
+//! Predictions of a forest for a sample of rows in which one column is replaced: what permutation importance and partial
+//! dependence need.
+//!
+//! Trees are oblivious, so each bit of a leaf index depends on one column. Giving a row another row's cell copies those
+//! bits from the other row's leaf index, and trees that do not split on the column are skipped.
+
+use tributary_data::Dataset;
+use tributary_job::family::Trees;
+use tributary_job::family::trees::Forest;
+use tributary_job::spec::DataSpec;
+
+use super::codes::Codes;
+use super::{TreesTrainer, forest};
+use crate::trainer::TrainerError;
+
+/// A forest with the leaf of every sampled row in every tree.
+#[derive(Debug)]
+pub struct ForestProbe<'a> {
+    trainer: TreesTrainer,
+    forest: Forest<'a>,
+    trees: Vec<ProbedTree<'a>>,
+    /// For each column, the trees that split on it, each with the bits of the leaf index that the column decides.
+    trees_by_column: Vec<Vec<(usize, u16)>>,
+    /// Raw outputs of the unchanged rows, `[rows, outputs]`.
+    outputs: Vec<f64>,
+}
+
+#[derive(Debug)]
+struct ProbedTree<'a> {
+    /// Leaf values, `[leaves, outputs]`.
+    values: &'a [f32],
+    weight: f64,
+    /// Leaf index of each row.
+    leaves: Vec<u16>,
+}
+
+impl<'a> ForestProbe<'a> {
+    /// Sends the given rows of a table through every tree.
+    ///
+    /// # Errors
+    /// If the parameters are not those of such a forest.
+    pub fn new(
+        (spec, data): (&'a Trees, &DataSpec),
+        parameters: &'a [f32],
+        table: &Dataset,
+        rows: &[u32],
+    ) -> Result<Self, TrainerError> {
+        let trainer = TreesTrainer::new(spec, data);
+        let (forest, width) = (forest(spec, trainer.outputs, parameters)?, trainer.outputs);
+        let codes = Codes::of_table(spec, table);
+        let start: Vec<f64> = forest.start().iter().copied().map(f64::from).collect();
+        let mut outputs = start.repeat(rows.len());
+        let mut trees_by_column = vec![Vec::new(); spec.columns.len()];
+        let mut trees = Vec::with_capacity(forest.grown());
+        for number in 0..forest.grown() {
+            let (splits, values) = forest.tree(number);
+            // The root decides the highest bit.
+            for (bit, split) in splits.iter().rev().enumerate() {
+                let users: &mut Vec<(usize, u16)> = &mut trees_by_column[split.column];
+                match users.last_mut() {
+                    Some((tree, mask)) if *tree == number => *mask |= 1 << bit,
+                    _ => users.push((number, 1 << bit)),
+                }
+            }
+            let (weight, mut leaves) = (f64::from(forest.weight(number)), Vec::new());
+            codes.leaves(&splits, rows, &mut leaves);
+            for (row, leaf) in outputs.chunks_exact_mut(width).zip(&leaves) {
+                let leaf = &values[usize::from(*leaf) * width..];
+                row.iter_mut().zip(leaf).for_each(|(sum, v)| *sum += weight * f64::from(*v));
+            }
+            trees.push(ProbedTree { values, weight, leaves });
+        }
+        Ok(Self { trainer, forest, trees, trees_by_column, outputs })
+    }
+
+    /// Raw outputs of the unchanged rows, `[rows, outputs]`.
+    #[must_use]
+    pub fn unchanged(&self) -> Vec<f32> {
+        narrowed(&self.outputs)
+    }
+
+    /// Raw outputs when row `i` has the cell of row `sources[i]` in this column.
+    ///
+    /// # Panics
+    /// If the column or a source row does not exist.
+    #[must_use]
+    pub fn permuted(&self, column: usize, sources: &[usize]) -> Vec<f32> {
+        let mut outputs = self.outputs.clone();
+        for (number, mask) in &self.trees_by_column[column] {
+            let tree = &self.trees[*number];
+            let moves = tree.leaves.iter().zip(sources);
+            let moves =
+                moves.map(|(leaf, source)| (*leaf, leaf & !mask | tree.leaves[*source] & mask));
+            tree.move_rows(moves, &mut outputs, self.trainer.outputs);
+        }
+        narrowed(&outputs)
+    }
+
+    /// For each of the source rows in turn, the raw outputs when all rows have its cell in this column. A tree is visited
+    /// again only when the next cell falls on another side of its splits, which for ascending numbers is once per split.
+    ///
+    /// # Panics
+    /// If the column or a source row does not exist.
+    pub fn with_each_value<'s>(
+        &'s self,
+        column: usize,
+        sources: &'s [usize],
+    ) -> impl Iterator<Item = Vec<f32>> + 's {
+        let (mut outputs, mut previous) = (self.outputs.clone(), None::<usize>);
+        sources.iter().map(move |source| {
+            for (number, mask) in &self.trees_by_column[column] {
+                let tree = &self.trees[*number];
+                let bits = tree.leaves[*source] & mask;
+                let (kept, old_bits) = match previous {
+                    Some(previous) if tree.leaves[previous] & mask == bits => continue,
+                    Some(previous) => (!mask, tree.leaves[previous] & mask),
+                    None => (u16::MAX, 0),
+                };
+                let moves =
+                    tree.leaves.iter().map(|leaf| (leaf & kept | old_bits, leaf & !mask | bits));
+                tree.move_rows(moves, &mut outputs, self.trainer.outputs);
+            }
+            previous = Some(*source);
+            narrowed(&outputs)
+        })
+    }
+
+    /// Turns raw outputs into what [`Trainer::predict`](crate::Trainer::predict) returns.
+    #[must_use]
+    pub fn predictions(&self, outputs: Vec<f32>) -> Vec<f32> {
+        self.trainer.to_predictions(&self.forest, outputs)
+    }
+
+    /// The summed negative log-likelihood of raw outputs, in nats; `None` unless the labels are times to an event.
+    #[must_use]
+    pub fn event_loss(&self, outputs: &[f32], labels: &[f32]) -> Option<f64> {
+        let (times, mut total) = (self.trainer.times.as_ref()?, Default::default());
+        for record in outputs.iter().copied().zip(labels.iter().copied()) {
+            times.add_loss(self.forest.baseline(), record, &mut total);
+        }
+        Some(total.nats)
+    }
+}
+
+impl ProbedTree<'_> {
+    /// Updates the outputs of each row for its move from one leaf to another.
+    fn move_rows(
+        &self,
+        moves: impl Iterator<Item = (u16, u16)>,
+        outputs: &mut [f64],
+        width: usize,
+    ) {
+        let change = |from: f32, to: f32| self.weight * (f64::from(to) - f64::from(from));
+        let moves = moves.map(|(from, to)| (usize::from(from), usize::from(to)));
+        if width == 1 {
+            for (output, (from, to)) in outputs.iter_mut().zip(moves) {
+                *output += change(self.values[from], self.values[to]);
+            }
+            return;
+        }
+        for (row, (from, to)) in outputs.chunks_exact_mut(width).zip(moves) {
+            if from != to {
+                let leaves = self.values[from * width..].iter().zip(&self.values[to * width..]);
+                row.iter_mut().zip(leaves).for_each(|(sum, (from, to))| *sum += change(*from, *to));
+            }
+        }
+    }
+}
+
+fn narrowed(outputs: &[f64]) -> Vec<f32> {
+    outputs.iter().map(|output| *output as f32).collect()
+}

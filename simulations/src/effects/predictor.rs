@@ -1,0 +1,140 @@
+//! Predictions for a sample of rows in which one column is replaced: by any trainer, or much faster for boosted trees.
+
+use std::ops::Range;
+
+use tributary_job::Normalisation;
+use tributary_training::trees::ForestProbe;
+use tributary_training::{Batch, Dataset, Rows, Trainer, TrainerError};
+
+use super::column::Column;
+use super::sample::Sample;
+
+/// A column, and for each row of the sample the row whose cell it gets.
+pub(super) type Permutation<'a> = (&'a Column<'a>, &'a [usize]);
+
+/// Evaluates a model on a sample with one column replaced.
+pub(super) trait Predictor {
+    /// The mean loss, with a column permuted or with none; not finite where it is not defined.
+    fn loss(&mut self, permutation: Option<Permutation<'_>>) -> Result<f64, TrainerError>;
+
+    /// For each source row, the means of the chosen outputs when all rows have its cell in this column.
+    fn means(
+        &mut self,
+        column: &Column<'_>,
+        sources: &[usize],
+        outputs: &[usize],
+    ) -> Result<Vec<Vec<f64>>, TrainerError>;
+}
+
+/// Rewrites the model inputs and predicts from scratch. Several models are averaged.
+pub(super) struct InputPredictor<'a> {
+    trainer: &'a mut dyn Trainer,
+    models: &'a [Vec<f32>],
+    sample: &'a Sample,
+    /// The inputs as the table has them, `[rows, width]`.
+    original: Vec<f32>,
+    /// A copy in which at most one column differs.
+    inputs: Vec<f32>,
+    width: usize,
+}
+
+/// Updates only the trees that split on the column.
+pub(super) struct ForestPredictor<'a> {
+    pub(super) probe: ForestProbe<'a>,
+    pub(super) sample: &'a Sample,
+}
+
+impl<'a> InputPredictor<'a> {
+    pub(super) fn new(
+        trainer: &'a mut dyn Trainer,
+        models: &'a [Vec<f32>],
+        sample: &'a Sample,
+        (table, norm): (&Dataset, &Normalisation),
+    ) -> Self {
+        let mut original = Vec::new();
+        table.features(sample.rows(), norm, &mut original);
+        let (inputs, width) = (original.clone(), table.input_width().max(1));
+        Self { trainer, models, sample, original, inputs, width }
+    }
+
+    /// Gives every row the inputs of a column that its source row has.
+    fn replace(&mut self, column: &Range<usize>, source: impl Fn(usize) -> usize) {
+        for (row, target) in self.inputs.chunks_exact_mut(self.width).enumerate() {
+            let source = self.original.chunks_exact(self.width).nth(source(row));
+            let source = source.and_then(|source| source.get(column.clone()));
+            if let Some((target, source)) = target.get_mut(column.clone()).zip(source) {
+                target.copy_from_slice(source);
+            }
+        }
+    }
+
+    fn current_loss(&mut self) -> Result<f64, TrainerError> {
+        let (rows, mut sum) = (Rows::new(&self.inputs, self.width)?, 0.0);
+        for parameters in self.models {
+            sum += if self.sample.has_durations() {
+                let batch = Batch::new(rows, self.sample.labels())?;
+                self.trainer.event_losses(parameters, &batch)?.nats / self.sample.len() as f64
+            } else {
+                self.sample.loss(&self.trainer.predict(parameters, rows)?)
+            };
+        }
+        Ok(sum / self.models.len() as f64)
+    }
+
+    fn current_means(&mut self, outputs: &[usize]) -> Result<Vec<f64>, TrainerError> {
+        let (rows, mut sums) = (Rows::new(&self.inputs, self.width)?, vec![0.0; outputs.len()]);
+        for parameters in self.models {
+            let means = self.sample.means(&self.trainer.predict(parameters, rows)?, outputs);
+            sums.iter_mut().zip(means).for_each(|(sum, mean)| *sum += mean);
+        }
+        Ok(sums.into_iter().map(|sum| sum / self.models.len() as f64).collect())
+    }
+}
+
+impl Predictor for InputPredictor<'_> {
+    fn loss(&mut self, permutation: Option<Permutation<'_>>) -> Result<f64, TrainerError> {
+        let Some((column, sources)) = permutation else { return self.current_loss() };
+        self.replace(&column.inputs, |row| sources.get(row).copied().unwrap_or(row));
+        let loss = self.current_loss();
+        self.replace(&column.inputs, |row| row);
+        loss
+    }
+
+    fn means(
+        &mut self,
+        column: &Column<'_>,
+        sources: &[usize],
+        outputs: &[usize],
+    ) -> Result<Vec<Vec<f64>>, TrainerError> {
+        let means = sources.iter().map(|source| {
+            self.replace(&column.inputs, |_| *source);
+            self.current_means(outputs)
+        });
+        let means = means.collect();
+        self.replace(&column.inputs, |row| row);
+        means
+    }
+}
+
+impl Predictor for ForestPredictor<'_> {
+    fn loss(&mut self, permutation: Option<Permutation<'_>>) -> Result<f64, TrainerError> {
+        let outputs = match permutation {
+            Some((column, sources)) => self.probe.permuted(column.place, sources),
+            None => self.probe.unchanged(),
+        };
+        Ok(match self.probe.event_loss(&outputs, self.sample.labels()) {
+            Some(nats) => nats / self.sample.len() as f64,
+            None => self.sample.loss(&self.probe.predictions(outputs)),
+        })
+    }
+
+    fn means(
+        &mut self,
+        column: &Column<'_>,
+        sources: &[usize],
+        outputs: &[usize],
+    ) -> Result<Vec<Vec<f64>>, TrainerError> {
+        let means = |raw| self.sample.means(&self.probe.predictions(raw), outputs);
+        Ok(self.probe.with_each_value(column.place, sources).map(means).collect())
+    }
+}
