@@ -5,6 +5,7 @@
 use std::path::Path;
 
 use serde_json::Value;
+use tributary_job::Version;
 use tributary_training::card::{self, ModelCard, first_difference};
 
 use crate::error::{SimulationError, read_text};
@@ -79,7 +80,13 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let stated = stated.map_err(|e| refuse(format!("not a model card: {e}")))?;
     // Some of what is said of groups is known to the aggregator alone.
     let groups = stated.get("fairness").and_then(|said| serde_json::from_value(said.clone()).ok());
-    let derived = serde_json::to_value(build(replayed)?.with_stated(groups));
+    let mut derived = build(replayed)?.with_stated(groups);
+    // Software that knew no manifest version above 12 wrote cards without calibration. A later card cannot drop it.
+    let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();
+    if may_be_older && stated.get("calibration").is_none() {
+        derived.calibration = None;
+    }
+    let derived = serde_json::to_value(derived);
     let mut derived = derived.map_err(|e| refuse(e.to_string()))?;
     // Terms and withdrawals are no figures: they follow from the lineage.
     if let (Some(origin), Some(fields)) = (stated.get("origin"), derived.as_object_mut()) {

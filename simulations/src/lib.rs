@@ -9,6 +9,7 @@ pub mod attacks;
 pub mod audit;
 pub mod baselines;
 pub mod calculator;
+pub mod calibration;
 pub mod canaries;
 pub mod card;
 mod cells;

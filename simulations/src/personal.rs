@@ -66,8 +66,11 @@ pub fn together(each: &[Evaluation]) -> Evaluation {
         auc: mean(|one| one.auc),
         accuracy: mean(|one| one.accuracy),
         log_loss: mean(|one| one.log_loss),
-        errors: mean(|one| Some(one.errors?.absolute))
-            .map(|absolute| Errors { absolute, explained: mean(|one| one.errors?.explained) }),
+        errors: mean(|one| Some(one.errors?.absolute)).map(|absolute| Errors {
+            absolute,
+            explained: mean(|one| one.errors?.explained),
+            constant_loss: mean(|one| Some(one.errors?.constant_loss)).unwrap_or(f64::NAN),
+        }),
     }
 }
 

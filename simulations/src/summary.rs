@@ -8,8 +8,10 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use tributary_job::EvaluationPoint;
-use tributary_job::evaluation::{EXPLAINED_DEVIANCE, Quality, R_SQUARED, SQUARED_ERROR};
-use tributary_training::card::Fairness;
+use tributary_job::evaluation::{
+    Calibration, EXPLAINED_DEVIANCE, Quality, R_SQUARED, SQUARED_ERROR,
+};
+use tributary_training::card::{Fairness, calibration};
 
 use crate::canaries::Exposure;
 use crate::effects::Effects;
@@ -64,6 +66,10 @@ pub struct Summary {
     /// Its mean cross-entropy in nats; where numbers are learned their mean squared error, and of counts the mean Poisson
     /// deviance.
     pub test_log_loss: f64,
+    /// Its loss beside a constant's, its mean predictions and its calibration curve on the test table. Absent for models
+    /// without a label, and where each agency keeps a model of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calibration: Option<Calibration>,
     /// Records of the test table.
     pub test_records: u64,
     /// Quality on the way.
@@ -96,6 +102,12 @@ pub struct Summary {
     /// Accuracy of the model trained at each agency alone.
     #[serde(default)]
     pub silo_test_accuracy: BTreeMap<String, f64>,
+    /// [`Self::test_log_loss`] of the model trained on all records in one place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pooled_test_log_loss: Option<f64>,
+    /// The same of the model trained at each agency alone.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub silo_test_log_loss: BTreeMap<String, f64>,
     /// Test quality, by [`Self::measure`], of boosted trees that the same agencies train together at the same promise; absent
     /// where nobody asked for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -372,6 +384,11 @@ impl Summary {
             Some(released) if released.stopped_early => Ending::Settled,
             _ => Ending::of(&self.learning_curve),
         }
+    }
+
+    /// How many of the first [`Self::remarks`] warn that the model is miscalibrated or worse than a constant.
+    pub fn warning_count(&self) -> usize {
+        self.calibration.as_ref().map_or(0, |found| calibration::warnings(found).len())
     }
 
     /// In how many rounds an agency's vector is in the sum.

@@ -17,6 +17,8 @@ pub struct Errors {
     /// Share of the loss that the model saves over a constant: of numbers the coefficient of determination, R squared; of
     /// counts the explained deviance, where the constant is a rate. `None` where the constant is never off.
     pub explained: Option<f64>,
+    /// Mean loss of that constant.
+    pub constant_loss: f64,
 }
 
 /// Labels of records with what the model says of them, and what the mean of the training records does.
@@ -99,7 +101,11 @@ fn measured(answers: &Answers) -> Evaluation {
     let records = count as f64;
     found.log_loss = Some(loss / records);
     let explained = (of_constant > 0.0).then(|| 1.0 - loss / of_constant);
-    found.errors = Some(Errors { absolute: absolute / records, explained });
+    found.errors = Some(Errors {
+        absolute: absolute / records,
+        explained,
+        constant_loss: of_constant / records,
+    });
     found
 }
 

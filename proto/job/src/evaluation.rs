@@ -9,6 +9,8 @@
 
 mod amounts;
 mod bins;
+mod calibration;
+mod calibration_sum;
 mod counts;
 mod interval;
 mod keep;
@@ -23,6 +25,9 @@ use crate::version::Version;
 
 pub use amounts::{Misses, shares};
 pub use bins::Bins;
+pub use calibration::{
+    CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind,
+};
 pub(crate) use interval::deviations_by;
 pub use interval::{Interval, Measured, Source, deviations, optimism};
 pub use keep::Keep;

@@ -6,6 +6,7 @@
 //! own two, no training and no rounds of the protocol.
 
 mod amounts;
+pub mod calibration;
 mod difference;
 pub mod fairness;
 mod figures;
@@ -25,6 +26,7 @@ use tributary_job::{Job, JobSpec, ModelState, Operation};
 use crate::export::ExportError;
 use crate::provenance::Lineage;
 
+pub use calibration::CardCalibration;
 pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use figures::{Figure, Quality};
@@ -60,6 +62,10 @@ pub struct ModelCard {
     pub training: Training,
     /// How good it is; absent if the job does not evaluate, or nothing could be read.
     pub quality: Option<Quality>,
+    /// Whether its predictions can be taken at face value; absent for models without a label, and on cards that were
+    /// written before calibration was reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calibration: Option<CardCalibration>,
     /// Every evaluation, in order.
     pub evaluations: Vec<EvaluationPoint>,
     /// Whether it treats groups of people as its job asks; absent if the job does not ask.
@@ -181,8 +187,8 @@ impl ModelCard {
     ) -> Result<Self, PlanError> {
         let (manifest, spec, plan) = (job.manifest(), job.spec(), job.plan());
         let choice = plan.choice(state);
-        let sums = sums.into_iter().filter(|(round, _)| *round < state.completed);
-        let evaluations = job.evaluation_points(sums);
+        let sums: Vec<_> = sums.into_iter().filter(|(round, _)| *round < state.completed).collect();
+        let evaluations = job.evaluation_points(sums.iter().copied());
         let author = spec.card.clone().unwrap_or_default();
         let named = manifest.roster.iter().map(|r| (r.agency.clone(), r.declared_records));
         Ok(Self {
@@ -212,6 +218,7 @@ impl ModelCard {
                 from_job: manifest.start.as_ref().map(|start| start.job.clone()),
             },
             quality: figures::quality((job, state), &choice, &evaluations),
+            calibration: CardCalibration::new((job, state), &choice, &sums),
             evaluations,
             fairness: Fairness::of_card(job, state),
             privacy: privacy(job)?,

@@ -17,6 +17,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use clap::CommandFactory as _;
 use tributary_job::JobSpec;
+use tributary_job::evaluation::Calibration;
 use tributary_simulations::evidence::RunDir;
 use tributary_simulations::finish::{self, Finish, as_submitted, finish};
 use tributary_simulations::plan_report::PlanReport;
@@ -25,7 +26,9 @@ use tributary_simulations::scenario::{Scenario, load_job};
 use tributary_simulations::summary::Summary;
 use tributary_simulations::trainers::{self, TrainerKind};
 use tributary_simulations::{data::DataDir, generate, new_job, pretrained, report};
+use tributary_training::card::calibration;
 use tributary_training::{Compute, remote};
+use tributary_value::terminal::printable;
 
 use crate::cli::{Cli, Command, FinishArgs, TrainingArgs};
 
@@ -150,6 +153,19 @@ fn tell(s: &Summary, out: &Path) {
     if let Some((name, auc)) = s.best_silo() {
         println!("           {auc:.4} best agency alone ({name})");
     }
+    if let Some(Calibration { kind, loss, means, .. }) = &s.calibration {
+        let beside = pooled(s.pooled_test_log_loss);
+        let name = calibration::loss_name(*kind);
+        println!(
+            "test loss  {:.4} federated{beside}, {:.4} for a constant prediction ({name})",
+            loss.model, loss.constant
+        );
+        if let Some(mean) = means.iter().max_by(|a, b| a.overall.gap().total_cmp(&b.overall.gap()))
+        {
+            let which = if means.len() > 1 { ", the class with the largest gap" } else { "" };
+            println!("test mean  {}{which}", printable(&calibration::mean_in_words(*kind, mean)));
+        }
+    }
     if let Some(bits) = &s.bits_per_token {
         let beside = pooled(bits.pooled);
         println!("test bits  {:.4} federated{beside}, per token", bits.federated);
@@ -183,6 +199,9 @@ fn tell(s: &Summary, out: &Path) {
         println!("groups     {}", found.in_a_sentence());
         found.lines().iter().for_each(|line| println!("           {line}"));
     }
-    s.remarks.iter().for_each(|remark| println!("note       {remark}"));
+    for (number, remark) in s.remarks.iter().enumerate() {
+        let level = if number < s.warning_count() { "warning" } else { "note" };
+        println!("{level:<10} {}", printable(remark));
+    }
     println!("results    {}", out.join(report::FILE).display());
 }

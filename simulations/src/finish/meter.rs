@@ -1,5 +1,6 @@
 //! Measures the states of a replay on the test table: the learning curve, the released model, and what matters to it.
 
+use tributary_job::evaluation::Calibration;
 use tributary_job::spec::DataSpec;
 use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_training::{Dataset, Evaluation};
@@ -12,7 +13,7 @@ use crate::error::SimulationError;
 use crate::evidence::RunDir;
 use crate::replay::Replay;
 use crate::summary::CurvePoint;
-use crate::{personal, trainers};
+use crate::{calibration, personal, trainers};
 
 /// Measures states as they come by.
 pub(super) struct Meter<'a> {
@@ -104,6 +105,22 @@ impl<'a> Meter<'a> {
             defined("accuracy", measured?.accuracy)
         });
         Ok(right.sum::<Result<f64, _>>()? / count)
+    }
+
+    /// The calibration of the released model, whose quality is `evaluation`. `None` without a label, and where each agency
+    /// keeps a model of its own: that is fitted to the agency's records, not to the common test table.
+    pub(super) fn calibration(
+        &mut self,
+        replayed: &Replay,
+        evaluation: &Evaluation,
+    ) -> Result<Option<Calibration>, SimulationError> {
+        if !self.test.has_labels() || replayed.job.plan().personal.is_some() {
+            return Ok(None);
+        }
+        let (parameters, norm) = (replayed.state.released(), &replayed.state.normalisation);
+        let predictions =
+            trainers::with_all_cores(|| self.tester.predict(self.test, (parameters, norm)))?;
+        Ok(calibration::measure(replayed.job.spec(), (self.test, norm), &predictions, evaluation))
     }
 
     /// What matters to the released model; to the agencies' models together, where each has its own.

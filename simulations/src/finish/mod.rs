@@ -5,6 +5,7 @@
 mod ahead;
 mod curve;
 mod meter;
+mod remarks;
 mod submitted;
 mod summarise;
 mod tester;
@@ -176,6 +177,7 @@ fn conclude(
             progress(&format!("measuring the released model: {done} of {records} test records"));
         })?,
     };
+    let calibration = meter.calibration(&replayed, &last)?;
     let triggered = task.data.load_triggered(&task.job.data)?;
     let backdoor_success =
         triggered.map(|triggered| meter.backdoor(task.run, &replayed, &triggered)).transpose()?;
@@ -195,7 +197,7 @@ fn conclude(
         false => Baselines::default(),
     };
     progress("writing the results");
-    let mut summary = summarise(task, &replayed, &meter.curve, &last, &baselines)?;
+    let mut summary = summarise(task, &replayed, &meter.curve, (&last, calibration), &baselines)?;
     (summary.backdoor_success, summary.effects) = (backdoor_success, effects);
     summary.canaries = canaries;
     write_released_model(&task.out.join(MODEL), &replayed)?;

@@ -8,9 +8,10 @@ use std::f64::consts::LN_2;
 use tributary_training::card::Fairness;
 use tributary_training::{Evaluation, trainers};
 
+use super::remarks::remarks;
 use super::{Finish, accuracy, auc, defined, explained, tree_comparison};
-use tributary_job::evaluation::{Keep, Quality};
-use tributary_job::spec::{DataSpec, LabelValues, ModelSpec, TrainingSpec};
+use tributary_job::evaluation::{Calibration, Keep, Quality};
+use tributary_job::spec::{DataSpec, LabelValues};
 
 use crate::baselines::{Baselines, Compared, Trained};
 use crate::charges::{Charges, epsilon_by_round};
@@ -22,7 +23,6 @@ use crate::summary::{
     AgainstAdversary, Amounts, CurvePoint, Losses, Models, RecordHead, Released, RoundMillis,
     Summary,
 };
-use crate::trend::{Ending, Gain};
 
 /// The summary of a verified run; `finish` and `total` are still missing from its seconds, and so are how well
 /// a backdoor works and what matters to the model.
@@ -30,7 +30,7 @@ pub(super) fn summarise(
     task: &Finish<'_>,
     replayed: &Replay,
     curve: &[CurvePoint],
-    last: &Evaluation,
+    (last, calibration): (&Evaluation, Option<Calibration>),
     baselines: &Baselines,
 ) -> Result<Summary, SimulationError> {
     let Replay { job, record, .. } = replayed;
@@ -50,6 +50,8 @@ pub(super) fn summarise(
     let others = (pooled, &silos[..]);
     let (pooled_test_auc, silo_test_auc) = of_others(others, |e| auc(data, e))?;
     let (pooled_test_accuracy, silo_test_accuracy) = of_others(others, |e| accuracy(data, e))?;
+    let finite_loss = |e: &Evaluation| Ok(e.log_loss.filter(|loss| loss.is_finite()));
+    let (pooled_test_log_loss, silo_test_log_loss) = of_others(others, finite_loss)?;
     let alone = baselines.silos.iter();
     let alone = alone.filter_map(|(name, all)| Some((name.clone(), models(all)?)));
     let millis = entries().map(|r| r.millis as f64).collect();
@@ -86,6 +88,8 @@ pub(super) fn summarise(
         silo_test_auc,
         pooled_test_accuracy,
         silo_test_accuracy,
+        pooled_test_log_loss,
+        silo_test_log_loss,
         trees: None,
         pooled_models: models(&baselines.pooled),
         silo_models: alone.collect(),
@@ -124,52 +128,9 @@ pub(super) fn summarise(
         seconds: task.timings.clone(),
         record_head: RecordHead { length: record.head.length, hash: record.head.hash.clone() },
         simulated: job.manifest().is_simulated(),
-        remarks: remarks(replayed).chain(still_learning(replayed, curve)).collect(),
+        remarks: remarks(replayed, curve, calibration.as_ref()),
+        calibration,
         software_version: env!("CARGO_PKG_VERSION").into(),
-    })
-}
-
-/// What to look at again in the job.
-fn remarks(replayed: &Replay) -> impl Iterator<Item = String> {
-    replayed.job.remark_on_delta().into_iter().chain(replayed.remarks.iter().cloned())
-}
-
-/// What to change where the loss was still falling at the end.
-fn still_learning(replayed: &Replay, curve: &[CurvePoint]) -> Option<String> {
-    let (spec, plan) = (replayed.job.spec(), replayed.job.plan());
-    let stopped = plan.rules.is_some() && plan.choice(&replayed.state).stopped;
-    let Ending::StillLearning(gain) = Ending::of(curve) else { return None };
-    let better = match gain {
-        Gain::Loss(part) => {
-            format!("the loss on the held-out records fell by {:.1} %", part * 100.0)
-        }
-        Gain::Quality(gain) => {
-            let what = match curve.last() {
-                _ if spec.data.label.duration.is_some() => "concordance",
-                Some(CurvePoint { test_explained: Some(_), .. }) => "explained share",
-                Some(CurvePoint { test_auc: Some(_), .. }) => "AUC",
-                _ => "accuracy",
-            };
-            format!("the {what} on the held-out records rose by {gain:.3}")
-        }
-    };
-    let TrainingSpec { rounds, learning_rate, .. } = spec.training;
-    // Trees have no rate to search for.
-    let rate = match spec.model {
-        ModelSpec::Trees(_) => String::new(),
-        _ => format!(
-            ", or a higher learning rate (training.learning_rate = {})",
-            learning_rate * 2.0
-        ),
-    };
-    let epsilon = spec.privacy.epsilon.map_or("", |_| "; epsilon stays what the job asks for");
-    (!stopped).then(|| {
-        format!(
-            "the model was still learning when training ended: in the last half of it {better}, and not by chance \
-             (Mann-Kendall test at 1 %). Give it more rounds (training.rounds = {}){rate}\
-             {epsilon}",
-            rounds.saturating_mul(2)
-        )
     })
 }
 

@@ -5,7 +5,7 @@
 use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::ModelSpec;
 use tributary_job::{JobSpec, Normalisation};
-use tributary_training::evaluation::{CHUNK, evaluate_in_parts};
+use tributary_training::evaluation::{CHUNK, evaluate_in_parts, predict};
 use tributary_training::masking::fingerprint;
 use tributary_training::trainer::WINDOWS_AT_ONCE;
 use tributary_training::{Assets, Dataset, Evaluation, Trainer};
@@ -63,6 +63,19 @@ impl Tester {
         let found = self.measure_on(test, (parameters, norm), done)?;
         self.known.push((hash, norm.clone(), found));
         Ok(found)
+    }
+
+    /// Predictions for every row of a table, `[rows, outputs]`.
+    pub(super) fn predict(
+        &mut self,
+        table: &Dataset,
+        (parameters, norm): Model<'_>,
+    ) -> Result<Vec<f32>, SimulationError> {
+        let mut predictions = Vec::new();
+        for part in all_rows(table).chunks(self.part) {
+            predictions.extend(predict(self.trainer.as_mut(), parameters, table, part, norm)?);
+        }
+        Ok(predictions)
     }
 
     /// On any table. No bit of it depends on the number of threads.

@@ -18,7 +18,7 @@ pub(crate) use charts::ends;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 pub use statement::{about_statement, statement_page};
 use tributary_pages::SITE_STYLE;
-use tributary_training::card::Fairness;
+use tributary_training::card::{Fairness, calibration};
 
 use crate::error::{SimulationError, write_file};
 use crate::evidence::RECORD;
@@ -51,6 +51,7 @@ pub fn page(s: &Summary, record: &Record) -> String {
             (sections::figures(s))
             (sections::remarks(s))
             (sections::learning(s))
+            @if let Some(found) = &s.calibration { (calibration::section(found)) }
             (evaluations::section(s))
             (effects::section(s))
             @for part in s.fairness.iter().flat_map(Fairness::sections) { (part) }

@@ -73,7 +73,11 @@ pub fn figures(s: &Summary) -> Markup {
 
 /// What to look at again in the job.
 pub fn remarks(s: &Summary) -> Markup {
-    html! { @for remark in &s.remarks { p.banner { "Note: " (remark) } } }
+    html! {
+        @for (number, remark) in s.remarks.iter().enumerate() {
+            p.banner { (if number < s.warning_count() { "Warning: " } else { "Note: " }) (remark) }
+        }
+    }
 }
 
 /// Learning curve.

@@ -19,49 +19,77 @@ fn unfinished(s: &Summary) -> Option<&'static str> {
 
 const NOT_BETTER: &str = "In this run it does not beat the best agency alone.";
 
+/// A loss counts as equal to another if it is higher by at most this share.
+const EQUAL_LOSS: f64 = 0.01;
+
 /// The headline.
 pub fn headline(s: &Summary) -> String {
-    let n = s.agencies.len();
-    let private = s.epsilon.is_some();
-    if s.pooled_quality().is_none() {
-        let promise = if private {
-            "with a privacy guarantee for every record"
-        } else {
-            "without differential privacy"
-        };
-        return format!("{n} agencies trained one model together, {promise}.");
+    let (n, private) = (s.agencies.len(), s.epsilon.is_some());
+    let promise = match private {
+        true => "with a privacy guarantee for every record",
+        false => "without differential privacy",
+    };
+    let plain = format!("{n} agencies trained one model together, {promise}.");
+    match &s.calibration {
+        Some(found) if found.is_worse_than_constant => {
+            return format!("{plain} It is worse than a constant prediction.");
+        }
+        Some(found) if found.is_miscalibrated() => {
+            return format!("{plain} Its predictions are miscalibrated.");
+        }
+        _ if s.pooled_quality().is_none() => return plain,
+        _ => {}
     }
-    match (private, beats_every_silo(s)) {
-        (true, true) => format!(
-            "{n} agencies trained one model together. It beats what any of them learns alone, \
-             with a privacy guarantee for every record."
-        ),
-        (true, false) => format!(
-            "{n} agencies trained one model together, with a privacy guarantee for every record. \
-             {}",
-            unfinished(s).unwrap_or(NOT_BETTER)
-        ),
-        (false, true) => format!(
-            "{n} agencies trained one model together. It beats what any of them learns alone; \
-             there is no differential privacy in this run."
-        ),
-        (false, false) => format!(
-            "{n} agencies trained one model together, without differential privacy. {}",
-            unfinished(s).unwrap_or(NOT_BETTER)
-        ),
+    if !beats_every_silo(s) {
+        return format!("{plain} {}", unfinished(s).unwrap_or(NOT_BETTER));
     }
+    if s.silo_test_log_loss.values().any(|alone| has_higher_loss(s, *alone)) {
+        let (measure, loss) = (s.measure(), s.loss());
+        return format!("{plain} It beats every agency alone by {measure}, but not by {loss}.");
+    }
+    let end = match private {
+        true => format!(", {promise}"),
+        false => "; there is no differential privacy in this run".to_owned(),
+    };
+    format!("{n} agencies trained one model together. It beats what any of them learns alone{end}.")
+}
+
+/// Whether the shared model's loss is clearly above another. Losses of times to an event can be negative.
+fn has_higher_loss(s: &Summary, other: f64) -> bool {
+    s.test_log_loss - other > EQUAL_LOSS * other.abs()
+}
+
+/// The loss beside the pooled model's and a constant's, as a sentence with a leading space; empty if it has no constant.
+fn losses(s: &Summary) -> String {
+    let Some(found) = &s.calibration else { return String::new() };
+    let pooled =
+        s.pooled_test_log_loss.map(|loss| format!("{loss:.3} with all data in one place and "));
+    format!(
+        " Its {} is {:.3}, against {}{:.3} for a constant prediction.",
+        s.loss(),
+        found.loss.model,
+        pooled.unwrap_or_default(),
+        found.loss.constant
+    )
 }
 
 /// What the model reaches, in a sentence or two.
 pub fn result(s: &Summary) -> String {
     let [better, worse] = if s.less_is_better() { ["below", "above"] } else { ["above", "below"] };
+    let lower = if s.less_is_better() { "higher" } else { "lower" };
+    let is_loss_equal = s.pooled_test_log_loss.is_some_and(|pooled| !has_higher_loss(s, pooled));
     let to_pooled = match s.pooled_quality().map(|pooled| s.gain(pooled, s.quality())) {
         None => String::new(),
         Some(gap) if gap > 0.000_5 => {
             format!(": {gap:.3} {worse} what all data in one place would give without any privacy")
         }
-        Some(_) => {
+        Some(_) if is_loss_equal && s.warning_count() == 0 => {
             ": as good as what all data in one place would give without any privacy".to_owned()
+        }
+        Some(_) => {
+            format!(
+                ": by this measure alone no {lower} than with all data in one place and no privacy"
+            )
         }
     };
     let to_silo = match s.best_silo().map(|(name, silo)| (name, s.gain(s.quality(), silo))) {
@@ -75,10 +103,11 @@ pub fn result(s: &Summary) -> String {
     };
     let article = if s.measure().starts_with(['A', 'a']) { "an" } else { "a" };
     format!(
-        "On {} held-out records the shared model reaches {article} {} of {:.3}{to_pooled}{to_silo}.",
+        "On {} held-out records the shared model reaches {article} {} of {:.3}{to_pooled}{to_silo}.{}",
         thousands(s.test_records),
         s.measure(),
-        s.quality()
+        s.quality(),
+        losses(s)
     )
 }
 
@@ -138,6 +167,26 @@ mod tests {
         assert!(headline(&of_numbers()).contains("beats what any of them learns alone"));
         let open = Summary { epsilon: None, ..example() };
         assert!(headline(&open).contains("no differential privacy"));
+    }
+
+    #[test]
+    fn praise_needs_the_loss_as_well_as_the_auc() {
+        let with_pooled = |loss| {
+            result(&Summary {
+                pooled_test_auc: Some(0.74),
+                pooled_test_log_loss: loss,
+                ..example()
+            })
+        };
+        assert!(with_pooled(Some(0.499)).contains("as good as"));
+        for words in [with_pooled(Some(0.45)), with_pooled(None)] {
+            assert!(
+                !words.contains("as good as") && words.contains("this measure alone"),
+                "{words}"
+            );
+        }
+        let outdone = Summary { silo_test_log_loss: [("a".into(), 0.45)].into(), ..example() };
+        assert!(headline(&outdone).ends_with("alone by AUC, but not by log loss."));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_dp::Adversary;
+use tributary_job::evaluation::{Calibration, Comparison, LossComparison, Mean, PredictionKind};
 use tributary_ledger::Head;
 use tributary_round::record::AbortEntry;
 use tributary_training::card::Fairness;
@@ -32,6 +33,7 @@ pub(crate) fn example() -> Summary {
         test_auc: Some(0.74),
         test_accuracy: Some(0.7),
         test_log_loss: 0.5,
+        calibration: None,
         test_records: 1000,
         held_out: None,
         evaluations: Vec::new(),
@@ -45,6 +47,8 @@ pub(crate) fn example() -> Summary {
         silo_test_auc: BTreeMap::from([("a".into(), 0.71), ("b".into(), 0.45), ("c".into(), 0.6)]),
         pooled_test_accuracy: Some(0.71),
         silo_test_accuracy: BTreeMap::from([("a".into(), 0.69), ("b".into(), 0.5)]),
+        pooled_test_log_loss: None,
+        silo_test_log_loss: BTreeMap::new(),
         trees: Some(0.745),
         pooled_models: Some(models("boosted trees", 0.75, 0.73)),
         silo_models: BTreeMap::from([("a".into(), models("logistic regression", 0.7, 0.71))]),
@@ -168,6 +172,29 @@ fn what_to_look_at_again_stands_on_the_page() {
     let remarks = vec!["counts were <cut off>".to_owned()];
     let page = page(&Summary { remarks, ..example() }, &record());
     assert!(page.contains("Note: counts were &lt;cut off&gt;"));
+}
+
+#[test]
+fn a_miscalibrated_model_gets_a_warning_a_curve_and_no_praise() {
+    let group =
+        |predicted, observed| Comparison { records: 500.0, predicted, observed, margin: 0.03 };
+    let found = Calibration::new(
+        PredictionKind::Binary,
+        LossComparison { model: 0.656, constant: 0.559, margin: 0.0 },
+        vec![Mean::from_rate("late = <yes>".into(), group(0.12, 0.25), 1)],
+        vec![group(0.04, 0.15), group(0.2, 0.35)],
+    );
+    let remarks = calibration::warnings(&found);
+    let page = page(&Summary { calibration: Some(found), remarks, ..example() }, &record());
+    for text in [
+        "Warning: the model is worse than a constant prediction",
+        "12.0 % predicted, 25.0 % observed (late = &lt;yes&gt;)",
+        "log loss is 0.6560. A constant prediction has 0.5590",
+        "perfect calibration",
+    ] {
+        assert!(page.contains(text), "{text}");
+    }
+    assert!(!page.contains("It beats") && !page.contains("<yes>"));
 }
 
 #[test]

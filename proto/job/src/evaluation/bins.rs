@@ -89,7 +89,11 @@ impl Bins {
 
     /// The probability in the middle of a bin.
     pub(super) fn middle(self, bin: usize, bins: usize) -> f64 {
-        let share = (bin as f64 + 0.5) / bins as f64;
+        self.probability_at((bin as f64 + 0.5) / bins as f64)
+    }
+
+    /// The probability at a share of the way from the start of the first bin to the end of the last.
+    pub(super) fn probability_at(self, share: f64) -> f64 {
         match self {
             Self::Probability | Self::Confidence | Self::Numbers | Self::Amounts { .. } => share,
             Self::LogOdds => 1.0 / (1.0 + (OUTERMOST * (1.0 - 2.0 * share)).exp()),

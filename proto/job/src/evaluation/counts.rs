@@ -45,6 +45,11 @@ impl<'a> Counts<'a> {
         self.records >= 3.0 * noise && self.loss >= -4.0 * sigma && self.loss <= most
     }
 
+    /// By bin: negatives and positives, or wrong and right ones.
+    pub(super) fn by_bin(&self) -> (&'a [f64], &'a [f64]) {
+        (self.low, self.high)
+    }
+
     fn count(&self) -> usize {
         self.low.len()
     }

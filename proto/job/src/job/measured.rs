@@ -3,9 +3,11 @@
 use tributary_dp::Unit;
 
 use super::Job;
-use crate::evaluation::{Measured, Quality, Source, deviations};
+use crate::evaluation::{Calibration, Measured, Quality, Source, deviations};
+use crate::label_scale::LabelScale;
 use crate::plan::OperationPlan;
 use crate::release::EvaluationPoint;
+use crate::state::Normalisation;
 
 impl Job {
     /// The evaluation rounds among these published sums (round and packed lanes), in order.
@@ -39,6 +41,15 @@ impl Job {
         let operation = self.plan.evaluation()?;
         let sigma = operation.noise_in_units(survivors);
         Quality::of(&values(operation, sum)?, &Source { sigma, ..self.evaluation_source()? })
+    }
+
+    /// The calibration that an evaluation round's published sum (packed lanes) shows, with the noise of the whole roster;
+    /// `None` without such a round, or as [`Calibration::from_sum`].
+    #[must_use]
+    pub fn calibration(&self, sum: &[u8], norm: &Normalisation) -> Option<Calibration> {
+        let (data, values) = (&self.spec().data, values(self.plan.evaluation()?, sum)?);
+        let scale = LabelScale::of(data, norm);
+        Calibration::from_sum(&values, &self.evaluation_source()?, &data.label, scale)
     }
 
     /// What the sums of evaluation rounds over at most the whole roster are sums of; `None` without such

@@ -235,3 +235,23 @@ fn the_files_come_back_as_they_were() {
     let read = std::fs::read_to_string(dir.path().join(JSON)).unwrap();
     assert_eq!(serde_json::from_str::<ModelCard>(&read).unwrap(), card);
 }
+
+#[test]
+fn the_card_warns_of_a_miscalibrated_model_and_says_when_nothing_was_measured() {
+    // Every prediction is near 0 or 1 and three in ten are wrong: a loss of 2.4, where a constant has ln 2.
+    let measured = card(JOB, &[(700, 300)]);
+    let Some(CardCalibration::Measured(found)) = &measured.calibration else {
+        panic!("{measured}")
+    };
+    assert!((found.loss.constant - std::f64::consts::LN_2).abs() < 1e-3 && found.loss.margin > 0.0);
+    let page = measured.to_string();
+    for part in
+        ["## Calibration", "worse than a constant", "is miscalibrated", "| y = 1 | 50.0 % |"]
+    {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    let unmeasured = card(JOB, &[]);
+    assert!(unmeasured.to_string().contains("Calibration was not measured"));
+    let older = ModelCard { calibration: None, ..unmeasured };
+    assert!(!(older.to_string() + &older.to_json().unwrap()).contains("alibration"));
+}

@@ -7,7 +7,7 @@ use tributary_job::{Choice, EvaluationPoint, Plan};
 use tributary_pages::{Section, Table, Text, literal};
 
 use super::figures::bits;
-use super::{Fairness, Figure, ModelCard, Origin, Quality};
+use super::{CardCalibration, Fairness, Figure, ModelCard, Origin, Quality};
 
 /// The cells that an evaluation has beside its records; `None` if it was not read.
 type Cells = fn(&Measured) -> Option<Vec<String>>;
@@ -56,7 +56,9 @@ impl ModelCard {
             self.about_model(),
             quality.unwrap_or_else(|| Section::new("Quality").say(unmeasured)),
         ];
-        let middle = self.curve().into_iter().chain(self.fairness.as_ref().map(Fairness::on_card));
+        let calibration = self.calibration.iter().map(CardCalibration::section);
+        let middle =
+            calibration.chain(self.curve()).chain(self.fairness.as_ref().map(Fairness::on_card));
         let after = [self.about_privacy(), self.about_data(), recompute()];
         before.into_iter().chain(middle).chain(after).collect()
     }

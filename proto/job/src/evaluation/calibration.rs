@@ -1,0 +1,204 @@
+//! Calibration: how a model's predictions compare with the outcomes, and its loss with that of a constant prediction.
+//!
+//! This file holds the figures and the thresholds for warnings. They are measured from the sum of an evaluation round
+//! (`calibration_sum.rs`) or, in simulations, on a test table. No round depends on them.
+
+use serde::{Deserialize, Serialize};
+
+use super::interval::deviations;
+
+/// Most groups of a calibration curve.
+pub const CURVE_GROUPS: usize = 10;
+
+/// A mean prediction may differ from the observed mean by this share of [`Mean::new`]'s scale.
+const MEAN_TOLERANCE: f64 = 0.15;
+
+/// Largest acceptable mean distance of the curve from the diagonal, beyond the margins of its groups.
+const CURVE_TOLERANCE: f64 = 0.05;
+
+/// A calibrated model gets a false warning about its means in one of `20 * FALSE_ALARM_DIVISOR` measurements.
+const FALSE_ALARM_DIVISOR: u32 = 20;
+
+/// What the predictions are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PredictionKind {
+    /// The probability of the positive label.
+    Binary,
+    /// The probability of each class. The curve is that of the most probable class.
+    Classes,
+    /// The probability of the most probable class alone, which is all that an evaluation round counts. The class shares
+    /// are unknown, so the constant gives every class the same probability.
+    TopClass,
+    /// The probability of the event by the end of the last interval. Observed rates are Kaplan-Meier estimates.
+    Event,
+    /// A number; the loss is the mean squared error.
+    Number,
+    /// A count; the loss is the mean Poisson deviance.
+    Count,
+}
+
+/// The mean prediction and the observed mean of some records.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Comparison {
+    /// Number of records; approximate under noise.
+    pub records: f64,
+    /// Mean prediction.
+    pub predicted: f64,
+    /// Observed rate, or mean of the label.
+    pub observed: f64,
+    /// How far apart the two are at most, in 95 of 100 cases, if the model is calibrated: sampling, noise and binning.
+    pub margin: f64,
+}
+
+/// The comparison over all records for one outcome.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Mean {
+    /// The outcome, such as `late = 1`.
+    pub outcome: String,
+    /// Its mean prediction and its observed mean.
+    pub overall: Comparison,
+    /// Whether they differ by more than 15 % and by more than chance explains.
+    pub is_biased: bool,
+}
+
+/// The mean loss of a model and of a constant prediction on the same records.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LossComparison {
+    /// Of the model.
+    pub model: f64,
+    /// Of the constant.
+    pub constant: f64,
+    /// The 95 % margin that noise gives their difference; 0 without noise.
+    pub margin: f64,
+}
+
+/// How far a model's predictions can be taken at face value.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Calibration {
+    /// What is predicted.
+    pub kind: PredictionKind,
+    /// The loss beside a constant's.
+    pub loss: LossComparison,
+    /// One for each class, or a single one; empty where the mean was not measured.
+    pub means: Vec<Mean>,
+    /// Groups of similar predictions, ascending; empty where the curve was not measured.
+    pub curve: Vec<Comparison>,
+    /// Whether the loss is above the constant's by more than its margin.
+    pub is_worse_than_constant: bool,
+    /// Whether a curve of probabilities lies, on average, more than 0.05 beyond its margins.
+    pub is_curve_off: bool,
+}
+
+impl PredictionKind {
+    /// Whether predictions are probabilities.
+    #[must_use]
+    pub fn is_probability(self) -> bool {
+        !matches!(self, Self::Number | Self::Count)
+    }
+}
+
+impl Comparison {
+    /// Sampling variance of a rate observed in so many independent records, with two records added each way so that a rate
+    /// of 0 is not taken for certain (Agresti and Coull 1998).
+    #[must_use]
+    pub fn rate_variance(rate: f64, records: f64) -> f64 {
+        let adjusted = (rate * records + 2.0) / (records + 4.0);
+        adjusted * (1.0 - adjusted) / (records + 4.0)
+    }
+
+    /// Distance between the mean prediction and the observed mean.
+    #[must_use]
+    pub fn gap(&self) -> f64 {
+        (self.predicted - self.observed).abs()
+    }
+}
+
+impl Mean {
+    /// Judges one of `outcomes` means that are measured together. The tolerated gap is a share of `scale`.
+    #[must_use]
+    pub fn new(outcome: String, overall: Comparison, scale: f64, outcomes: u32) -> Self {
+        let widened = deviations(outcomes.saturating_mul(FALSE_ALARM_DIVISOR)) / deviations(1);
+        let is_biased = overall.gap() > (MEAN_TOLERANCE * scale).max(widened * overall.margin);
+        Self { outcome, overall, is_biased }
+    }
+
+    /// As [`Mean::new`] for a probability, whose scale is the rate of the outcome or of its absence, whichever is rarer.
+    #[must_use]
+    pub fn from_rate(outcome: String, overall: Comparison, outcomes: u32) -> Self {
+        Self::new(outcome, overall, overall.observed.min(1.0 - overall.observed), outcomes)
+    }
+}
+
+impl Calibration {
+    /// Applies the thresholds to measured figures.
+    #[must_use]
+    pub fn new(
+        kind: PredictionKind,
+        loss: LossComparison,
+        means: Vec<Mean>,
+        curve: Vec<Comparison>,
+    ) -> Self {
+        let excess = weighted_mean(&curve, |group| (group.gap() - group.margin).max(0.0));
+        let is_curve_off = kind.is_probability() && excess > CURVE_TOLERANCE;
+        let is_worse_than_constant = loss.model - loss.constant > loss.margin;
+        Self { kind, loss, means, curve, is_worse_than_constant, is_curve_off }
+    }
+
+    /// Mean distance of the curve from the diagonal, weighted by records.
+    #[must_use]
+    pub fn curve_error(&self) -> f64 {
+        weighted_mean(&self.curve, Comparison::gap)
+    }
+
+    /// Whether a mean or the curve is clearly off.
+    #[must_use]
+    pub fn is_miscalibrated(&self) -> bool {
+        self.is_curve_off || self.means.iter().any(|mean| mean.is_biased)
+    }
+}
+
+fn weighted_mean(groups: &[Comparison], value: impl Fn(&Comparison) -> f64) -> f64 {
+    let records: f64 = groups.iter().map(|group| group.records).sum();
+    groups.iter().map(|group| group.records * value(group)).sum::<f64>() / records.max(1.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn comparison(predicted: f64, observed: f64, margin: f64) -> Comparison {
+        Comparison { records: 1000.0, predicted, observed, margin }
+    }
+
+    #[test]
+    fn a_mean_is_biased_if_the_gap_is_both_large_and_no_chance() {
+        let is_biased = |predicted, observed, margin, outcomes| {
+            let overall = comparison(predicted, observed, margin);
+            Mean::from_rate(String::new(), overall, outcomes).is_biased
+        };
+        assert!(is_biased(0.12, 0.25, 0.01, 1));
+        assert!(is_biased(0.99, 0.96, 0.005, 1), "the rare outcome is the negative one");
+        assert!(!is_biased(0.23, 0.25, 0.001, 1), "within 15 %");
+        assert!(!is_biased(0.12, 0.25, 0.1, 1), "too few records");
+        assert!(is_biased(0.02, 0.04, 0.012, 1) && !is_biased(0.02, 0.04, 0.012, 26));
+    }
+
+    #[test]
+    fn a_curve_can_be_off_while_the_mean_is_right() {
+        let loss = LossComparison { model: 0.5, constant: 0.6, margin: 0.0 };
+        let timid = |kind, margin| {
+            let curve = vec![comparison(0.4, 0.2, margin), comparison(0.6, 0.8, margin)];
+            Calibration::new(kind, loss, Vec::new(), curve)
+        };
+        let found = timid(PredictionKind::Binary, 0.03);
+        assert!(found.is_miscalibrated() && !found.is_worse_than_constant);
+        assert!((found.curve_error() - 0.2).abs() < 1e-12);
+        assert!(!timid(PredictionKind::Binary, 0.18).is_miscalibrated());
+        assert!(!timid(PredictionKind::Number, 0.03).is_miscalibrated(), "it has another unit");
+    }
+}

@@ -1,0 +1,206 @@
+//! Calibration from the sum of an evaluation round: a noisy histogram of predictions by outcome, and the loss.
+//!
+//! Counts that noise made negative are kept, so that sums over bins stay unbiased. Noise enters each margin by the first
+//! order (the delta method).
+
+use super::LOSS_CAP;
+use super::amounts::Misses;
+use super::bins::Bins;
+use super::calibration::{
+    CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind,
+};
+use super::counts::Counts;
+use super::interval::{Source, deviations};
+use crate::label_scale::LabelScale;
+use crate::spec::{LabelSpec, LabelValues};
+
+/// A group of the curve has at least this many standard deviations of its own noise as records.
+const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
+
+/// One bin of the histogram.
+#[derive(Clone, Copy)]
+struct Bin {
+    /// The prediction in its middle.
+    predicted: f64,
+    /// How far a prediction in it can be from the middle.
+    half_width: f64,
+    records: f64,
+    /// Positive records, or those whose most probable class is right.
+    hits: f64,
+}
+
+impl Calibration {
+    /// Reads a sum in units of records. `scale` is that of a label that is a number or a count. `None` for other models
+    /// than classifiers and regressions, and where noise hides the records or the constant's loss.
+    #[must_use]
+    pub fn from_sum(
+        sum: &[f64],
+        source: &Source,
+        label: &LabelSpec,
+        scale: Option<LabelScale>,
+    ) -> Option<Self> {
+        let counts = Counts::of(sum, source.bins).filter(|c| c.stands_out(source.sigma))?;
+        if let Bins::Amounts { counts: is_count, .. } = source.bins {
+            let kind = if is_count { PredictionKind::Count } else { PredictionKind::Number };
+            let loss = amount_losses(&counts, source, scale?.ordinary_loss())?;
+            return Some(Self::new(kind, loss, Vec::new(), Vec::new()));
+        }
+        let bins = bins(&counts, source.bins);
+        let overall = compare(&bins, source);
+        let (kind, loss, mean) = match &label.values {
+            LabelValues::Binary { positive, .. } if source.bins.is_binary() => {
+                let mean = Mean::from_rate(format!("{} = {positive}", label.column), overall, 1);
+                (PredictionKind::Binary, binary_losses(&counts, source)?, mean)
+            }
+            LabelValues::Classes(classes) => {
+                let loss = LossComparison {
+                    model: counts.log_loss(),
+                    constant: (classes.len() as f64).ln(),
+                    margin: deviations(1) * counts.log_loss_noise(source.sigma),
+                };
+                // The curve judges confidence: a share of an error rate near 0 would be far too strict.
+                let outcome = "the most probable class".to_owned();
+                (PredictionKind::TopClass, loss, Mean { outcome, overall, is_biased: false })
+            }
+            _ => return None,
+        };
+        Some(Self::new(kind, loss, vec![mean], curve(&bins, source, counts.records)))
+    }
+}
+
+fn bins(counts: &Counts<'_>, scale: Bins) -> Vec<Bin> {
+    let (misses, hits) = counts.by_bin();
+    let bin = |(index, (miss, hit)): (usize, (&f64, &f64))| {
+        let [start, predicted, end] = [0.0, 0.5, 1.0]
+            .map(|offset| scale.probability_at((index as f64 + offset) / hits.len() as f64));
+        let half_width = (end - predicted).max(predicted - start);
+        Bin { predicted, half_width, records: miss + hit, hits: *hit }
+    };
+    misses.iter().zip(hits).enumerate().map(bin).collect()
+}
+
+/// Compares some bins, which together hold at least one record.
+fn compare(bins: &[Bin], source: &Source) -> Comparison {
+    let records: f64 = bins.iter().map(|bin| bin.records).sum();
+    let mean = |value: fn(&Bin) -> f64| bins.iter().map(value).sum::<f64>() / records;
+    let predicted = mean(|bin| bin.records * bin.predicted).clamp(0.0, 1.0);
+    let observed = mean(|bin| bin.hits).clamp(0.0, 1.0);
+    // One more hit changes the gap by (1 - p) / records, one more miss by -p / records.
+    let noise = mean(|bin| (1.0 - bin.predicted).powi(2) + bin.predicted.powi(2)) / records;
+    let sampling = Comparison::rate_variance(observed, records / source.weight);
+    let binning = mean(|bin| bin.records * bin.half_width).max(0.0);
+    let margin = deviations(1) * (sampling + source.sigma.powi(2) * noise).sqrt() + binning;
+    Comparison { records, predicted, observed, margin }
+}
+
+/// Joins neighbouring bins into groups of about equal size that stand out of their noise.
+fn curve(bins: &[Bin], source: &Source, total: f64) -> Vec<Comparison> {
+    let is_enough = |records: f64, bins: usize, share: f64| {
+        let noise = source.sigma * (2.0 * bins as f64).sqrt();
+        records >= (share * total / CURVE_GROUPS as f64).max(MIN_SIGNAL_TO_NOISE * noise).max(1.0)
+    };
+    let (mut groups, mut start, mut records, mut rest) = (Vec::new(), 0, 0.0, total);
+    for (end, bin) in (1..).zip(bins) {
+        records += bin.records;
+        rest -= bin.records;
+        // A rest that is too small for a group of its own joins this one.
+        let closes = is_enough(records, end - start, 1.0) && is_enough(rest, bins.len() - end, 0.5);
+        if closes || end == bins.len() {
+            groups.push(compare(&bins[start..end], source));
+            (start, records) = (end, 0.0);
+        }
+    }
+    groups
+}
+
+/// The constant is the observed rate, whose log loss is the entropy of the label.
+fn binary_losses(counts: &Counts<'_>, source: &Source) -> Option<LossComparison> {
+    let (negatives, positives) = counts.classes()?;
+    let [miss_loss, hit_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
+    let constant = (negatives * miss_loss + positives * hit_loss) / counts.records;
+    let (model, bins) = (counts.log_loss(), counts.by_bin().0.len() as f64);
+    let slopes = [miss_loss, hit_loss].map(|loss| (loss + model - constant).powi(2));
+    let variance = LOSS_CAP.powi(2) + bins * slopes.iter().sum::<f64>();
+    let margin = deviations(1) * source.sigma * variance.sqrt() / counts.records;
+    Some(LossComparison { model, constant, margin })
+}
+
+/// The constant is the mean of the training records. `unit` is the loss in the label's unit that counts as 1 in the sum.
+fn amount_losses(counts: &Counts<'_>, source: &Source, unit: f64) -> Option<LossComparison> {
+    Misses::of(counts, source, deviations(1))?.explained?;
+    let [_, constant] = counts.amounts()?;
+    let constant_noise = LOSS_CAP * counts.mean_noise(constant, source.sigma);
+    let noise = counts.log_loss_noise(source.sigma) + constant_noise;
+    Some(LossComparison {
+        model: unit * counts.log_loss(),
+        constant: unit * LOSS_CAP * constant,
+        margin: unit * deviations(1) * noise,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BINS: usize = 40;
+
+    /// The expected sum of 10,000 records with true log-odds from -3 to 1, for a model that adds `shift` to them.
+    fn histogram(shift: f64) -> Vec<f64> {
+        let sigmoid = |logit: f64| 1.0 / (1.0 + (-logit).exp());
+        let mut sum = vec![0.0; 2 * BINS + 1];
+        for record in 0..10_000 {
+            let logit = f64::from(record) / 2500.0 - 3.0;
+            let (truth, predicted) = (sigmoid(logit), sigmoid(logit + shift));
+            let bin = Bins::LogOdds.bin(predicted, BINS);
+            sum[bin] += 1.0 - truth;
+            sum[BINS + bin] += truth;
+            let loss = truth * predicted.ln() + (1.0 - truth) * (1.0 - predicted).ln();
+            sum[2 * BINS] -= loss / LOSS_CAP;
+        }
+        sum
+    }
+
+    fn read(sum: &[f64], sigma: f64) -> Option<Calibration> {
+        let source = Source { bins: Bins::LogOdds, sigma, weight: 1.0 };
+        Calibration::from_sum(sum, &source, &LabelSpec::binary("y", "1", "0"), None)
+    }
+
+    #[test]
+    fn a_histogram_tells_a_calibrated_model_from_a_biased_one() {
+        let good = read(&histogram(0.0), 0.0).unwrap();
+        // The integral of the sigmoid from -3 to 1, over 4, and its entropy.
+        let overall = good.means[0].overall;
+        assert!((overall.observed - 0.3162).abs() < 1e-3 && overall.gap() < 1e-3, "{good:?}");
+        assert!((good.loss.constant - 0.6239).abs() < 1e-3 && good.loss.margin == 0.0);
+        assert!(!good.is_miscalibrated() && !good.is_worse_than_constant);
+        assert!(good.curve.len() >= 5 && good.curve.iter().all(|group| group.gap() < 0.01));
+        let counted: f64 = good.curve.iter().map(|group| group.records).sum();
+        assert!((counted - 10_000.0).abs() < 1e-6);
+
+        let low = read(&histogram(-1.6), 14.0).unwrap();
+        assert!(low.means[0].is_biased && low.is_worse_than_constant, "{low:?}");
+        assert_eq!(read(&histogram(-1.6), 2000.0), None, "noise hides the records");
+    }
+
+    #[test]
+    fn noise_alone_raises_no_warning_and_stays_within_the_margins() {
+        let mut state = 11_u64;
+        let mut uniform = move || {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            ((state >> 11) as f64 + 0.5) / 9_007_199_254_740_992.0
+        };
+        let (sum, sigma) = (histogram(0.0), 60.0);
+        let exact = read(&sum, 0.0).unwrap().loss;
+        let (mut warnings, mut outside) = (0, 0);
+        for _ in 0..400 {
+            let mut normal =
+                || (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
+            let noisy: Vec<f64> = sum.iter().map(|value| value + sigma * normal()).collect();
+            let found = read(&noisy, sigma).unwrap();
+            warnings += u32::from(found.is_miscalibrated() || found.is_worse_than_constant);
+            let error = (found.loss.model - found.loss.constant) - (exact.model - exact.constant);
+            outside += u32::from(error.abs() > found.loss.margin);
+        }
+        assert!(warnings <= 2 && (6..=36).contains(&outside), "{warnings} {outside}");
+    }
+}

@@ -1,0 +1,199 @@
+//! Calibration in words, tables and a chart, for model cards and for the reports of simulations.
+//!
+//! Verifying a card compares its Markdown with this text, so a change of wording invalidates cards on file.
+
+use serde::{Deserialize, Serialize};
+use tributary_job::evaluation::{
+    Calibration, Comparison, DEVIANCE, Mean, PredictionKind, SQUARED_ERROR,
+};
+use tributary_job::{Choice, Job, ModelState};
+use tributary_pages::chart::{Chart, Mark};
+use tributary_pages::{Section, Table, Text};
+
+const TITLE: &str = "Calibration";
+
+/// Most biased classes that a warning names.
+const MAX_NAMED: usize = 3;
+
+/// What a card knows about the calibration of a classifier or a regression.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum CardCalibration {
+    /// No evaluation round measured the released model, or noise hid the result.
+    NotMeasured,
+    /// From the evaluation round that measured the released model.
+    Measured(Calibration),
+}
+
+impl CardCalibration {
+    /// From the published sums by round; `None` for models without a label, such as language models.
+    pub(super) fn new(
+        (job, state): (&Job, &ModelState),
+        choice: &Choice,
+        sums: &[(u32, &[u8])],
+    ) -> Option<Self> {
+        let data = &job.spec().data;
+        if !data.has_label() || data.is_language_model() {
+            return None;
+        }
+        let measures = |round| job.plan().operation(round).is_some_and(|o| o.operation.measures());
+        let mut evaluations = sums.iter().filter(|(round, _)| measures(*round));
+        let sum = choice.evaluation.and_then(|number| evaluations.nth(number as usize));
+        let measured = sum.and_then(|(_, sum)| job.calibration(sum, &state.normalisation));
+        Some(measured.map_or(Self::NotMeasured, Self::Measured))
+    }
+
+    /// The card's section.
+    pub(super) fn section(&self) -> Section {
+        match self {
+            Self::NotMeasured => Section::new(TITLE).say(Text::marked(
+                "Calibration was not measured on the agencies' records: no round of `[evaluation]` measured the released \
+                 model, or noise hid the result. Compare its predictions with known outcomes before you rely on them.",
+            )),
+            Self::Measured(calibration) => {
+                let warnings = warnings(calibration).into_iter().map(|w| format!("Warning: {w}."));
+                let source = "From the evaluation round of the released model. Its counts carry noise if the job is \
+                              private, and predictions are known only by their bin; the margins include both.";
+                describe(Section::new(TITLE).warn(warnings).say(source), calibration)
+            }
+        }
+    }
+}
+
+/// A section about a measurement on a test table, without its warnings.
+#[must_use]
+pub fn section(calibration: &Calibration) -> Section {
+    describe(Section::new(TITLE), calibration)
+}
+
+/// What is wrong with the model, each as a sentence without its capital letter and full stop.
+#[must_use]
+pub fn warnings(calibration: &Calibration) -> Vec<String> {
+    let Calibration { kind, loss, means, .. } = calibration;
+    let mut warnings = Vec::new();
+    if calibration.is_worse_than_constant {
+        warnings.push(format!(
+            "the model is worse than a constant prediction: its {} on held-out records is {:.4}, the constant's {:.4}",
+            loss_name(*kind),
+            loss.model,
+            loss.constant
+        ));
+    }
+    let mut biased: Vec<&Mean> = means.iter().filter(|mean| mean.is_biased).collect();
+    biased.sort_by(|a, b| b.overall.gap().total_cmp(&a.overall.gap()));
+    if !biased.is_empty() {
+        let named = biased.iter().take(MAX_NAMED).map(|mean| mean_in_words(*kind, mean));
+        let more = biased.len().checked_sub(MAX_NAMED).filter(|more| *more > 0);
+        let parts: Vec<_> = named.chain(more.map(|more| format!("and {more} more"))).collect();
+        warnings.push(format!("the model is miscalibrated: on average {}", parts.join("; ")));
+    } else if calibration.is_curve_off {
+        warnings.push(format!(
+            "the model is miscalibrated: among records with similar predictions, the observed rate differs from the \
+             predicted probability by {:.1} percentage points on average",
+            100.0 * calibration.curve_error()
+        ));
+    }
+    warnings
+}
+
+/// A mean prediction beside the observed mean.
+#[must_use]
+pub fn mean_in_words(kind: PredictionKind, mean: &Mean) -> String {
+    let Comparison { predicted, observed, .. } = mean.overall;
+    let [predicted, observed] = [predicted, observed].map(|value| shown(kind, value));
+    format!("{predicted} predicted, {observed} observed ({})", mean.outcome)
+}
+
+/// What the loss of such predictions is called.
+#[must_use]
+pub fn loss_name(kind: PredictionKind) -> &'static str {
+    match kind {
+        PredictionKind::Number => SQUARED_ERROR,
+        PredictionKind::Count => DEVIANCE,
+        _ => "log loss",
+    }
+}
+
+fn describe(section: Section, calibration: &Calibration) -> Section {
+    let Calibration { kind, loss, means, curve, .. } = calibration;
+    let constant = match kind {
+        PredictionKind::Binary => "the outcome's rate for every record",
+        PredictionKind::Classes => "the class shares for every record",
+        PredictionKind::TopClass => {
+            "equal probabilities for all classes; the class shares would do at least as well, but are not counted"
+        }
+        PredictionKind::Event => "the same hazards for every record",
+        PredictionKind::Number => "the mean for every record",
+        PredictionKind::Count => "the mean rate for every record",
+    };
+    let noise = match loss.margin > 0.0 {
+        true => {
+            format!(" Noise moves their difference by up to {:.4} in 95 of 100 cases.", loss.margin)
+        }
+        false => String::new(),
+    };
+    let section = section.say(format!(
+        "The model's {} is {:.4}. A constant prediction has {:.4} ({constant}). Lower is better.{noise}",
+        loss_name(*kind),
+        loss.model,
+        loss.constant
+    ));
+    if curve.is_empty() {
+        return section.say("The mean prediction and a calibration curve were not measured.");
+    }
+    let row = |name: String, compared: &Comparison| {
+        let Comparison { predicted, observed, margin, .. } = *compared;
+        [name].into_iter().chain([predicted, observed, margin].map(|value| shown(*kind, value)))
+    };
+    let table =
+        |title, first| Table::of_numbers(title, [first, "mean prediction", "observed", "margin"]);
+    let mean_rows = means.iter().map(|mean| row(mean.outcome.clone(), &mean.overall));
+    let curve_rows = curve.iter().map(|group| row(format!("{:.0}", group.records), group));
+    let grouped_by = match kind {
+        PredictionKind::Classes | PredictionKind::TopClass => {
+            "the probability of their most probable class, and compares it with how often that class is right"
+        }
+        PredictionKind::Event => {
+            "their probability of the event by the end of the last interval, and compares it with the Kaplan-Meier estimate"
+        }
+        _ => "their prediction, and compares it with what was observed",
+    };
+    section
+        .table(table("Mean prediction", "outcome").rows(mean_rows))
+        .say(format!(
+            "The calibration curve groups records by {grouped_by}. For a calibrated model the two differ by less than the \
+             margin in 95 of 100 cases."
+        ))
+        .drawings([("Calibration curve".to_owned(), chart(calibration).html("calibration"))])
+        .table(table("Calibration curve", "records in the group").rows(curve_rows))
+}
+
+/// Observed against predicted, with the diagonal.
+fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
+    let mut chart = Chart::new("Observed against predicted", "mean prediction");
+    chart.is_numbered = true;
+    let mark = |group: &Comparison, value| {
+        Mark::new(format!("predicted {}", shown(*kind, group.predicted)), value, 3)
+    };
+    let bound = |value: f64| if kind.is_probability() { value.clamp(0.0, 1.0) } else { value };
+    let observed = |group: &Comparison| {
+        let ends = (bound(group.observed - group.margin), bound(group.observed + group.margin));
+        (group.predicted, mark(group, group.observed).within("margin", ends))
+    };
+    chart.line("observed", curve.iter().map(observed));
+    let diagonal = curve.iter().map(|group| (group.predicted, mark(group, group.predicted)));
+    chart.line("perfect calibration", diagonal);
+    chart
+}
+
+/// A probability as a percentage, or an amount, with at least two or four significant digits.
+fn shown(kind: PredictionKind, value: f64) -> String {
+    let decimals = |value: f64, digits: i32| match value.is_normal() {
+        true => (digits - 1 - value.abs().log10().floor() as i32).clamp(1, 9) as usize,
+        false => 1,
+    };
+    match kind.is_probability() {
+        true => format!("{:.*} %", decimals(100.0 * value, 2).min(4), 100.0 * value),
+        false => format!("{value:.*}", decimals(value, 4)),
+    }
+}

@@ -1,0 +1,79 @@
+//! What censored times to an event say without any model: the rate of the event, and the loss of a constant prediction.
+//!
+//! A label is the time of the event, or minus the time up to which it had not come.
+
+use tributary_training::follow_up::Intervals;
+
+/// An estimate of the probability of the event by some time.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct EventRate {
+    pub(super) rate: f64,
+    /// Uncensored records that would give an estimate as precise: those still at risk over the survival (Peto et al.
+    /// 1977). It is 0 if every survivor was censored early, and then the rate says nothing.
+    pub(super) effective_records: f64,
+}
+
+/// The product-limit estimate (Kaplan and Meier 1958) at `horizon`.
+pub(super) fn kaplan_meier(labels: impl Iterator<Item = f64>, horizon: f64) -> EventRate {
+    let mut records: Vec<(f64, bool)> = labels.map(|l| (l.abs(), l.is_sign_negative())).collect();
+    // At equal times events come first: the censored records were still at risk.
+    records.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
+    let (mut survival, mut at_risk) = (1.0, records.len() as f64);
+    for (time, is_censored) in records {
+        if time > horizon || (time == horizon && is_censored) {
+            break;
+        }
+        if !is_censored {
+            if at_risk == 1.0 {
+                return EventRate { rate: 1.0, effective_records: 1.0 / survival };
+            }
+            survival *= 1.0 - 1.0 / at_risk;
+        }
+        at_risk -= 1.0;
+    }
+    EventRate { rate: 1.0 - survival, effective_records: at_risk / survival }
+}
+
+/// The mean negative log-likelihood of the best hazards that are the same for all records: in each interval, its events
+/// over its time at risk. `None` if the ends of the intervals do not rise.
+pub(super) fn constant_loss(ends: &[f64], labels: &[f32]) -> Option<f64> {
+    let intervals = Intervals::new(ends)?;
+    let (mut events, mut exposure) = (vec![0.0_f64; ends.len()], vec![0.0; ends.len()]);
+    for followed in labels.iter().filter_map(|label| intervals.follow_up(*label)) {
+        exposure.iter_mut().zip(followed.shares()).for_each(|(sum, share)| *sum += share);
+        if let Some(count) = followed.event.and_then(|interval| events.get_mut(interval)) {
+            *count += 1.0;
+        }
+    }
+    let used = events.iter().zip(&exposure).filter(|(events, time)| **events > 0.0 && **time > 0.0);
+    let nats: f64 = used.map(|(events, time)| events * (1.0 - (events / time).ln())).sum();
+    Some(nats / labels.len().max(1) as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_training::EventLosses;
+
+    use super::*;
+
+    #[test]
+    fn censored_records_leave_the_risk_set() {
+        // Survival is 4/5 after time 1 and 4/5 * 2/3 after time 3.
+        let labels = [1.0, -2.0, 3.0, -4.0, 9.0];
+        let found = kaplan_meier(labels.into_iter(), 4.0);
+        assert!((found.rate - 7.0 / 15.0).abs() < 1e-12, "{found:?}");
+        assert!((found.effective_records - 3.75).abs() < 1e-12);
+        assert_eq!(kaplan_meier(labels.into_iter(), 9.0).rate, 1.0);
+        assert_eq!(kaplan_meier([1.0, -2.0].into_iter(), 4.0).effective_records, 0.0);
+    }
+
+    #[test]
+    fn the_constant_loses_what_a_model_with_its_hazards_does() {
+        let (ends, labels) = ([2.0, 4.0], [1.0, -2.0, 3.0, -4.0, 9.0]);
+        // One event in 4.5 lengths of the first interval, and one in 2.5 of the second.
+        let hazards = [-4.5_f64.ln(), -2.5_f64.ln()];
+        let (intervals, mut total) = (Intervals::new(&ends).unwrap(), EventLosses::default());
+        labels.iter().for_each(|label| intervals.add_loss(&hazards, *label, &mut total));
+        assert!((constant_loss(&ends, &labels).unwrap() - total.nats / 5.0).abs() < 1e-12);
+    }
+}

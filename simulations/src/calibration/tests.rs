@@ -1,0 +1,111 @@
+//! Predictions whose calibration is known, for every kind of label.
+
+use std::fmt::Write as _;
+
+use tributary_training::amounts::Errors;
+use tributary_training::card::calibration::warnings;
+use tributary_training::metrics;
+
+use super::*;
+
+const RECORDS: u32 = 4000;
+const BINARY: &str = "positive = \"1\", negative = \"0\"";
+
+/// The true risk of a record, from 0 to 0.5.
+fn risk(record: u32) -> f64 {
+    (f64::from(record) + 0.5) / f64::from(2 * RECORDS)
+}
+
+/// Evenly spread in `[0, 1)`, and unrelated to the risk.
+fn draw(record: u32) -> f64 {
+    (f64::from(record) * 0.618_033_988_75).fract()
+}
+
+/// A job with this label and model, and a table with the cells `y,time` of each record.
+fn table(label: &str, model: &str, cells: impl Fn(u32) -> String) -> (JobSpec, Dataset) {
+    let job = format!(
+        "name = \"t\"\ndescription = \"Test.\"\nagencies = [\"a\", \"b\", \"c\"]\ndataset = \"d\"\n\
+         model = {{ family = \"trees\"{model} }}\nprivacy = {{ mode = \"none\" }}\n[data]\n\
+         label = {{ column = \"y\", {label} }}\nfeatures = [{{ kind = \"numeric\", column = \"x\", min = 0, max = 1 }}]\n"
+    );
+    let job = JobSpec::from_toml(&job).unwrap();
+    let mut text = "x,y,time\n".to_owned();
+    (0..RECORDS).for_each(|record| writeln!(text, "0,{}", cells(record)).unwrap());
+    let table = Dataset::read_csv(text.as_bytes(), &job.data).unwrap();
+    (job, table)
+}
+
+fn measured(
+    (job, table): &(JobSpec, Dataset),
+    predictions: &[f32],
+    loss: Option<f64>,
+) -> Calibration {
+    let errors = Some(Errors { absolute: 0.0, explained: None, constant_loss: 1.0 });
+    let evaluation = Evaluation { log_loss: loss, errors, ..Evaluation::default() };
+    measure(job, (table, &Normalisation::identity(0)), predictions, &evaluation).unwrap()
+}
+
+#[test]
+fn probabilities_that_are_too_low_are_told_from_right_ones() {
+    let data = table(BINARY, "", |record| format!("{},1", u8::from(draw(record) < risk(record))));
+    let labels = data.1.labels(&all_rows(&data.1));
+    let with = |predict: fn(u32) -> f64| {
+        let predictions: Vec<f32> = (0..RECORDS).map(|record| predict(record) as f32).collect();
+        measured(&data, &predictions, metrics::log_loss(&predictions, &labels))
+    };
+    let right = with(risk);
+    assert_eq!((warnings(&right), right.curve.len()), (Vec::new(), 10));
+    // The entropy of a rate of a quarter.
+    assert!((right.loss.constant - 0.5623).abs() < 2e-3, "{right:?}");
+    assert!(right.curve.iter().all(|group| group.records == 400.0 && group.gap() < group.margin));
+
+    let low = warnings(&with(|record| risk(record) / 4.0));
+    assert!(low[0].starts_with("the model is worse than a constant prediction"), "{low:?}");
+    assert!(low[1].contains("% predicted, 25.0 % observed (y = 1)"), "{low:?}");
+    assert_eq!(with(|_| 0.25).curve.len(), 1, "equal predictions are one group");
+}
+
+#[test]
+fn a_rare_class_that_is_understated_is_named() {
+    let class = |record| [0.05, 0.5].iter().filter(|edge| draw(record) >= **edge).count();
+    let names = ["rare", "b", "c"];
+    let data =
+        table("classes = [\"rare\", \"b\", \"c\"]", "", |r| format!("{},1", names[class(r)]));
+    let with = |row: [f32; 3]| measured(&data, &row.repeat(RECORDS as usize), Some(0.8));
+    let right = with([0.05, 0.45, 0.5]);
+    assert!(!right.is_miscalibrated() && (right.loss.constant - 0.8557).abs() < 3e-3, "{right:?}");
+    let said = warnings(&with([0.017, 0.465, 0.518]));
+    assert!(said.len() == 1 && said[0].ends_with("observed (y = rare)"), "{said:?}");
+}
+
+#[test]
+fn censoring_does_not_make_a_right_risk_look_too_high() {
+    // Events are evenly spread over the 10 days; every second record is lost after 2.
+    let cells = |record: u32| {
+        let (time, lost) = (10.0 * draw(record) / risk(record), [2.0, 10.0][record as usize % 2]);
+        format!("{},{}", u8::from(time <= lost), time.min(lost).max(0.001))
+    };
+    let data = table(&format!("{BINARY}, duration = \"time\""), ", intervals = [5, 10]", cells);
+    let with = |factor: f64| {
+        let predictions: Vec<f32> = (0..RECORDS).map(|r| (factor * risk(r)) as f32).collect();
+        measured(&data, &predictions, Some(0.0))
+    };
+    let right = with(1.0);
+    assert!(right.means[0].overall.gap() < 0.01 && !right.is_miscalibrated(), "{right:?}");
+    assert!(with(0.6).means[0].is_biased, "which is the share of events that were seen");
+}
+
+#[test]
+fn a_shifted_regression_is_biased() {
+    let data = table("min = -1, max = 1", "", |r| format!("{},1", risk(r) + draw(r) / 5.0 - 0.1));
+    let with = |shift: f64, loss| {
+        let predictions: Vec<f32> = (0..RECORDS).map(|r| (risk(r) + shift) as f32).collect();
+        measured(&data, &predictions, Some(loss))
+    };
+    assert_eq!(warnings(&with(0.0, 0.5)), Vec::<String>::new());
+    let said = warnings(&with(0.1, 1.5));
+    assert!(
+        said[0].contains("mean squared error") && said[1].contains("0.3500 predicted"),
+        "{said:?}"
+    );
+}
