@@ -3,7 +3,10 @@
 //! Rows are read and predicted by the code that measures a run. But no limit of records per person applies, and no row
 //! needs a label. Knows a model's file and no federation.
 
+mod booster;
+mod labelled;
 mod rows;
+mod warnings;
 
 use std::borrow::Cow;
 use std::fs::File;
@@ -15,7 +18,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues};
 use tributary_training::amounts::in_units;
 use tributary_training::evaluation::predict;
 use tributary_training::export::{ExportError, read_described};
-use tributary_training::{Assets, Dataset, ModelDescription};
+use tributary_training::{Assets, ModelDescription};
 
 use crate::data::all_rows;
 use crate::error::SimulationError;
@@ -24,6 +27,7 @@ use crate::own_tables::{TableFormat, with_options};
 use crate::results_folder;
 use crate::text_table::add_line;
 use crate::trainers::{self, TrainerKind};
+use labelled::Extras;
 use rows::{Rows, format_of_run, load_any};
 
 /// What is predicted, and by what.
@@ -45,6 +49,10 @@ pub struct Options {
     /// 1 for each value of a category.
     #[arg(long)]
     pub inputs: bool,
+    /// For trees: write an XGBoost model to this file, and its inputs to --out instead of predictions. On these inputs
+    /// XGBoost agrees with the model for every row.
+    #[arg(long, value_name = "FILE", conflicts_with = "inputs")]
+    pub xgboost: Option<PathBuf>,
     /// Folder with the tokenizer and base model that the model names by their hashes [default: that of the run, or of
     /// the model].
     #[arg(long, value_name = "DIR")]
@@ -59,7 +67,7 @@ pub struct Options {
 /// # Errors
 /// A file that is no released model or predicts nothing, a table without its columns, or a missing trainer.
 pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, SimulationError> {
-    let Options { table, model: path, out, id, inputs, assets, format } = options;
+    let Options { table, model: path, out, id, inputs, xgboost, assets, format } = options;
     let check = format.check();
     check.map_err(|problem| SimulationError::Settings(problem.replacen("tables.", "--", 1)))?;
     if id.is_some() && is_array(out) {
@@ -68,11 +76,14 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     }
     let path = if path.is_dir() { path.join(MODEL) } else { path.clone() };
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
-    let place = out.canonicalize().ok();
-    let is_read = |path: &Path| place.is_some() && path.canonicalize().ok() == place;
-    if is_read(table) || is_read(&path) {
-        let (path, problem) = (out.clone(), "is read here: name another file in --out".to_owned());
-        return Err(SimulationError::Results { path, problem });
+    check_not_read(out, "--out", [table, &path])?;
+    if let Some(booster) = xgboost {
+        check_not_read(booster, "--xgboost", [table, &path])?;
+        if booster == out {
+            return Err(SimulationError::Settings(
+                "--xgboost and --out name the same file".to_owned(),
+            ));
+        }
     }
     let (model, parameters) = read_described(&path).map_err(|error| match error {
         ExportError::Io { path, source } => SimulationError::Io { path, source },
@@ -97,35 +108,58 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     let assets = Assets::new(assets.unwrap_or(Path::new(".")));
     let spec = what_is_read(&model);
     let formats = format.after(&format_of_run(beside.unwrap_or(Path::new(".")), table));
-    let read = load_any((table.as_path(), id.as_deref()), &formats, &spec, &assets);
-    let Rows { data, ids, empty } = read.map_err(with_options)?;
-    let ids = id.as_ref().map(|id| (id, &ids[..]));
+    let extras = Extras { id: id.as_deref(), numbers: xgboost.is_some() };
+    let read = load_any((table.as_path(), extras), &formats, &spec, &assets);
+    let Rows { data, seen } = read.map_err(with_options)?;
+    let mut warnings = warnings::about_inputs(&spec, &data, &seen);
     let (rows, norm) = (all_rows(&data), &model.normalisation);
-    let (names, values) = if *inputs {
+    let (names, values) = if let Some(file) = xgboost {
+        booster::write(&model, &path, file)?;
+        booster::inputs(&spec, &data, &seen.numbers)
+    } else if *inputs {
         let mut values = Vec::new();
         data.features(&rows, norm, &mut values);
         (names_of_inputs(&spec), values)
     } else {
         let sizes = (&model.model, &model.data);
         let mut trainer = trainers::make(trainer, sizes, &assets)?;
-        let values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
+        let mut values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
         // Numbers and counts are learned in units of their own.
-        let values = match LabelScale::of(&model.data, norm) {
-            Some(scale) => {
-                let exposures = data.exposures(&rows);
-                let said = in_units(&scale, &values, exposures.as_deref());
-                said.into_iter().map(|value| value as f32).collect()
-            }
-            None => values,
-        };
+        if let Some(scale) = LabelScale::of(&model.data, norm) {
+            let answers = in_units(&scale, &values, Some(&seen.exposures));
+            values = answers.into_iter().map(|value| value as f32).collect();
+        }
+        warnings.extend(warnings::about_exposure(&spec, &seen));
         (names_of_answers(&model.data.label), values)
     };
-    let exposure = model.data.label.exposure.as_ref().filter(|_| !*inputs);
-    let unexposed = exposure.filter(|_| data.exposures(&rows).is_none()).map(|column| {
-        format!("the table has no column {column:?}: predicted is the count for an exposure of 1")
-    });
+    let values = with_gaps(values, names.len(), &seen.without_text);
+    let ids = id.as_ref().map(|id| (id, &seen.ids[..]));
     write(out, ids, &names, &values).map_err(SimulationError::io(out))?;
-    Ok(empty.into_iter().chain(unexposed).chain(unknown_categories(&data, &spec)).collect())
+    Ok(warnings)
+}
+
+/// Refuses to write to a file that is one of the inputs.
+fn check_not_read(out: &Path, option: &str, read: [&Path; 2]) -> Result<(), SimulationError> {
+    let place = out.canonicalize().ok();
+    if place.is_some() && read.iter().any(|path| path.canonicalize().ok() == place) {
+        let problem = format!("is read here: name another file in {option}");
+        return Err(SimulationError::Results { path: out.to_owned(), problem });
+    }
+    Ok(())
+}
+
+/// Inserts rows of NaN, so that they have these ascending row numbers.
+fn with_gaps(values: Vec<f32>, width: usize, gaps: &[usize]) -> Vec<f32> {
+    if gaps.is_empty() {
+        return values;
+    }
+    let (mut all, mut rest) = (Vec::new(), values.into_iter());
+    for gap in gaps {
+        all.extend(rest.by_ref().take(gap * width - all.len()));
+        all.resize((gap + 1) * width, f32::NAN);
+    }
+    all.extend(rest);
+    all
 }
 
 /// The model's data without the features that it predicts.
@@ -139,17 +173,6 @@ fn what_is_read(model: &ModelDescription) -> DataSpec {
         feature
     });
     DataSpec { features: features.collect(), ..model.data.clone() }
-}
-
-/// Category columns in which the model knows none of the values, in a line each.
-fn unknown_categories(data: &Dataset, spec: &DataSpec) -> Vec<String> {
-    let columns = spec.features.iter().filter_map(|feature| match feature {
-        FeatureSpec::Category { column, .. } => Some(column),
-        _ => None,
-    });
-    let unknown =
-        columns.zip(data.lists()).filter(|(_, list)| list.listed == 0 && list.unlisted > 0);
-    unknown.map(|(column, _)| format!("the model knows none of the values in {column:?}")).collect()
 }
 
 /// A name for each input of a model.

@@ -46,7 +46,9 @@ pub fn write_config(
 pub fn files(file: &[u8], model: &ModelSpec, data: &DataSpec) -> Result<Files, ExportError> {
     Ok(match model.family().export(data) {
         Export::Tensors => Vec::new(),
-        Export::Trees(trees) => vec![(xgboost::FILE, xgboost::file(file, trees, data)?)],
+        Export::Trees(trees) => {
+            vec![(xgboost::FILE, xgboost::file(file, trees, data, xgboost::Inputs::AsInTable)?)]
+        }
         Export::Adapters(export) => peft::files(file, &export)?,
         Export::Transformers(config) => vec![(FILE, format!("{config:#}\n").into_bytes())],
     })

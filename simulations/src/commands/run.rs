@@ -17,7 +17,7 @@ use tributary_simulations::finish::{Ahead, Finish, finish_after};
 use tributary_simulations::results_folder::{EVIDENCE, RunFolder};
 use tributary_simulations::scenario::{DataSource, Scenario};
 use tributary_simulations::trainers;
-use tributary_training::{Dataset, KeptTokenizers};
+use tributary_training::{Dataset, KeptTokenizers, xgboost};
 
 use crate::cli::RunArgs;
 use crate::commands::tell;
@@ -155,6 +155,8 @@ fn prepare(
     let warnings = tables.check(&scenario.job, &data)?;
     tables.check_test(spec)?;
     remarks.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
+    let imprecise = xgboost::precision_note(&scenario.job.model, spec);
+    remarks.extend(imprecise.map(|note| format!("note: {note}")));
     Ok(Prepared { data, declared: tables.declared(privacy.mode), test: tables.test, remarks })
 }
 

@@ -73,6 +73,12 @@ impl TableFile {
         self
     }
 
+    /// The same, including the rows whose cells are all empty.
+    pub(crate) fn with_blank_rows(mut self) -> Self {
+        self.reading.keeps_blank_rows = true;
+        self
+    }
+
     /// What its cells mean.
     pub(crate) fn mapping(&self) -> &Mapping {
         &self.mapping

@@ -3,6 +3,7 @@
 use tributary_job::Normalisation;
 use tributary_job::family::Mlp;
 use tributary_job::spec::{ModelSpec, Transform};
+use tributary_training::Dataset;
 use tributary_training::export::write_model;
 
 use super::*;
@@ -66,7 +67,8 @@ fn predicted_in(
     std::fs::write(&table_path, table).unwrap();
     let model = folder.to_owned();
     let (table, assets) = (table_path, None);
-    let options = Options { table, model, out: out.clone(), id: None, inputs, assets, format };
+    let options =
+        Options { table, model, out: out.clone(), id: None, inputs, xgboost: None, assets, format };
     let notes = run(&options, TrainerKind::Reference)?;
     Ok((std::fs::read(out).unwrap(), notes))
 }
@@ -104,7 +106,12 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     data.features(&rows, &model.normalisation, &mut inputs);
     let (written, notes) = predicted(&model, ("rows.csv", ROWS), ("inputs.csv", true)).unwrap();
     let names = ["age", "town=Bern", "town=Rome", "p0", "p1"].map(str::to_owned).to_vec();
-    assert_eq!((read(written), notes), ((names, inputs), Vec::new()));
+    assert_eq!(read(written), (names, inputs));
+    let [age, block] = &notes[..] else { panic!("{notes:?}") };
+    assert!(
+        age.contains("\"age\": 1 of 3 values") && block.contains("\"p1\": 1 of 7"),
+        "{notes:?}"
+    );
 
     let parameters = model.layout().initial_parameters(1);
     let sizes = (&model.model, &model.data);
@@ -138,7 +145,7 @@ fn a_note_below_a_table_is_told() {
     let table = "who;age;town;p0;p1\nada;31;Rome;0;4\n;;;;\nSource: registry;;;;\n";
     let (_, notes) = predicted(&described(), ("a.csv", table), ("inputs.csv", true)).unwrap();
     let [note] = &notes[..] else { panic!("{notes:?}") };
-    assert!(note.contains("empty in 1 of the rows, the first at line 4"), "{note}");
+    assert!(note.contains("empty in 2 of the rows, the first at line 3"), "{note}");
 }
 
 #[test]
@@ -215,6 +222,7 @@ fn each_line_may_say_whom_it_is_about() {
         out: dir.path().join(out),
         id: Some(id.to_owned()),
         inputs: false,
+        xgboost: None,
         assets: None,
         format: format.clone(),
     };
@@ -267,4 +275,85 @@ fn numbers_that_a_model_has_learned_need_not_be_there() {
     assert_eq!(values[1..], [0.0, 1.0, 0.75]);
     let refused = predicted(&model, table, ("said.csv", false)).unwrap_err().to_string();
     assert!(refused.contains("has learned numbers and no label"), "{refused}");
+}
+
+/// The predictions for a table, and the warnings.
+fn answers(model: &ModelDescription, name: &str, table: &str) -> (Vec<f32>, Vec<String>) {
+    let (written, warnings) = predicted(model, (name, table), ("said.csv", false)).unwrap();
+    (read(written).1, warnings)
+}
+
+/// A model of the one column `age`.
+fn of_age(label: LabelSpec) -> ModelDescription {
+    let data = DataSpec::new(label, described().data.features[..1].to_vec());
+    let normalisation = Normalisation::identity(data.numeric_count());
+    ModelDescription {
+        data,
+        normalisation,
+        model: ModelSpec::Mlp(Mlp { hidden: vec![] }),
+        ..described()
+    }
+}
+
+#[test]
+fn empty_rows_are_predicted_in_their_place() {
+    let model = of_age(LabelSpec::binary("ill", "1", "0"));
+    let (expected, _) = answers(&model, "a.csv", "n,age\n1,\n2,25\n3,\n4,85\n5,\n");
+    assert!(expected.len() == 5 && expected[0] != expected[1] && expected[1] != expected[3]);
+    for (name, table) in [
+        ("a.csv", "n,age\n,\n2,25\n\"\",\"\"\n4,85\n,\n"),
+        ("a.csv", "n,age\r\n,\r\n\r\n2,25\r\n , \r\n4,85\r\n,\r\n\r\n"),
+        ("a.tsv", "n\tage\n\t\n2\t25\n\t\n4\t85\n\t\n"),
+        ("a.csv", "age\n\n25\n\n85\n\n"),
+        ("a.csv", "age\n\"\"\n25\n\"\"\n85\n\"\""),
+        ("a.jsonl", "{}\n{\"age\":25}\n{\"age\":null}\n\n{\"age\":85}\n{}\n"),
+    ] {
+        let (found, warnings) = answers(&model, name, table);
+        assert_eq!(found, expected, "{table:?}");
+        assert!(warnings[0].contains("empty in 3 of the rows"), "{table:?}: {warnings:?}");
+    }
+}
+
+#[test]
+fn absent_distant_and_unknown_inputs_are_named() {
+    let line = |age: &str, town: &str| format!("{{{age},\"town\":\"{town}\",\"p0\":1,\"p1\":2}}\n");
+    let warnings = |table: String| answers(&described(), "a.jsonl", &table).1;
+    let usual = line("\"age\":30", "Rome").repeat(200);
+    // One value just beyond a bound, and one unknown value, are to be expected of new rows.
+    assert_eq!(warnings(usual.clone() + &line("\"age\":101", "Oslo")), [""; 0]);
+    for (table, expected) in [
+        (line("\"years\":30", "Rome").repeat(3), "\"age\" is absent or empty in every row"),
+        (line("\"age\":150", "Rome").repeat(3), "\"age\": 3 of 3 values are outside"),
+        (usual.clone() + &line("\"age\":999999", "Rome"), "\"age\": 1 of 201 values are outside"),
+        (
+            usual + &line("\"age\":30", "Oslo").repeat(300),
+            "\"town\": 300 of 500 values are unknown",
+        ),
+        (line("\"age\":30", "NA"), "\"town\" is absent or empty in every row"),
+    ] {
+        let found = warnings(table);
+        assert!(found.len() == 1 && found[0].contains(expected), "{expected}: {found:?}");
+    }
+}
+
+#[test]
+fn every_row_gets_a_count_whatever_its_exposure() {
+    let model = of_age(LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("n", 1e6) });
+    let (found, warnings) = answers(&model, "a.csv", "age,DAYS\n30,1\n30,0.5\n30,\n30,0\n");
+    assert!(found[0] > 0.0 && (found[1] / found[0] - 0.5).abs() < 1e-6, "{found:?}");
+    assert_eq!(found[2..], [found[0], 0.0]);
+    assert!(warnings.len() == 1 && warnings[0].contains("empty in 1 of the rows"), "{warnings:?}");
+    for (name, table) in [("a.csv", "age\n30\n"), ("a.jsonl", "{\"age\":30}\n")] {
+        let (unexposed, warnings) = answers(&model, name, table);
+        assert_eq!(unexposed, found[..1]);
+        assert!(warnings[0].contains("no column \"days\""), "{warnings:?}");
+    }
+    let refused = predicted(&model, ("a.csv", "age,days\n30,-1\n"), ("said.csv", false));
+    assert!(refused.unwrap_err().to_string().contains("line 2: the exposure \"days\""));
+}
+
+#[test]
+fn rows_without_a_prediction_keep_their_place() {
+    let found = with_gaps(vec![1.0, 2.0, 3.0, 4.0], 2, &[0, 2, 4]);
+    assert_eq!(format!("{found:?}"), "[NaN, NaN, 1.0, 2.0, NaN, NaN, 3.0, 4.0, NaN, NaN]");
 }

@@ -140,6 +140,7 @@ impl Mapping {
             zone: self.zone(),
             shape: self.picture,
             types: self.types.clone(),
+            keeps_blank_rows: false,
         }
     }
 

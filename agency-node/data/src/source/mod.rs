@@ -100,6 +100,8 @@ pub struct Reading {
     pub shape: Option<Shape>,
     /// What columns of Parquet files were when the dataset was registered.
     pub types: ColumnTypes,
+    /// Whether rows of a CSV file whose cells are all empty count. Predictions need them; nodes skip them.
+    pub keeps_blank_rows: bool,
 }
 
 impl Reading {
@@ -108,7 +110,7 @@ impl Reading {
         // Of a folder without another word it is the only one that makes a table.
         let format = if path.is_dir() { Format::Parquet } else { Format::of(path) };
         let (csv, zone, types) = Default::default();
-        Self { format, csv, encoding: None, zone, shape: None, types }
+        Self { format, csv, encoding: None, zone, shape: None, types, keeps_blank_rows: false }
     }
 }
 
@@ -133,7 +135,8 @@ pub fn open(path: &Path, reading: Reading) -> Result<Box<dyn Table>, DataError> 
         .then(|| (path.to_owned(), Reading { types: ColumnTypes::default(), ..reading.clone() }));
     let table: Result<Box<dyn Table>, DataError> = match (reading.format, reading.shape) {
         (Format::Csv, _) => {
-            CsvTable::written(file()?, reading.csv, reading.encoding).map(|t| Box::new(t) as _)
+            let table = CsvTable::written(file()?, reading.csv, reading.encoding);
+            table.map(|t| Box::new(t.keeping_blank_rows(reading.keeps_blank_rows)) as _)
         }
         (Format::Jsonl, _) => Ok(Box::new(JsonLines::written(file()?, reading.encoding))),
         (Format::Parquet, _) if path.is_dir() => {

@@ -107,7 +107,8 @@ impl FeatureSpec {
     }
 
     /// Its column, or what the columns of a block begin with.
-    pub(super) fn name(&self) -> &str {
+    #[must_use]
+    pub fn name(&self) -> &str {
         match self {
             Self::Numeric { column, .. } | Self::Category { column, .. } => column,
             Self::Block { prefix, .. } => prefix,

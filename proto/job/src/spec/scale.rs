@@ -61,16 +61,22 @@ impl Scale {
     /// none does.
     #[must_use]
     pub fn least(&self, input: f32) -> f32 {
+        self.least_exact(input) as f32
+    }
+
+    /// As [`Self::least`], without rounding to 32 bits.
+    #[must_use]
+    pub fn least_exact(&self, input: f32) -> f64 {
         let reaches = |key: i64| self.apply(of_key(key)) >= input;
         let (mut low, mut high) = (key(f32::MIN.into()), key(f32::MAX.into()));
         if !reaches(high) {
-            return f32::INFINITY;
+            return f64::INFINITY;
         }
         while low < high {
             let middle = (i128::from(low) + i128::from(high)).div_euclid(2) as i64;
             if reaches(middle) { high = middle } else { low = middle + 1 }
         }
-        of_key(low) as f32
+        of_key(low)
     }
 }
 

@@ -48,7 +48,7 @@ pub const SIGNATURE: &str = "model.sig";
 /// Version of what is written of given facts, with the card's page for people and the files by which other software
 /// loads the model. Another one is compared by what it is about and not word for word, so whoever changes a text or a
 /// form raises this.
-const FORMS: &str = "1";
+const FORMS: &str = "2";
 
 /// Files that make a folder a release. The model and its cards lie elsewhere, too.
 pub const FILES: [&str; 7] = [LINEAGE, IN_TOTO, PROV, BOM, KEY, SIGNED_KEY, SIGNATURE];

@@ -90,6 +90,7 @@ pub struct CsvTable<R> {
     /// Rows of missing cells alone between others, and the line of the first; and those since the last other row.
     blank: (u64, u64),
     blank_since: (u64, u64),
+    keeps_blank_rows: bool,
     /// Of the chosen columns, once batches are read.
     dictionaries: Vec<Dictionary>,
 }
@@ -135,7 +136,25 @@ impl<R: Read> CsvTable<R> {
         );
         let (places, record) = (Vec::new(), Record::default());
         let (blank, blank_since, dictionaries) = Default::default();
-        Ok(Self { records, header, place, places, record, blank, blank_since, dictionaries })
+        let keeps_blank_rows = false;
+        Ok(Self {
+            records,
+            header,
+            place,
+            places,
+            record,
+            blank,
+            blank_since,
+            keeps_blank_rows,
+            dictionaries,
+        })
+    }
+
+    /// Sets whether [`Table::next`] returns rows whose cells are all empty. An empty line is such a row only in a table of
+    /// one column.
+    #[must_use]
+    pub fn keeping_blank_rows(self, keeps_blank_rows: bool) -> Self {
+        Self { keeps_blank_rows, ..self }
     }
 
     /// The same error, with the line that has the column if the header stands further down than it seemed.
@@ -166,9 +185,14 @@ impl<R: Read> Table for CsvTable<R> {
                 None => return Ok(false),
                 // Empty lines, and the rows of separators that spreadsheets add.
                 Some(_) if record.is_blank() => {
+                    let is_row = record.len() > 1 || width == 1;
+                    if is_row && self.keeps_blank_rows {
+                        row.start(line, self.places.len());
+                        return Ok(true);
+                    }
                     let (rows, first) = &mut self.blank_since;
                     *first = if *rows == 0 { line } else { *first };
-                    *rows += u64::from(record.len() > 1 || width == 1);
+                    *rows += u64::from(is_row);
                 }
                 Some(found) => break (line, found),
             }

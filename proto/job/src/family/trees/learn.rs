@@ -153,7 +153,7 @@ fn order(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> 
 
 /// The bins after which to part records so that the shares on the left are as even as may be, never after the last; as many
 /// of them as there are cuts.
-fn between(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
+pub(super) fn between(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
     let mut below: Vec<f64> = counts
         .scan(0.0, |sum, count| {
             *sum += count;

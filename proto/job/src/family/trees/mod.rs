@@ -14,6 +14,7 @@ mod forest;
 mod grow;
 mod learn;
 mod settings;
+mod shares;
 mod way;
 
 use schemars::JsonSchema;
@@ -31,6 +32,7 @@ pub use forest::{Forest, Shape, Split};
 pub(crate) use grow::{Growth, Step};
 pub use learn::Outcomes;
 pub(crate) use settings::{fill, noise_of_counts};
+pub use shares::bin_shares;
 pub use way::Way;
 
 /// Most levels of a tree.

@@ -1,0 +1,111 @@
+//! Estimates how the training records are distributed over the bins of each column.
+//!
+//! Uses only the quantiles that are part of a released forest (its `cuts`), so the estimates reveal nothing new.
+
+use super::Trees;
+use super::bins::bins;
+use super::forest::{CUTS, Shape};
+
+/// The part of all records that is spread evenly over a column's bins, so that no bin is estimated to be empty. It equals
+/// the resolution of the quantiles.
+const SMOOTHING: f64 = 1.0 / (CUTS + 1) as f64;
+
+/// The estimated share of records in each [bin](super::bin) of each column. A column's shares are positive and sum to 1.
+///
+/// The quantiles do not say how many cells are missing, so the bin of missing cells gets the smoothing alone. Nor do they
+/// say which value of a two-valued category is more frequent. `None` if `parameters` are too few for such a forest.
+#[must_use]
+pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<Vec<Vec<f64>>> {
+    let shape = Shape::of(trees, outputs);
+    let cuts = parameters.get(shape.cuts())?.chunks_exact(CUTS);
+    let mut ranks = parameters.get(shape.ranks())?;
+    let mut columns = Vec::with_capacity(trees.columns.len());
+    for (cuts, values) in cuts.zip(&trees.columns) {
+        let (own_ranks, rest) = ranks.split_at_checked(*values as usize)?;
+        ranks = rest;
+        let mut shares = match values {
+            0 => number_shares(cuts, bins(0) - 1),
+            _ => category_shares(cuts, own_ranks),
+        };
+        shares.push(0.0);
+        let even = SMOOTHING / shares.len() as f64;
+        let total = shares.iter().sum::<f64>() + SMOOTHING;
+        columns.push(shares.into_iter().map(|share| (share + even) / total).collect());
+    }
+    Some(columns)
+}
+
+/// A number's cut is the last bin on the left of a quantile.
+fn number_shares(cuts: &[f32], bins: usize) -> Vec<f64> {
+    let counts = cuts_per_boundary(cuts.iter().copied(), bins - 1);
+    let is_used = |at: Option<usize>| at.and_then(|at| counts.get(at)).is_none_or(|n| *n > 0);
+    // Each quantile was moved to the nearest boundary. Empty bins make several boundaries equivalent; then the first of
+    // them has the quantiles from below and the last those from above.
+    shares_between(&counts, |at| match (is_used(at.checked_sub(1)), is_used(Some(at + 1))) {
+        (true, false) => 1.0,
+        (false, true) => 0.0,
+        _ => 0.5,
+    })
+}
+
+/// A category's cut is the first rank on the right of a quantile.
+fn category_shares(cuts: &[f32], ranks: &[f32]) -> Vec<f64> {
+    let counts = cuts_per_boundary(cuts.iter().map(|cut| cut - 1.0), ranks.len() - 1);
+    let by_rank = shares_between(&counts, |_| 0.5);
+    ranks.iter().map(|rank| by_rank.get(*rank as usize).copied().unwrap_or(0.0)).collect()
+}
+
+fn cuts_per_boundary(cuts: impl Iterator<Item = f32>, boundaries: usize) -> Vec<usize> {
+    let mut counts = vec![0; boundaries];
+    for cut in cuts {
+        if let Some(count) = counts.get_mut(cut as usize) {
+            *count += 1;
+        }
+    }
+    counts
+}
+
+/// The share of each bin, where `left_part` says which part of a boundary's own quantiles lies on its left.
+fn shares_between(counts: &[usize], left_part: impl Fn(usize) -> f64) -> Vec<f64> {
+    let (mut earlier_cuts, mut below) = (0, 0.0);
+    let mut shares = Vec::with_capacity(counts.len() + 1);
+    for (at, count) in counts.iter().enumerate() {
+        let cumulative = (earlier_cuts as f64 + left_part(at) * *count as f64) / CUTS as f64;
+        shares.push(cumulative - below);
+        (earlier_cuts, below) = (earlier_cuts + count, cumulative);
+    }
+    shares.push(1.0 - below);
+    shares
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::learn::between;
+    use super::*;
+
+    #[test]
+    fn shares_of_numbers_are_recovered_from_their_quantiles() {
+        let mut flag = vec![0.0; 100];
+        (flag[0], flag[99]) = (0.9, 0.1);
+        let mut grades = vec![0.0; 100];
+        (grades[10], grades[40], grades[70]) = (0.6, 0.1, 0.3);
+        let slope: Vec<f64> = (0..100).map(|bin| f64::from(2 * bin + 1) / 10_000.0).collect();
+        for truth in [flag, grades, slope] {
+            let found = number_shares(&between(truth.iter().copied()), truth.len());
+            let mut gap = 0.0;
+            for (found, truth) in found.iter().zip(&truth) {
+                gap += found - truth;
+                assert!(*found >= 0.0 && gap.abs() < 0.02, "{found} for {truth}, in all {gap}");
+            }
+        }
+    }
+
+    #[test]
+    fn shares_of_a_category_follow_its_ranks() {
+        let by_rank = [0.05, 0.05, 0.05, 0.05, 0.2, 0.2, 0.2, 0.2];
+        let cuts = between(by_rank.into_iter()).map(|cut| cut + 1.0);
+        let found = category_shares(&cuts, &[5.0, 1.0, 0.0, 2.0, 3.0, 4.0, 6.0, 7.0]);
+        assert!((found[0] - 0.2).abs() < 0.02 && (found[1] - 0.05).abs() < 0.02, "{found:?}");
+        assert_eq!(category_shares(&[1.0; CUTS], &[0.0]), [1.0]);
+    }
+}

@@ -1,0 +1,203 @@
+//! The columns of a model as XGBoost sees them: names that it accepts, and numbers in 32 bits.
+
+use std::collections::HashSet;
+
+use tributary_job::family::trees::{bin, edges};
+use tributary_job::spec::{DataSpec, FeatureSpec, Scale};
+
+/// Up to this magnitude a 32-bit float holds every whole number.
+const MAX_EXACT_INTEGER: f64 = 16_777_216.0;
+
+/// A column needs this many 32-bit floats between its bounds, eight for each of its evenly spaced bins.
+const MIN_FLOATS_IN_RANGE: f64 = 1024.0;
+
+/// How numbers reach XGBoost, which keeps them in 32 bits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Inputs {
+    /// As the table has them. Two numbers that round to the same float cannot go different ways.
+    AsInTable,
+    /// Converted by [`Column::encode`], which keeps every number on its side of every split.
+    Encoded,
+}
+
+/// One input column of the exported model.
+#[derive(Debug, Clone)]
+pub struct Column {
+    /// The feature name in XGBoost.
+    pub name: String,
+    /// The listed values of a category; empty for numbers.
+    pub(super) values: Vec<String>,
+    /// `None` for a category.
+    pub(super) number: Option<Number>,
+}
+
+/// How a numeric column is split.
+#[derive(Debug, Clone)]
+pub(super) struct Number {
+    scale: Scale,
+    /// Subtracted from cells and thresholds.
+    offset: f64,
+    /// The smallest input of each bin.
+    pub(super) thresholds: Vec<f32>,
+    /// Whether the model reads a missing cell as 0 on its scale.
+    pub(super) missing_is_zero: bool,
+}
+
+impl Column {
+    /// The columns of a model, in order.
+    #[must_use]
+    pub fn all(data: &DataSpec, inputs: Inputs) -> Vec<Self> {
+        let mut columns = Vec::new();
+        for feature in &data.features {
+            let offset = offset(feature).filter(|_| inputs == Inputs::Encoded);
+            let number = Scale::of(feature).map(|scale| {
+                let offset = offset.unwrap_or(0.0);
+                let thresholds = thresholds(scale, offset, inputs);
+                Number { scale, offset, thresholds, missing_is_zero: !feature.is_standardised() }
+            });
+            let values = match feature {
+                FeatureSpec::Category { values, .. } => values.as_slice(),
+                _ => &[],
+            };
+            columns.extend(feature.columns().map(|name| Self {
+                name: match offset {
+                    Some(offset) if offset < 0.0 => format!("{name} + {}", -offset),
+                    Some(offset) => format!("{name} - {offset}"),
+                    None => name.into_owned(),
+                },
+                values: values.to_vec(),
+                number: number.clone(),
+            }));
+        }
+        make_names_acceptable(&mut columns);
+        columns
+    }
+
+    /// The input for a number of the table, for [`Inputs::Encoded`]. `None` if this column is a category.
+    #[must_use]
+    pub fn encode(&self, cell: f64) -> Option<f32> {
+        let Number { scale, offset, thresholds, .. } = self.number.as_ref()?;
+        if cell.is_nan() {
+            return Some(f32::NAN);
+        }
+        let bin = bin(0, scale.apply(cell));
+        let lowest = thresholds.get(bin).copied().unwrap_or(f32::MIN);
+        let highest = thresholds.get(bin + 1).copied().unwrap_or(f32::MAX).next_down();
+        Some(((cell - offset) as f32).min(highest).max(lowest))
+    }
+}
+
+/// Names of the features whose numbers are too large for the distances between them to survive in 32 bits.
+pub(super) fn imprecise_features(data: &DataSpec) -> impl Iterator<Item = &str> {
+    data.features.iter().filter(|feature| offset(feature).is_some()).map(FeatureSpec::name)
+}
+
+/// The number to subtract from a feature that loses precision in 32 bits, such as days written as 20180116.
+fn offset(feature: &FeatureSpec) -> Option<f64> {
+    let (FeatureSpec::Numeric { min, max, .. } | FeatureSpec::Block { min, max, .. }) = *feature
+    else {
+        return None;
+    };
+    let (largest, range) = (min.abs().max(max.abs()), max - min);
+    let loses_integers = largest > MAX_EXACT_INTEGER && largest > 2.0 * range;
+    let has_few_floats = range < MIN_FLOATS_IN_RANGE * largest * f64::from(f32::EPSILON);
+    (loses_integers || has_few_floats).then_some(min)
+}
+
+/// The smallest input of each bin.
+fn thresholds(scale: Scale, offset: f64, inputs: Inputs) -> Vec<f32> {
+    let mut thresholds = vec![f32::MIN];
+    let mut previous = f32::MIN;
+    for edge in edges() {
+        let rounded = *edge as f32;
+        let input = if f64::from(rounded) < *edge { rounded.next_up() } else { rounded };
+        let nearest = (scale.least_exact(input) - offset) as f32;
+        // Cells on both sides of the edge may round to `nearest`. The one with the fewest digits is the likeliest in a
+        // table (0.7 or 2020), so it decides on which side `nearest` lies.
+        let likeliest = nearest.to_string().parse::<f64>().unwrap_or(f64::from(nearest));
+        let is_left = scale.apply(likeliest + offset) < input;
+        let mut threshold = if is_left { nearest.next_up() } else { nearest };
+        if inputs == Inputs::Encoded {
+            // Every bin needs an input of its own.
+            threshold = threshold.max(previous.next_up());
+        }
+        previous = threshold.clamp(f32::MIN, f32::MAX);
+        thresholds.push(previous);
+    }
+    thresholds
+}
+
+/// XGBoost refuses data whose column names contain `[`, `]` or `<`, or repeat. Names that it accepts are kept.
+fn make_names_acceptable(columns: &mut [Column]) {
+    let mut taken: HashSet<String> = columns.iter().map(|column| column.name.clone()).collect();
+    let mut seen = HashSet::new();
+    for column in columns {
+        let mut name = column.name.replace('[', "(").replace(']', ")").replace('<', "lt");
+        if name == column.name && seen.insert(name.clone()) {
+            continue;
+        }
+        while !taken.insert(name.clone()) {
+            name.push('_');
+        }
+        column.name = name;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::spec::{LabelSpec, Transform};
+
+    use super::*;
+
+    fn spec(features: &[(&str, f64, f64)]) -> DataSpec {
+        let numeric = |(name, min, max): &(&str, f64, f64)| {
+            FeatureSpec::numeric(*name, *min, *max, Transform::Identity)
+        };
+        DataSpec::new(LabelSpec::binary("y", "1", "0"), features.iter().map(numeric).collect())
+    }
+
+    /// Whether XGBoost, given this input, takes the model's way at every split.
+    fn is_in_its_bin(column: &Column, cell: f64, input: f32) -> bool {
+        let number = column.number.as_ref().unwrap();
+        let found = number.thresholds.iter().filter(|threshold| input >= **threshold).count() - 1;
+        found == bin(0, number.scale.apply(cell))
+    }
+
+    #[test]
+    fn numbers_that_32_bits_hold_keep_their_bins_without_encoding() {
+        for (min, max, step) in [(2019.0, 2021.0, 1.0), (1e7, 1e7 + 30.0, 1.0), (0.0, 1.4, 10.0)] {
+            let column = &Column::all(&spec(&[("x", min, max)]), Inputs::AsInTable)[0];
+            for cell in (-2..40).map(|at| min + f64::from(at) / step) {
+                assert!(is_in_its_bin(column, cell, cell as f32), "{cell}");
+            }
+        }
+    }
+
+    #[test]
+    fn encoded_numbers_always_keep_their_bins() {
+        for (min, max) in [(20_180_101.0, 20_180_130.0), (-1.7e12, -1.6e12), (0.0, 1.0)] {
+            let column = &Column::all(&spec(&[("x", min, max)]), Inputs::Encoded)[0];
+            let cells = (-100..30_100).map(|at| min + (max - min) * f64::from(at) / 30_000.0);
+            for cell in cells.chain([1e300, -1e300]) {
+                let input = column.encode(cell).unwrap();
+                assert!(input.is_finite() && is_in_its_bin(column, cell, input), "{cell}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_imprecise_columns_are_shifted() {
+        let data =
+            spec(&[("day", 20_180_101.0, 20_180_130.0), ("pay", 0.0, 1e9), ("y", 2019.0, 2021.0)]);
+        assert_eq!(imprecise_features(&data).collect::<Vec<_>>(), ["day"]);
+        let day = &Column::all(&data, Inputs::Encoded)[0];
+        assert_eq!((&*day.name, day.encode(20_180_116.0)), ("day - 20180101", Some(15.0)));
+    }
+
+    #[test]
+    fn forbidden_characters_are_replaced_and_names_stay_distinct() {
+        let data = spec(&[("w [kg]", 0.0, 1.0), ("w (kg)", 0.0, 1.0), ("age<5", 0.0, 1.0)]);
+        let names = Column::all(&data, Inputs::AsInTable).into_iter().map(|column| column.name);
+        assert_eq!(names.collect::<Vec<_>>(), ["w (kg)_", "w (kg)", "agelt5"]);
+    }
+}

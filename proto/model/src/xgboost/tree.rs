@@ -1,0 +1,282 @@
+//! Expands an oblivious tree (one split per level) into the nodes of an ordinary one, with covers and gains.
+//!
+//! A node's cover (`sum_hessian`) is the estimated share of the training records that reach it, with columns taken as
+//! independent. A split's gain (`loss_changes`) is the variance of the tree's output that it explains under those shares.
+
+use std::cmp::Reverse;
+
+use serde::Serialize;
+use tributary_job::family::trees::{Split, bin};
+
+use super::categories::Categories;
+use super::column::Column;
+
+/// What XGBoost has in the place of the root's parent.
+const NO_PARENT: usize = i32::MAX as usize;
+
+/// TreeSHAP divides by covers, so none may round to zero.
+const MIN_COVER: f32 = 1e-30;
+
+/// Splits of categories with more values move towards the root: every node of a level repeats the list of values.
+const MAX_VALUES_IN_PLACE: usize = 32;
+
+/// What all trees of a model share.
+pub(super) struct Context<'a> {
+    pub(super) columns: &'a [Column],
+    pub(super) categories: &'a Categories,
+    /// The share of records in each bin of each column.
+    pub(super) shares: &'a [Vec<f64>],
+    pub(super) outputs: usize,
+}
+
+/// The nodes of one tree, children after their parents.
+pub(super) struct Tree {
+    nodes: Vec<Node>,
+    structure: Structure,
+}
+
+#[derive(Default)]
+struct Node {
+    parent: usize,
+    cover: f64,
+    /// The left child; the right one follows it. `None` in a leaf.
+    left: Option<usize>,
+    /// In a leaf, its number in the oblivious tree.
+    leaf: usize,
+    column: usize,
+    threshold: f32,
+    /// The codes that go right, in a split of a category.
+    codes: Vec<usize>,
+    missing_goes_left: bool,
+}
+
+/// A level of the oblivious tree.
+struct Level {
+    split: Split,
+    /// What going right adds to the number of the leaf.
+    bit: usize,
+}
+
+/// The arrays of XGBoost's schema that are the same for every output.
+#[derive(Default, Serialize)]
+struct Structure {
+    categories: Vec<usize>,
+    categories_nodes: Vec<usize>,
+    categories_segments: Vec<usize>,
+    categories_sizes: Vec<usize>,
+    default_left: Vec<u8>,
+    left_children: Vec<i64>,
+    right_children: Vec<i64>,
+    parents: Vec<usize>,
+    split_indices: Vec<usize>,
+    split_type: Vec<u8>,
+    sum_hessian: Vec<f32>,
+    tree_param: serde_json::Value,
+}
+
+/// One output's tree in XGBoost's schema.
+#[derive(Serialize)]
+pub(super) struct OutputTree<'a> {
+    id: usize,
+    base_weights: Vec<f32>,
+    loss_changes: Vec<f32>,
+    split_conditions: Vec<f32>,
+    #[serde(flatten)]
+    structure: &'a Structure,
+}
+
+impl Tree {
+    /// `leaves` are by leaf and then by output. Splits that no record can pass both ways, or that change no output, are
+    /// left out.
+    pub(super) fn new(splits: Vec<Split>, leaves: &[f32], context: &Context<'_>) -> Self {
+        let bits = (0..splits.len()).rev().map(|level| 1 << level);
+        let mut levels: Vec<Level> =
+            splits.into_iter().zip(bits).map(|(split, bit)| Level { split, bit }).collect();
+        for Level { split, .. } in &mut levels {
+            let number = context.columns[split.column].number.as_ref();
+            if number.is_some_and(|number| number.missing_is_zero) {
+                split.right[bin(0, f32::NAN)] = split.right[bin(0, 0.0)];
+            }
+        }
+        levels.sort_by_key(|level| {
+            Reverse(context.columns[level.split.column].values.len().max(MAX_VALUES_IN_PLACE))
+        });
+        let root = Node { parent: NO_PARENT, cover: 1.0, ..Node::default() };
+        let mut builder = Builder { context, leaves, nodes: vec![root] };
+        builder.expand(0, &levels, 0, 0);
+        let structure = Structure::new(&builder.nodes, context.columns.len());
+        Self { nodes: builder.nodes, structure }
+    }
+
+    /// The tree of one output, whose leaves have these values.
+    pub(super) fn with_values(&self, id: usize, value: impl Fn(usize) -> f32) -> OutputTree<'_> {
+        let count = self.nodes.len();
+        let (mut means, mut gains) = (vec![0.0f32; count], vec![0.0f32; count]);
+        for (at, node) in self.nodes.iter().enumerate().rev() {
+            let Some(left) = node.left else {
+                means[at] = value(node.leaf);
+                continue;
+            };
+            let right_share = self.nodes[left + 1].cover / node.cover;
+            let step = f64::from(means[left + 1]) - f64::from(means[left]);
+            means[at] = (f64::from(means[left]) + right_share * step) as f32;
+            gains[at] =
+                (self.nodes[left].cover * right_share * step * step).min(f32::MAX.into()) as f32;
+        }
+        let condition = |(node, mean): (&Node, &f32)| node.left.map_or(*mean, |_| node.threshold);
+        let split_conditions = self.nodes.iter().zip(&means).map(condition).collect();
+        let structure = &self.structure;
+        OutputTree { id, base_weights: means, loss_changes: gains, split_conditions, structure }
+    }
+}
+
+struct Builder<'a> {
+    context: &'a Context<'a>,
+    leaves: &'a [f32],
+    nodes: Vec<Node>,
+}
+
+impl Builder<'_> {
+    /// Grows the subtree of `node`. The first `passed` levels lie above it, and `leaf` has their bits.
+    fn expand(&mut self, node: usize, levels: &[Level], passed: usize, leaf: usize) {
+        let (above, below) = levels.split_at(passed);
+        let Some((Level { split, bit }, rest)) = below.split_first() else {
+            self.nodes[node].leaf = leaf;
+            return;
+        };
+        // The bins of this column that can get here.
+        let mut reaches = vec![true; split.right.len()];
+        for level in above.iter().filter(|level| level.split.column == split.column) {
+            let went_right = leaf & level.bit != 0;
+            let sides = reaches.iter_mut().zip(&level.split.right);
+            sides.for_each(|(reaches, right)| *reaches &= *right == went_right);
+        }
+        let mut shares = [0.0; 2];
+        for ((share, right), reaches) in
+            self.context.shares[split.column].iter().zip(&split.right).zip(&reaches)
+        {
+            shares[usize::from(*right)] += if *reaches { *share } else { 0.0 };
+        }
+        if shares.contains(&0.0) {
+            let leaf = if shares[0] == 0.0 { leaf | bit } else { leaf };
+            return self.expand(node, levels, passed + 1, leaf);
+        }
+        if self.are_equal(leaf, leaf | bit, rest) {
+            // Without this level, since its bit says nothing about the records below.
+            let kept = above.iter().chain(rest);
+            let kept: Vec<Level> =
+                kept.map(|level| Level { split: level.split.clone(), bit: level.bit }).collect();
+            return self.expand(node, &kept, passed, leaf);
+        }
+        let is_swapped = self.set_split(node, split, &reaches);
+        let (left, cover) = (self.nodes.len(), self.nodes[node].cover);
+        self.nodes[node].left = Some(left);
+        let sides = [is_swapped, !is_swapped];
+        for side in sides {
+            let cover = cover * shares[usize::from(side)] / (shares[0] + shares[1]);
+            self.nodes.push(Node { parent: node, cover, ..Node::default() });
+        }
+        for (child, side) in (left..).zip(sides) {
+            self.expand(child, levels, passed + 1, if side { leaf | bit } else { leaf });
+        }
+    }
+
+    /// Whether two subtrees with these levels have the same leaves.
+    fn are_equal(&self, first: usize, second: usize, levels: &[Level]) -> bool {
+        let values = |leaf: usize| self.leaves.chunks_exact(self.context.outputs).nth(leaf);
+        match levels.split_first() {
+            None => values(first) == values(second),
+            Some((Level { bit, .. }, rest)) => {
+                self.are_equal(first, second, rest)
+                    && self.are_equal(first | bit, second | bit, rest)
+            }
+        }
+    }
+
+    /// Writes a split into a node. Returns whether XGBoost's sides are the opposite of the model's.
+    fn set_split(&mut self, node: usize, split: &Split, reaches: &[bool]) -> bool {
+        let (node, missing) = (&mut self.nodes[node], split.right.len() - 1);
+        let mut is_swapped = false;
+        if let Some(number) = &self.context.columns[split.column].number {
+            let first = split.right[..missing].iter().position(|right| *right);
+            node.threshold = first.map_or(f32::MAX, |first| number.thresholds[first]);
+        } else {
+            let [left, right] = [false, true].map(|side| {
+                let is_listed = |value: usize| reaches[value] && split.right[value] == side;
+                self.context.categories.codes(split.column, is_listed)
+            });
+            // The shorter list is stored, but XGBoost takes no empty one.
+            is_swapped = right.is_empty() || (!left.is_empty() && left.len() < right.len());
+            node.codes = if is_swapped { left } else { right };
+        }
+        node.column = split.column;
+        node.missing_goes_left = split.right[missing] == is_swapped;
+        is_swapped
+    }
+}
+
+impl Structure {
+    fn new(nodes: &[Node], columns: usize) -> Self {
+        let tree_param = serde_json::json!({
+            "num_deleted": "0",
+            "num_feature": columns.to_string(),
+            "num_nodes": nodes.len().to_string(),
+            "size_leaf_vector": "1",
+        });
+        let mut structure = Self { tree_param, ..Self::default() };
+        for (at, node) in nodes.iter().enumerate() {
+            if !node.codes.is_empty() {
+                structure.categories_nodes.push(at);
+                structure.categories_segments.push(structure.categories.len());
+                structure.categories_sizes.push(node.codes.len());
+                structure.categories.extend(&node.codes);
+            }
+            structure.default_left.push(node.missing_goes_left.into());
+            structure.left_children.push(node.left.map_or(-1, |left| left as i64));
+            structure.right_children.push(node.left.map_or(-1, |left| left as i64 + 1));
+            structure.parents.push(node.parent);
+            structure.split_indices.push(node.column);
+            structure.split_type.push((!node.codes.is_empty()).into());
+            structure.sum_hessian.push((node.cover as f32).max(MIN_COVER));
+        }
+        structure
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
+
+    use super::super::column::Inputs;
+    use super::*;
+
+    /// Covers, gains and means of a tree over one category whose values have the shares 0.5, 0.2 and 0.2.
+    fn expanded(sides: &[[bool; 4]], leaves: &[f32]) -> [Vec<f32>; 3] {
+        let values = ["a", "b", "c"].map(str::to_owned).to_vec();
+        let features = vec![FeatureSpec::Category { column: "k".into(), values }];
+        let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), features);
+        let columns = &Column::all(&data, Inputs::AsInTable);
+        let (categories, shares) = (&Categories::new(columns), &[vec![0.5, 0.2, 0.2, 0.1]]);
+        let splits = sides.iter().map(|right| Split { column: 0, right: right.to_vec() });
+        let context = Context { columns, categories, shares, outputs: 1 };
+        let tree = Tree::new(splits.collect(), leaves, &context);
+        let output = tree.with_values(0, |leaf| leaves[leaf]);
+        [output.structure.sum_hessian.clone(), output.loss_changes, output.base_weights]
+    }
+
+    #[test]
+    fn covers_are_shares_and_gains_sum_to_the_variance() {
+        // The third leaf cannot be reached: "a" goes right at both levels.
+        let sides = [[true, false, false, false], [true, true, false, false]];
+        let [covers, gains, means] = expanded(&sides, &[0.0, 5.0, 99.0, 4.0]);
+        assert_eq!(covers, [1.0, 0.5, 0.5, 0.3, 0.2]);
+        assert_eq!((means[0], gains), (3.0, vec![1.0, 3.0, 0.0, 0.0, 0.0]));
+    }
+
+    #[test]
+    fn a_split_that_changes_nothing_is_left_out() {
+        let sides = [[true, false, false, false], [true, true, false, false]];
+        let [covers, _, means] = expanded(&sides, &[1.0, 2.0, 1.0, 2.0]);
+        assert_eq!((covers, &means[1..]), (vec![1.0, 0.7, 0.3], &[2.0, 1.0][..]));
+    }
+}

@@ -1,0 +1,150 @@
+//! An adapter that gives every row of a table a label, which the reader of datasets requires, and records what a dataset
+//! does not keep: identifiers, exposures, unscaled numbers, and which cells are empty.
+
+use tributary_job::spec::DataSpec;
+use tributary_training::DataError;
+use tributary_training::mapping::Mapped;
+use tributary_training::source::{Cell, Number, Row, Table};
+
+/// Name of the label's column, which the table lacks. No feature has blanks around its name.
+pub(super) const LABEL: &str = " label ";
+
+/// A label that every row gets.
+pub(super) const MADE_UP: &str = "1";
+
+/// What is to be kept of each row besides the model's inputs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Extras<'a> {
+    /// A column whose texts are kept.
+    pub(super) id: Option<&'a str>,
+    /// Whether [`Seen::numbers`] is filled.
+    pub(super) numbers: bool,
+}
+
+/// What was recorded while a table was read.
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    /// Rows of the table.
+    pub(super) rows: usize,
+    /// The text of the identifier's column in each row.
+    pub(super) ids: Vec<Vec<u8>>,
+    /// The numbers found in each of the model's columns.
+    pub(super) ranges: Vec<NumberRange>,
+    /// The model's columns as numbers, row by row; NaN where a cell is none.
+    pub(super) numbers: Vec<f64>,
+    /// How many rows have no cell in any of the model's columns, and the line of the first.
+    pub(super) empty: Option<(usize, u64)>,
+    /// Ascending numbers of the rows that a text model cannot read. The dataset lacks them.
+    pub(super) without_text: Vec<usize>,
+    /// The exposure of each row, 1 where its cell is empty. Empty if the table has no such column.
+    pub(super) exposures: Vec<f64>,
+    /// Rows whose cell gives an exposure.
+    pub(super) given_exposures: usize,
+    /// The first line whose exposure is negative or not a number.
+    pub(super) bad_exposure: Option<u64>,
+}
+
+/// How many numbers a column has, and their extremes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NumberRange {
+    pub(super) count: u64,
+    pub(super) min: f64,
+    pub(super) max: f64,
+}
+
+/// A table with a made-up label in every row.
+pub(super) struct Labelled<'a> {
+    table: Mapped<'a>,
+    exposure: Option<&'a str>,
+    extras: Extras<'a>,
+    reads_text: bool,
+    /// The label's place among the selected columns.
+    label: Option<usize>,
+    /// Has the model's columns, then the exposure, then the identifier.
+    row: Row,
+    seen: Seen,
+}
+
+impl<'a> Labelled<'a> {
+    pub(super) fn new(
+        table: Mapped<'a>,
+        spec: &DataSpec,
+        exposure: Option<&'a str>,
+        extras: Extras<'a>,
+    ) -> Self {
+        let (reads_text, row, seen) = (spec.text.is_some(), Row::default(), Seen::default());
+        Self { table, exposure, extras, reads_text, label: None, row, seen }
+    }
+
+    pub(super) fn into_seen(self) -> Seen {
+        self.seen
+    }
+
+    /// Records the current row. Returns whether the model can read it.
+    fn record(&mut self) -> bool {
+        let (seen, row) = (&mut self.seen, &self.row);
+        let width = seen.ranges.len();
+        seen.rows += 1;
+        if self.extras.id.is_some() {
+            seen.ids.push(row.cell(row.len() - 1).text(&mut Vec::new()).to_owned());
+        }
+        if self.reads_text {
+            let lacks_text = (0..width).any(|at| row.cell(at) == Cell::Missing);
+            seen.without_text.extend(lacks_text.then_some(seen.rows - 1));
+            return !lacks_text;
+        }
+        if (0..width).all(|at| row.cell(at) == Cell::Missing) {
+            seen.empty.get_or_insert((0, row.line())).0 += 1;
+        }
+        for (at, range) in seen.ranges.iter_mut().enumerate() {
+            let number =
+                if let Number::Finite(number) = row.number(at) { number } else { f64::NAN };
+            range.count += u64::from(!number.is_nan());
+            (range.min, range.max) = (range.min.min(number), range.max.max(number));
+            seen.numbers.extend(self.extras.numbers.then_some(number));
+        }
+        match self.exposure.map(|_| row.number(width)) {
+            None => {}
+            Some(Number::Missing) => seen.exposures.push(1.0),
+            Some(Number::Finite(exposure)) if exposure >= 0.0 => {
+                seen.exposures.push(exposure);
+                seen.given_exposures += 1;
+            }
+            Some(_) => _ = seen.bad_exposure.get_or_insert(row.line()),
+        }
+        true
+    }
+}
+
+impl Table for Labelled<'_> {
+    fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
+        self.label = columns.iter().position(|column| column == LABEL);
+        let mut own: Vec<String> = columns.iter().filter(|name| *name != LABEL).cloned().collect();
+        let nothing = NumberRange { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY };
+        self.seen.ranges = vec![nothing; own.len()];
+        own.extend(self.exposure.into_iter().chain(self.extras.id).map(str::to_owned));
+        self.table.select(&own)
+    }
+
+    fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
+        let width = self.seen.ranges.len() + usize::from(self.label.is_some());
+        while self.table.next(&mut self.row)? {
+            row.start(self.row.line(), width);
+            if let Some(defect) = self.row.defect() {
+                row.set_defect(defect);
+                return Ok(true);
+            }
+            if self.record() {
+                let own = (0..width).filter(|at| Some(*at) != self.label);
+                own.zip(0..).for_each(|(at, place)| row.copy(at, &self.row, place));
+                self.label.into_iter().for_each(|at| row.set_text(at, MADE_UP.as_bytes()));
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn names(&self) -> Option<Vec<String>> {
+        self.table.names()
+    }
+}
