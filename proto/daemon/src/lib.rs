@@ -19,6 +19,7 @@ pub mod metrics;
 pub mod observe;
 pub mod own_record;
 pub mod process;
+pub mod prompt;
 pub mod release_key;
 pub mod settings;
 pub mod shell;

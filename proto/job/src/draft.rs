@@ -2,7 +2,9 @@
 //!
 //! Whoever has found out what columns hold fills a [`Draft`]: from a table, or from the cards of agencies. Knows neither.
 
+mod decision;
 mod intervals;
+mod pair;
 mod target;
 mod usual;
 
@@ -11,7 +13,9 @@ use std::str::FromStr;
 
 use toml::Value;
 
+pub use self::decision::{Ask, Decision, Question, Topic, words_of};
 pub use self::intervals::{between_events, up_to};
+pub use self::pair::{class_pair, event_pair, find_value};
 pub use self::target::{Kind, Target};
 pub use self::usual::{name_of, usual_delta, usual_family};
 use crate::spec::{FeatureSpec, JobSpec, SpecError, Transform};

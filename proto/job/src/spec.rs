@@ -42,7 +42,9 @@ pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
     ModelSpec, NormKind, hidden_tokens,
 };
-pub use data::{DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_RECORDS_PER_PERSON};
+pub use data::{
+    DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_RECORDS_PER_PERSON, MAX_TEXT,
+};
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
 pub use label::{LabelSpec, LabelValues, MAX_CLASSES};

@@ -37,7 +37,10 @@ pub fn run(cli: Cli) -> Result<()> {
     match cli.command {
         Command::Run(args) => run::run(&args),
         Command::New(options) => {
-            new_job::write(&options)?.told.iter().for_each(|line| println!("{line}"));
+            let written = new_job::write(&options, &mut |question| {
+                tributary_daemon::prompt::choose(&question.text, &question.choices)
+            })?;
+            written.told.iter().for_each(|line| println!("{line}"));
             Ok(())
         }
         Command::Demo(args) => demo::run(&args),

@@ -1,227 +1,348 @@
-//! What the columns of somebody's own table hold: numbers, days or texts, which values, and how often.
+//! A profile of each column of a table: its numbers, its values with their rows and persons, and a sample of its cells.
 //!
-//! One pass over the rows; what is kept does not grow with them. Decides nothing.
+//! The table is read once, and the memory does not grow with the number of rows. No decisions are made here.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
-use tributary_training::source::{Number, Row, Zone};
+use tributary_training::source::{Number, Row};
+use tributary_value::matching::key;
 
-use super::answers::{Answers, Label};
 use super::gaps::is_answer;
+use super::numbers::Numbers;
+use crate::draws::{stream, uniform};
 use crate::error::SimulationError;
-use crate::own_tables::TableFile;
 use crate::text_table::TextTable;
 
-/// Most values of which the rows are counted one by one.
-const MOST_VALUES: usize = 1000;
+/// Cells of all columns together that are sampled, and also distinct values that are counted.
+const CELL_BUDGET: usize = 4_000_000;
 
-/// Up to so many it is known how many different cells there are.
-const MOST_DISTINCT: usize = 100_000;
+/// Limits on the rows of the sample, whatever the width of the table.
+const SAMPLE_ROWS: (usize, usize) = (2_000, 50_000);
 
-/// A value with its rows.
-#[derive(Debug, Clone)]
-pub(super) struct Value {
-    /// As it is written first.
-    pub text: String,
-    pub rows: u64,
+/// Limits on the distinct values that are counted in one column, whatever the width of the table.
+const COUNTED_VALUES: (usize, usize) = (2_000, 100_000);
+
+/// A column of fractions with more distinct values is a measurement, and its values are no longer counted.
+const MAX_FRACTIONS: usize = 2_000;
+
+/// Persons are counted up to this number for each value. No threshold is higher.
+pub(super) const MAX_COUNTED_PERSONS: u64 = 10;
+
+/// The code of an empty cell.
+const EMPTY: u32 = u32::MAX;
+
+/// The code of a cell whose value was not counted.
+const UNCOUNTED: u32 = u32::MAX - 1;
+
+/// What a value is.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Content {
+    Number(f64),
+    Word,
+    /// A word that stands for a missing value, such as `NA`.
+    Gap,
 }
 
-/// The numbers of a column.
+/// One distinct value. Spellings that a job treats as equal (`1` and `1.0`, `Yes` and `yes`) are one value.
+#[derive(Debug, Clone)]
+pub(super) struct Value {
+    /// The first spelling in the table.
+    pub text: String,
+    /// Further spellings of a word.
+    pub spellings: Vec<String>,
+    pub content: Content,
+    pub rows: u64,
+    /// Distinct persons, up to [`MAX_COUNTED_PERSONS`]. Equal to `rows` if the table has no person column.
+    pub persons: u64,
+    /// The value's index in its column, which sampled cells refer to.
+    pub code: u32,
+    person_hashes: Vec<u64>,
+}
+
+/// A cell of the sample.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Numbers {
-    pub count: u64,
-    pub min: f64,
-    pub max: f64,
-    pub sum: f64,
-    /// Whether all are whole.
-    pub whole: bool,
-    /// Whether each is larger than the one before.
-    pub rising: bool,
-    last: f64,
+pub(super) struct Sampled {
+    pub code: u32,
+    /// NaN unless the cell is a number.
+    pub number: f64,
 }
 
 /// One column.
 #[derive(Debug)]
 pub(super) struct Column {
     pub name: String,
+    /// Cells that are empty or stand for a missing value.
     pub missing: u64,
     pub numbers: Numbers,
-    /// Cells that are no numbers, `yes` and `no` among them, and the first of them.
+    /// Cells that are words, including `yes` and `no`.
     pub texts: u64,
-    pub first_text: Option<String>,
-    /// Of the texts, those that are days or moments.
-    pub days: u64,
-    /// Words of all texts.
-    pub words: u64,
-    /// Different cells; `None` if there are very many.
-    pub distinct: Option<usize>,
-    /// How it goes with the label.
-    pub answers: Answers,
-    values: HashMap<String, Value>,
-    has_all_values: bool,
-    /// Words for no value that were read, with their rows; those that are answers here are values in the end.
-    gaps: BTreeMap<String, u64>,
-    hashes: HashSet<u64>,
+    /// False if there were too many distinct values. The first ones are then counted exactly and later ones not at all.
+    pub has_all_values: bool,
+    /// Cells of the same randomly chosen rows in every column.
+    pub sample: Vec<Sampled>,
+    values: Vec<Value>,
+    number_codes: HashMap<u64, u32>,
+    spelling_codes: HashMap<Box<[u8]>, u32>,
+    word_codes: HashMap<String, u32>,
+    max_values: usize,
+    max_fractions: usize,
 }
 
 /// All columns, in the file's order.
 #[derive(Debug)]
 pub(super) struct Columns {
     pub rows: u64,
-    /// Different labels, as far as these were counted.
-    pub classes: usize,
     pub all: Vec<Column>,
 }
 
+impl Value {
+    pub fn number(&self) -> Option<f64> {
+        if let Content::Number(number) = self.content { Some(number) } else { None }
+    }
+
+    /// Every spelling, the first one first.
+    pub fn all_spellings(&self) -> impl Iterator<Item = &str> {
+        [&self.text].into_iter().chain(&self.spellings).map(String::as_str)
+    }
+
+    fn count(&mut self, person: Option<u64>) {
+        self.rows += 1;
+        match person {
+            None => self.persons += 1,
+            Some(_) if self.persons >= MAX_COUNTED_PERSONS => {}
+            Some(person) if self.person_hashes.contains(&person) => {}
+            Some(person) => {
+                self.person_hashes.push(person);
+                self.persons += 1;
+            }
+        }
+    }
+}
+
 impl Column {
-    fn new(name: &str) -> Self {
-        let numbers = Numbers {
-            count: 0,
-            min: f64::INFINITY,
-            max: f64::NEG_INFINITY,
-            sum: 0.0,
-            whole: true,
-            rising: true,
-            last: f64::NEG_INFINITY,
-        };
+    fn new(name: &str, max_values: usize, is_category: bool) -> Self {
         Self {
             name: name.to_owned(),
             missing: 0,
-            numbers,
+            numbers: Numbers::new(),
             texts: 0,
-            first_text: None,
-            days: 0,
-            words: 0,
-            distinct: Some(0),
-            answers: Answers::default(),
-            values: HashMap::new(),
             has_all_values: true,
-            gaps: BTreeMap::new(),
-            hashes: HashSet::new(),
+            sample: Vec::new(),
+            values: Vec::new(),
+            number_codes: HashMap::new(),
+            spelling_codes: HashMap::new(),
+            word_codes: HashMap::new(),
+            max_values,
+            max_fractions: if is_category { max_values } else { MAX_FRACTIONS },
         }
     }
 
-    /// Whether every cell that is there is a number.
+    /// Cells that have a value.
+    pub fn present(&self) -> u64 {
+        self.numbers.count + self.texts
+    }
+
+    /// Whether every cell that has a value is a number.
     pub fn is_numeric(&self) -> bool {
         self.texts == 0 && self.numbers.count > 0
     }
 
-    /// Its values, the most common first; `None` if there are too many to list.
-    pub fn values(&self) -> Option<Vec<Value>> {
-        let mut values: Vec<Value> = self.values.values().cloned().collect();
-        values.sort_by(|a, b| b.rows.cmp(&a.rows).then_with(|| a.text.cmp(&b.text)));
-        self.has_all_values.then_some(values)
+    /// The counted values, in the order in which they first occur.
+    pub fn values(&self) -> impl Iterator<Item = &Value> {
+        self.values.iter().filter(|value| value.content != Content::Gap)
     }
 
-    fn see(&mut self, row: &Row, at: usize, label: Option<Label>, known: &RandomState) {
-        let (number, mut scratch) = (row.number(at), Vec::new());
-        let text = String::from_utf8_lossy(row.cell(at).text(&mut scratch)).into_owned();
-        if number == Number::Missing {
-            self.missing += 1;
-            if !text.is_empty() {
-                *self.gaps.entry(text).or_default() += 1;
+    /// The counted values, the most common first.
+    pub fn by_frequency(&self) -> Vec<&Value> {
+        let mut values: Vec<&Value> = self.values().collect();
+        values.sort_by(|a, b| b.rows.cmp(&a.rows).then_with(|| a.text.cmp(&b.text)));
+        values
+    }
+
+    /// The values that are words.
+    pub fn words(&self) -> impl Iterator<Item = &Value> {
+        self.values.iter().filter(|value| value.content == Content::Word)
+    }
+
+    /// The words that stand for a missing value.
+    pub fn gaps(&self) -> impl Iterator<Item = &Value> {
+        self.values.iter().filter(|value| value.content == Content::Gap)
+    }
+
+    /// The value of a sampled cell, if it has one that was counted.
+    pub fn value_of(&self, cell: Sampled) -> Option<&Value> {
+        self.values.get(cell.code as usize).filter(|value| value.content != Content::Gap)
+    }
+
+    /// Whether a sampled cell has a value.
+    pub fn is_present(&self, cell: Sampled) -> bool {
+        cell.code == UNCOUNTED || self.value_of(cell).is_some()
+    }
+
+    /// The average number of rows of a counted value.
+    pub fn rows_per_value(&self) -> f64 {
+        let rows: u64 = self.values().map(|value| value.rows).sum();
+        rows as f64 / self.values().count().max(1) as f64
+    }
+
+    fn add(&mut self, row: &Row, at: usize, person: Option<u64>, scratch: &mut Vec<u8>) -> Sampled {
+        let number = row.number(at);
+        // A number's text is only needed when it is new. Formatting a Parquet float for every cell would be slow.
+        let is_word =
+            |text: &[u8]| text.eq_ignore_ascii_case(b"yes") || text.eq_ignore_ascii_case(b"no");
+        let (code, number) = match number {
+            Number::Finite(number) if !is_word(row.whole_text(at).trim_ascii()) => {
+                self.numbers.add(number, 1);
+                (self.number_code(number, || row.cell(at).text(scratch).to_vec()), number)
             }
-            return self.answers.missing(label);
-        }
-        self.answers.present(label);
-        // What is one value to a job is one here: 1 and 1.0, Yes and yes.
-        let key = match number {
-            Number::Finite(number) => number.to_string(),
-            _ => text.to_lowercase(),
-        };
-        let is_yes_or_no = ["yes", "no"].iter().any(|word| text.eq_ignore_ascii_case(word));
-        match number {
-            // Numbers to whoever asks for one; here they stay what people have written.
-            Number::Finite(number) if !is_yes_or_no => {
-                self.numbers.see(number);
-                self.answers.number(number, label);
+            Number::Missing => {
+                self.missing += 1;
+                (self.word_code(row.cell(at).text(scratch), Content::Gap), f64::NAN)
             }
             _ => {
                 self.texts += 1;
-                self.days +=
-                    u64::from(matches!(Zone::default().day(row.cell(at)), Number::Finite(_)));
-                self.words += text.split_whitespace().count() as u64;
-                self.first_text.get_or_insert_with(|| text.clone());
+                (self.word_code(row.cell(at).text(scratch), Content::Word), f64::NAN)
+            }
+        };
+        if let Some(value) = self.values.get_mut(code as usize) {
+            value.count(person);
+        }
+        Sampled { code, number }
+    }
+
+    fn number_code(&mut self, number: f64, text: impl FnOnce() -> Vec<u8>) -> u32 {
+        let counted = self.number_codes.len();
+        if !self.numbers.whole && counted >= self.max_fractions {
+            self.has_all_values = false;
+            return UNCOUNTED;
+        }
+        // Adding zero turns -0 into 0.
+        let bits = (number + 0.0).to_bits();
+        if let Some(code) = self.number_codes.get(&bits) {
+            return *code;
+        }
+        if counted >= self.max_values {
+            self.has_all_values = false;
+            return UNCOUNTED;
+        }
+        let code =
+            self.push(String::from_utf8_lossy(&text()).into_owned(), Content::Number(number));
+        self.number_codes.insert(bits, code);
+        code
+    }
+
+    fn word_code(&mut self, bytes: &[u8], content: Content) -> u32 {
+        if bytes.is_empty() {
+            return EMPTY;
+        }
+        if let Some(code) = self.spelling_codes.get(bytes) {
+            return *code;
+        }
+        if content == Content::Word && self.spelling_codes.len() >= self.max_values {
+            self.has_all_values = false;
+            return UNCOUNTED;
+        }
+        let text = String::from_utf8_lossy(bytes).into_owned();
+        // The spelling of a gap decides whether it is a value after all, so spellings of gaps stay apart.
+        let key = if content == Content::Gap { format!("\n{text}") } else { key(&text) };
+        let known = self.word_codes.get(&key).and_then(|code| self.values.get_mut(*code as usize));
+        let code = match known {
+            Some(value) => {
+                value.spellings.push(text);
+                value.code
+            }
+            None => self.push(text, content),
+        };
+        self.word_codes.insert(key, code);
+        self.spelling_codes.insert(bytes.into(), code);
+        code
+    }
+
+    fn push(&mut self, text: String, content: Content) -> u32 {
+        let code = self.values.len() as u32;
+        let (spellings, person_hashes) = (Vec::new(), Vec::new());
+        self.values.push(Value {
+            text,
+            spellings,
+            content,
+            rows: 0,
+            persons: 0,
+            code,
+            person_hashes,
+        });
+        code
+    }
+
+    /// Turns gaps into values where the column's other words show that they are answers, and frees the indexes.
+    fn finish(&mut self) {
+        let is_value = |gap: &&Value| is_answer(&gap.text, self.values().map(|v| v.text.as_str()));
+        let answers: Vec<u32> = self.gaps().filter(is_value).map(|gap| gap.code).collect();
+        for value in self.values.iter_mut().filter(|value| answers.contains(&value.code)) {
+            if self.texts > 0 {
+                value.content = Content::Word;
+                self.missing -= value.rows;
+                self.texts += value.rows;
             }
         }
-        if self.distinct.is_some() {
-            self.hashes.insert(known.hash_one(&key));
-            self.distinct = Some(self.hashes.len()).filter(|distinct| *distinct < MOST_DISTINCT);
-        }
-        if !self.has_all_values {
-            return;
-        }
-        self.answers.value(&key, label);
-        self.values.entry(key).or_insert_with(|| Value { text, rows: 0 }).rows += 1;
-        if self.values.len() > MOST_VALUES {
-            self.has_all_values = false;
-            self.values = HashMap::new();
-            self.answers.has_many_values();
-        }
+        (self.number_codes, self.spelling_codes, self.word_codes) = Default::default();
     }
 
-    /// Whether a row has something in the column, as an expression for `rows`; `None` if every row has.
-    pub fn presence(&self) -> Option<String> {
-        let column = &self.name;
-        let words: Vec<String> = self.gaps.keys().map(|word| format!(", '{word}'")).collect();
-        let words = match words.is_empty() {
-            true => String::new(),
-            false => format!(" and not in(`{column}`{})", words.concat()),
-        };
-        (self.missing > 0).then(|| format!("not missing(`{column}`){words}"))
-    }
-
-    /// Words for no value become values where the others say that they are answers.
-    fn settle(&mut self) {
-        if self.texts == 0 || !self.has_all_values {
-            return;
+    /// Changes the profile as if each word had been the number that `number_of` returns for it, or else missing.
+    pub fn replace_words(&mut self, number_of: impl Fn(&str) -> Option<f64>) {
+        for value in self.values.iter_mut().filter(|value| value.content == Content::Word) {
+            value.content = number_of(&value.text).map_or(Content::Gap, Content::Number);
+            if let Content::Number(number) = value.content {
+                self.numbers.add(number, value.rows);
+                self.texts -= value.rows;
+            }
         }
-        let others: Vec<String> = self.values.values().map(|value| value.text.clone()).collect();
-        let is_value = |text: &String| is_answer(text, others.iter().map(String::as_str));
-        let (answers, gaps) =
-            std::mem::take(&mut self.gaps).into_iter().partition(|(text, _)| is_value(text));
-        self.gaps = gaps;
-        let answers: BTreeMap<String, u64> = answers;
-        for (text, rows) in answers {
-            self.missing = self.missing.saturating_sub(rows);
-            self.texts += rows;
-            let value = self.values.entry(text.to_lowercase()).or_insert(Value { text, rows: 0 });
-            value.rows += rows;
+        self.missing += std::mem::take(&mut self.texts);
+        for cell in self.sample.iter_mut().filter(|cell| cell.number.is_nan()) {
+            cell.number =
+                self.values.get(cell.code as usize).and_then(Value::number).unwrap_or(f64::NAN);
         }
-    }
-}
-
-impl Numbers {
-    fn see(&mut self, number: f64) {
-        self.count += 1;
-        self.min = self.min.min(number);
-        self.max = self.max.max(number);
-        self.sum += number;
-        self.whole &= number.fract() == 0.0;
-        self.rising &= number > self.last;
-        self.last = number;
     }
 }
 
 impl Columns {
-    /// Reads a table to its end. `target` is the label's column.
+    /// Reads a table to its end. `person` and `categories` are column indexes; the latter are to be read as categories.
     ///
     /// # Errors
-    /// If a row cannot be read, or the target is none of its columns.
-    pub fn read(file: &TableFile, target: &str) -> Result<Self, SimulationError> {
-        let mut reader = TextTable::open(file)?;
-        let target = reader.place(target)?;
-        let mut all: Vec<Column> = reader.names().iter().map(|name| Column::new(name)).collect();
-        let (mut rows, known, mut classes) = (0, RandomState::new(), HashMap::new());
+    /// If a row cannot be read.
+    pub fn read(
+        mut reader: TextTable<'_>,
+        person: Option<usize>,
+        categories: &[usize],
+    ) -> Result<Self, SimulationError> {
+        let share = CELL_BUDGET / reader.names().len().max(1);
+        let sample_rows = share.clamp(SAMPLE_ROWS.0, SAMPLE_ROWS.1);
+        let max_values = share.clamp(COUNTED_VALUES.0, COUNTED_VALUES.1);
+        let names = reader.names().iter().enumerate();
+        let mut all: Vec<Column> = names
+            .map(|(at, name)| Column::new(name, max_values, categories.contains(&at)))
+            .collect();
+        let (mut rows, mut scratch, hasher) = (0, Vec::new(), RandomState::new());
+        // A fixed seed, so that the same table always gives the same job.
+        let mut rng = stream(0, "profile sample", &[]);
         while let Some(row) = reader.next()? {
-            rows += 1;
-            let label = Label::of(row, target, &mut classes);
+            // Reservoir sampling (Vitter 1985, algorithm R).
+            let slot = match rows < sample_rows {
+                true => rows,
+                false => (uniform(&mut rng) * (rows + 1) as f64) as usize,
+            };
+            let person = person.map(|at| hasher.hash_one(row.cell(at).text(&mut scratch)));
             for (at, column) in all.iter_mut().enumerate() {
-                column.see(row, at, label, &known);
+                let cell = column.add(row, at, person, &mut scratch);
+                match column.sample.get_mut(slot) {
+                    Some(replaced) => *replaced = cell,
+                    None if rows < sample_rows => column.sample.push(cell),
+                    None => {}
+                }
             }
+            rows += 1;
         }
-        all.iter_mut().for_each(Column::settle);
-        Ok(Self { rows, classes: classes.len(), all })
+        all.iter_mut().for_each(Column::finish);
+        Ok(Self { rows: rows as u64, all })
     }
 }

@@ -1,129 +1,213 @@
-//! What is learned of a column: one of its values, an amount, or how often something happened.
-//!
-//! By what was counted, and by what somebody says about it; knows no file.
+//! Decides whether the target holds classes, numbers or counts, and the bounds of a numeric target.
 
-use tributary_job::draft::{Kind, Target};
+use tributary_job::draft::{Ask, Decision, Kind, Question, Target, Topic};
 
-use super::choice::bounds;
-use super::columns::{Column, Columns, Value};
+use super::bounds::rounded_outwards;
+use super::categories::Threshold;
+use super::classes::{self, MAX_AUTOMATIC_CLASSES};
+use super::codes;
+use super::columns::Column;
+use super::leaks::Outcomes;
+use super::plan::{Plan, is_one_of, reference};
+use super::sentinels::{FOR_TARGET, Measurements};
+use super::words::{self, Cleaning, FEW_NUMBERS};
 
-/// Most values of a label that are classes; as whole numbers, which else are amounts.
-const MOST_CLASSES: (usize, usize) = (100, 20);
+/// Whole numbers from 0 are counts if the largest is at least this many times the mean. Grades and codes have no such tail.
+const COUNT_TAIL: f64 = 3.0;
 
-/// Whole numbers are counts by themselves if the largest is so many times the mean, and they reach so far: grades and codes
-/// do not. With a larger mean they may as well be money.
-const COUNTS: (f64, f64, f64) = (3.0, 6.0, 100.0);
+/// Counts reach at least this number.
+const MIN_LARGEST_COUNT: f64 = 6.0;
 
-/// What names of columns hold, without blanks and the like, that say how long or how much was counted.
-const EXPOSURES: [&str; 5] = ["exposure", "population", "personyears", "persondays", "atrisk"];
+/// With a larger mean, whole numbers may as well be money.
+const MAX_MEAN_COUNT: f64 = 100.0;
 
-/// What somebody says of the label's column.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Said {
+/// What the user has said about the target.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Request<'a> {
     pub kind: Option<Kind>,
-    /// Where the column stands that says how long, or how much, was counted.
-    pub exposure: Option<usize>,
+    /// The value of `--positive` or `--event`.
+    pub positive: Option<&'a str>,
+    /// Whether there is a duration column.
+    pub is_event: bool,
+    pub exposure: Option<&'a str>,
+    /// Whether rare classes are kept.
+    pub keeps_classes: bool,
+    /// Whether sentinels are kept as real values.
+    pub keeps_sentinels: bool,
+    pub has_noise: bool,
+    pub threshold: Threshold,
 }
 
-/// What is learned of the column at `at`, or why nothing can be.
-pub(super) fn target(columns: &Columns, at: usize, said: Said) -> Result<Target, String> {
-    let Some(column) = columns.all.get(at) else { return Err("is not there".to_owned()) };
-    let values = column.values().unwrap_or_default();
-    if column.numbers.count + column.texts == 0 {
-        return Err("is empty".to_owned());
+impl Request<'_> {
+    /// The option that names the positive value.
+    pub fn positive_flag(&self) -> &'static str {
+        if self.is_event { "--event" } else { "--positive" }
     }
-    if let [one] = values.as_slice() {
-        return Err(format!("is {:?} in every row: there is nothing to tell apart", one.text));
+}
+
+/// What is learned of `column`, and the target in the sampled rows.
+///
+/// # Errors
+/// Why nothing can be learned, or a question that the user did not answer.
+pub(super) fn target(
+    column: &mut Column,
+    request: Request<'_>,
+    plan: &mut Plan<'_>,
+    ask: Ask<'_>,
+) -> Result<(Target, Outcomes), String> {
+    if column.present() == 0 {
+        return Err(format!("column {:?} is empty", column.name));
     }
-    let kind = said.kind.or(said.exposure.map(|_| Kind::Count)).unwrap_or_else(|| {
-        match values.as_slice() {
-            [_, _] => Kind::Classes,
-            _ if are_counts(column, &values) => Kind::Count,
-            _ if is_amount(column, &values) => Kind::Number,
-            _ => Kind::Classes,
+    let implied = match request.exposure {
+        Some(_) => Some(Kind::Count),
+        None => (request.is_event || request.positive.is_some()).then_some(Kind::Classes),
+    };
+    let kind = match (request.kind, implied) {
+        (Some(kind), Some(implied)) if kind != implied => {
+            return Err(
+                "--exposure needs --kind count; --duration and --positive need --kind classes"
+                    .to_owned(),
+            );
         }
-    });
+        (Some(kind), _) | (None, Some(kind)) => kind,
+        (None, None) => guess_kind(column, request.threshold, ask)?,
+    };
     match kind {
-        Kind::Classes => classes(&values),
-        Kind::Number | Kind::Count if !column.is_numeric() => {
-            let text = column.first_text.as_deref().unwrap_or_default();
-            let text: String = text.chars().take(20).collect();
-            Err(format!(
-                "has {text:?} among its cells, which is no number: if it means that there is no value, say --missing {text:?}"
-            ))
-        }
-        Kind::Number => {
-            let (min, max) = bounds(column);
-            Ok(Target::Number { min, max })
-        }
-        Kind::Count if !column.numbers.whole || column.numbers.min < 0.0 => {
-            Err("has numbers that count nothing: counts are whole numbers from 0".to_owned())
-        }
-        Kind::Count => {
-            let exposure = match said.exposure {
-                Some(exposure) => Some(exposure_at(columns, exposure)?),
-                None => {
-                    columns.all.iter().find(|other| other.name != column.name && is_exposure(other))
-                }
-            };
-            let exposure = exposure.map(|column| column.name.clone());
-            Ok(Target::Count { max: bounds(column).1.ceil().max(1.0), exposure })
-        }
+        Kind::Classes => classes::target(column, request, plan, ask),
+        Kind::Number | Kind::Count => numeric(column, kind, request, plan),
     }
 }
 
-fn classes(values: &[Value]) -> Result<Target, String> {
-    if let [usual, rarer] = values {
-        return Ok(Target::of_two(&usual.text, &rarer.text));
+/// The other `--kind` that the user is most likely to want.
+pub(super) fn other_kind(column: &Column, target: &Target) -> Option<&'static str> {
+    let is_few = column.has_all_values && column.values().count() <= MAX_AUTOMATIC_CLASSES;
+    match target {
+        Target::Event { .. } => None,
+        Target::Pair { .. } | Target::Classes(_) => (column.numbers.count > 0).then_some("number"),
+        Target::Count { .. } => Some("number"),
+        Target::Number { min, .. } if !is_few && column.numbers.whole && *min >= 0.0 => {
+            Some("count")
+        }
+        Target::Number { .. } => is_few.then_some("classes"),
     }
-    if !(3..=MOST_CLASSES.0).contains(&values.len()) {
+}
+
+fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kind, String> {
+    let (name, distinct) = (&column.name, words::distinct_numbers(column));
+    let all = column.values().count();
+    if all <= 2
+        || 2 * distinct < all
+        || (codes::is_zero_padded(column) && all <= MAX_AUTOMATIC_CLASSES)
+    {
+        return Ok(Kind::Classes);
+    }
+    let numbers = Measurements::new(column, Some(FOR_TARGET));
+    let numeric_kind = if are_counts(column, &numbers) { Kind::Count } else { Kind::Number };
+    let is_amount = numeric_kind == Kind::Count || !column.numbers.whole || distinct > FEW_NUMBERS;
+    let has_limit = column.words().any(|word| words::limit(&word.text).is_some());
+    // A stray word, such as a row of units or a spreadsheet error, says nothing about the kind.
+    let has_words = has_limit || column.words().any(|word| threshold.admits(word));
+    let doubt = if has_words && (is_amount || (has_limit && distinct > FEW_NUMBERS / 2)) {
+        format!("Column {name:?} has {} among its numbers.", words::listed(column.words()))
+    } else if !is_amount {
+        return Ok(Kind::Classes);
+    } else if all <= MAX_AUTOMATIC_CLASSES && codes::may_be_codes(column) {
+        let examples = words::listed(column.by_frequency());
+        format!("Column {name:?} has irregularly spaced numbers that may be codes: {examples}.")
+    } else {
+        return Ok(numeric_kind);
+    };
+    let text = format!("{doubt} Is it an amount, or are its {all} values classes?");
+    let choices = ["number", "classes"].map(str::to_owned).to_vec();
+    let answer = Question { text, flag: "--kind", choices }.answer(ask)?;
+    Ok(if answer == 0 { Kind::Number } else { Kind::Classes })
+}
+
+/// Whether the numbers are small whole numbers from 0 with a long tail.
+fn are_counts(column: &Column, numbers: &Measurements) -> bool {
+    let mean = numbers.mean();
+    let has = |number: f64| column.values().any(|value| value.number() == Some(number));
+    column.numbers.whole
+        && numbers.min == 0.0
+        && numbers.max >= (COUNT_TAIL * mean).max(MIN_LARGEST_COUNT)
+        && mean < MAX_MEAN_COUNT
+        // Codes skip numbers.
+        && [1.0, 2.0, 3.0].into_iter().all(has)
+}
+
+fn numeric(
+    column: &mut Column,
+    kind: Kind,
+    request: Request<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<(Target, Outcomes), String> {
+    let name = column.name.clone();
+    if column.numbers.count == 0 {
+        let words = words::listed(column.words().take(1));
         return Err(format!(
-            "has more than {} different values: a model tells fewer apart, and learns numbers where all cells are some",
-            MOST_CLASSES.0
+            "column {name:?} has {words}, which is no number, and no numbers at all"
         ));
     }
-    let mut classes: Vec<String> = values.iter().map(|value| value.text.clone()).collect();
-    classes.sort_by(|a, b| match (a.parse::<f64>(), b.parse::<f64>()) {
-        (Ok(a), Ok(b)) => a.total_cmp(&b),
-        _ => a.cmp(b),
-    });
-    Ok(Target::Classes(classes))
+    if column.texts == 0 && column.values().count() == 1 && !request.keeps_classes {
+        let only = words::listed(column.values());
+        return Err(format!(
+            "column {name:?} is {only} in every row: there is nothing to tell apart"
+        ));
+    }
+    let numbers = usable_numbers(column, request.keeps_sentinels, ("--kind", "classes"), plan);
+    let (min, max) = rounded_outwards(numbers.min, numbers.max);
+    let target = match kind {
+        Kind::Count if !column.numbers.whole || numbers.min < 0.0 => {
+            return Err(format!(
+                "column {name:?} has numbers that count nothing: counts are whole numbers from 0"
+            ));
+        }
+        Kind::Count => Target::Count {
+            max: max.ceil().max(1.0),
+            exposure: request.exposure.map(str::to_owned),
+        },
+        _ => Target::Number { min, max },
+    };
+    let usable =
+        |number: f64| if (numbers.min..=numbers.max).contains(&number) { number } else { f64::NAN };
+    let values = column.sample.iter().map(|cell| usable(cell.number)).collect();
+    Ok((target, Outcomes { values, is_numeric: true }))
 }
 
-/// Whether numbers are more than names of classes.
-fn is_amount(column: &Column, values: &[Value]) -> bool {
-    let are_many = values.is_empty() || values.len() > MOST_CLASSES.1;
-    column.is_numeric() && (!column.numbers.whole || are_many)
-}
-
-/// Whether small numbers from 0 on have a long tail.
-fn are_counts(column: &Column, values: &[Value]) -> bool {
-    let numbers = &column.numbers;
-    let mean = numbers.sum / numbers.count.max(1) as f64;
-    let (times_the_mean, least, largest_mean) = COUNTS;
-    let has = |number: &str| values.iter().any(|value| value.text.parse() == number.parse::<f64>());
-    column.is_numeric()
-        && numbers.whole
-        && numbers.min == 0.0
-        && numbers.max >= (times_the_mean * mean).max(least)
-        && mean < largest_mean
-        // Codes leave numbers out.
-        && (values.is_empty() || ["1", "2", "3"].into_iter().all(has))
-}
-
-/// Whether a column says how long, or how much, was counted, by its name and numbers.
-fn is_exposure(column: &Column) -> bool {
-    let letters = column.name.chars().filter(|letter| letter.is_alphanumeric());
-    let name = letters.collect::<String>().to_lowercase();
-    let is_named = name == "pop" || EXPOSURES.iter().any(|word| name.contains(word));
-    is_named && column.is_numeric() && column.numbers.min >= 0.0 && column.numbers.max > 0.0
-}
-
-fn exposure_at(columns: &Columns, at: usize) -> Result<&Column, String> {
-    let found =
-        columns.all.get(at).filter(|column| column.is_numeric() && column.numbers.max > 0.0);
-    found.ok_or_else(|| {
-        let name = columns.all.get(at).map_or("", |column| column.name.as_str());
-        format!("was counted for as long as {name:?} says, and that has no numbers above 0")
-    })
+/// Prepares a numeric part of the label (target, duration or exposure): rows with a missing value, a word or a sentinel are
+/// left out, because no bound can make them harmless. `option` is the flag and value that change how words are read.
+pub(super) fn usable_numbers(
+    column: &mut Column,
+    keeps_sentinels: bool,
+    option: (&str, &str),
+    plan: &mut Plan<'_>,
+) -> Measurements {
+    let name = column.name.clone();
+    let cleaning = Cleaning::apply(column, option, &mut plan.decisions);
+    plan.clean(&name, &cleaning);
+    let has_words = !cleaning.missing.is_empty();
+    if has_words {
+        // Arithmetic on a word is never true, so the words need not be listed. Limits such as "<6" are words in the file.
+        let limits: Vec<_> =
+            column.values().filter(|value| words::limit(&value.text).is_some()).collect();
+        let is_number = format!("{} * 0 == 0", reference(&name));
+        plan.conditions.push(match limits.is_empty() {
+            true => is_number,
+            false => format!("({is_number} or {})", is_one_of(&name, limits)),
+        });
+        plan.report_missing(column);
+    } else {
+        plan.require_value(column);
+    }
+    let numbers = Measurements::new(column, (!keeps_sentinels).then_some(FOR_TARGET));
+    if !numbers.sentinels.is_empty() {
+        let sentinels: Vec<String> =
+            numbers.sentinels.iter().map(|(number, _)| number.to_string()).collect();
+        plan.conditions.push(format!("not in({}, {})", reference(&name), sentinels.join(", ")));
+        let text = format!("{}. Such rows are not used.", numbers.describe_sentinels(&name));
+        plan.decisions.push(
+            Decision::new(Topic::Bounds, &name, text).with_option("--keep", &name).warn_if(true),
+        );
+    }
+    numbers
 }

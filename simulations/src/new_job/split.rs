@@ -10,11 +10,18 @@ use crate::partition::agency_name;
 /// Most agencies that are made of a column's values, and the fewest rows of one: other values are dealt out to these.
 const SITES: (usize, u64) = (200, 20);
 
+/// A column with more distinct values does not name sites.
+const MAX_SITE_VALUES: usize = 1000;
+
 /// Names of agencies, one for each value of a column that has enough rows.
 pub(super) fn sites(site: &Column) -> Result<Vec<String>, String> {
-    let all = site.values().ok_or_else(|| {
-        format!("column {:?} has too many values for agencies: name one that has fewer", site.name)
-    })?;
+    let all = site.by_frequency();
+    if all.len() > MAX_SITE_VALUES {
+        let name = &site.name;
+        return Err(format!(
+            "column {name:?} has too many values for agencies: name one that has fewer"
+        ));
+    }
     let large = all.iter().filter(|value| value.rows >= SITES.1).count();
     let kept = if large < 3 { all.len() } else { large.min(SITES.0) };
     let mut names: Vec<String> =

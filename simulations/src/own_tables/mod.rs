@@ -76,6 +76,12 @@ impl TableFormat {
         Self { rows: (!conditions.is_empty()).then(|| conditions.join(" and ")), ..self }
     }
 
+    /// The same, with these mapping rules for columns.
+    pub(crate) fn with_rules(mut self, rules: toml::Table) -> Self {
+        self.columns.extend(rules);
+        self
+    }
+
     /// As `[tables]` of a scenario; `None` where the files say everything.
     pub(crate) fn section(&self) -> Option<String> {
         let mut section = toml::Table::try_from(self).unwrap_or_default();
@@ -85,8 +91,10 @@ impl TableFormat {
             _ => false,
         };
         section.retain(|_, value| !is_empty(value));
-        let text = toml::to_string(&section).unwrap_or_default();
-        (!section.is_empty()).then(|| format!("[tables]\n{text}"))
+        // Nested, so that the rules of columns get headers below `tables`.
+        let nested =
+            |section| toml::Table::from_iter([("tables".to_owned(), Value::Table(section))]);
+        (!section.is_empty()).then(|| toml::to_string(&nested(section)).unwrap_or_default())
     }
 
     /// The formats to try for a table that comes after a run's own, the first one first. Codes for missing cells, clock

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::{list, quoted};
+use super::{Decision, Topic, list, quoted};
 
 /// Values that say yes, with their opposites.
 const YES: [(&str, &str); 17] = [
@@ -93,13 +93,30 @@ impl FromStr for Kind {
     }
 }
 
+/// Whether a text is the tiny number that `pandas.read_sas` returns for 0 (5.4e-79).
+fn is_sas_zero(text: &str) -> bool {
+    text.parse().is_ok_and(|number: f64| number > 0.0 && number < 1e-70)
+}
+
+/// Whether `value` means yes and `other` means no. Numbers are compared by value.
+pub(super) fn says_yes(value: &str, other: &str) -> bool {
+    let plain = |text: &str| match text.parse::<f64>() {
+        _ if is_sas_zero(text) => "0".to_owned(),
+        Ok(number) => number.to_string(),
+        Err(_) => text.to_lowercase(),
+    };
+    YES.contains(&(plain(value).as_str(), plain(other).as_str()))
+}
+
 impl Target {
     /// Of two values somebody asks about the one that says yes, or else about the `rarer` one.
     #[must_use]
     pub fn of_two(usual: &str, rarer: &str) -> Self {
-        let (first, second) = (usual.to_lowercase(), rarer.to_lowercase());
-        let says_yes = YES.contains(&(first.as_str(), second.as_str()));
-        let (positive, negative) = if says_yes { (usual, rarer) } else { (rarer, usual) };
+        let is_usual = match is_sas_zero(rarer) {
+            true => says_yes(usual, rarer),
+            false => YES.contains(&(usual.to_lowercase().as_str(), rarer.to_lowercase().as_str())),
+        };
+        let (positive, negative) = if is_usual { (usual, rarer) } else { (rarer, usual) };
         Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
     }
 
@@ -115,6 +132,41 @@ impl Target {
             ));
         };
         Ok(Self::Event { positive, negative, duration: duration.to_owned(), intervals })
+    }
+
+    /// Reports the kind of target and its positive class, event or exposure.
+    ///
+    /// `other_kind` is the value of `--kind` that the user is most likely to want instead, if the column allows one.
+    #[must_use]
+    pub fn decisions(&self, column: &str, other_kind: Option<&str>) -> Vec<Decision> {
+        let about = |topic, text: String| Decision::new(topic, column, text);
+        let (kind, detail) = match self {
+            Self::Pair { positive, negative } => {
+                let text = format!("The positive class is {positive:?}, not {negative:?}.");
+                let detail = about(Topic::Positive, text).with_option("--positive", negative);
+                ("two classes".to_owned(), Some(detail))
+            }
+            Self::Classes(classes) => (format!("{} classes", classes.len()), None),
+            Self::Number { min, max } => (format!("a number from {min} to {max}"), None),
+            Self::Count { max, exposure } => {
+                let text = match exposure {
+                    Some(exposure) => format!("The exposure is {exposure:?}."),
+                    None => "There is no exposure: all rows were observed equally long.".to_owned(),
+                };
+                let detail = about(Topic::Exposure, text).with_option("--exposure", "COLUMN");
+                (format!("a count from 0 to {max}"), Some(detail))
+            }
+            Self::Event { positive, negative, duration, .. } => {
+                let text = format!("The event is {positive:?}; {negative:?} means censored.");
+                let detail = about(Topic::Event, text).with_option("--event", negative);
+                (format!("an event after the time in {duration:?}"), Some(detail))
+            }
+        };
+        let mut kind = about(Topic::Kind, format!("The target {column:?} is learned as {kind}."));
+        if let Some(other) = other_kind {
+            kind = kind.with_option("--kind", other);
+        }
+        [kind].into_iter().chain(detail).collect()
     }
 
     /// What to know before the label is changed.
@@ -172,6 +224,7 @@ mod tests {
             ("zero", "one", "one"),
             ("on time", "late", "late"),
             ("2", "1", "1"),
+            ("1.0", "5.397605346934028e-79", "1.0"),
         ] {
             let Target::Pair { positive, .. } = Target::of_two(usual, rarer) else { panic!() };
             assert_eq!(positive, asked);

@@ -42,10 +42,9 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
         let (token, length) = if first == '\'' || first == '`' {
             let inside = rest.get(1..).unwrap_or_default();
-            let Some(end) = inside.find(first) else {
+            let Some((text, end)) = unquoted(inside, first) else {
                 return Err(format!("the {first} at character {at} has no end"));
             };
-            let text = inside.get(..end).unwrap_or_default().to_owned();
             (if first == '`' { Token::Quoted(text) } else { Token::Text(text) }, end + 2)
         } else if first.is_ascii_digit() {
             let is_part = |c: char| c.is_ascii_digit() || c == '.';
@@ -67,6 +66,18 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
         tokens.push((token, at));
         rest = rest.get(length..).unwrap_or_default();
     }
+}
+
+/// The text up to the closing quote, and the byte offset of that quote. A doubled quote stands for itself, as in SQL.
+fn unquoted(inside: &str, quote: char) -> Option<(String, usize)> {
+    let (mut text, mut letters) = (String::new(), inside.char_indices().peekable());
+    while let Some((at, letter)) = letters.next() {
+        if letter == quote && letters.next_if(|(_, next)| *next == quote).is_none() {
+            return Some((text, at));
+        }
+        text.push(letter);
+    }
+    None
 }
 
 struct Parser {

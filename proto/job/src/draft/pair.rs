@@ -1,0 +1,183 @@
+//! Which of two values is the positive class, or the event of a time-to-event target.
+
+use tributary_value::matching::ValueIndex;
+
+use super::decision::{Ask, Question, words_of};
+use super::target::{Target, says_yes};
+
+/// Words in a value that mean that the event happened.
+const EVENT_WORDS: [&str; 14] = [
+    "dead",
+    "died",
+    "death",
+    "deceased",
+    "expired",
+    "event",
+    "failed",
+    "failure",
+    "relapse",
+    "relapsed",
+    "recurred",
+    "recurrence",
+    "progressed",
+    "progression",
+];
+
+/// Words in a value or a column name that mean that the event did not happen.
+const NO_EVENT_WORDS: [&str; 9] =
+    ["alive", "living", "survived", "survivor", "cens", "cnsr", "censor", "censored", "censoring"];
+
+/// Words that negate the rest of a value.
+const NEGATIONS: [&str; 7] = ["no", "not", "non", "none", "never", "without", "free"];
+
+/// The index of the value that `named` means, under the spelling rules of a job (`1.0` is `1`, `YES` is `yes`).
+///
+/// # Errors
+/// If it is none of `values`. The message names `flag` and lists the first values.
+pub fn find_value(
+    column: &str,
+    values: &[&str],
+    (flag, named): (&str, &str),
+) -> Result<usize, String> {
+    let index = ValueIndex::new((0..).zip(values.iter().copied()));
+    index.find(named.trim().as_bytes()).map(|at| at as usize).ok_or_else(|| {
+        let shown = values.get(..10).unwrap_or(values);
+        format!("{flag} {named:?} is not a value of column {column:?}, which has {shown:?}")
+    })
+}
+
+/// The two-class target whose positive value is the event. `named` is the user's `--event`.
+///
+/// The values decide where their meaning is clear. Their frequency never does, because the event is the common outcome in
+/// many studies.
+///
+/// # Errors
+/// If `named` is neither value, or the meaning is unclear and the user gives no answer.
+pub fn event_pair(
+    column: &str,
+    values: [&str; 2],
+    named: Option<&str>,
+    ask: Ask<'_>,
+) -> Result<Target, String> {
+    let event = match (named, evident_event(column, values)) {
+        (Some(named), _) => find_value(column, &values, ("--event", named))?,
+        (None, Some(event)) => event,
+        (None, None) => {
+            let [first, second] = values;
+            let text = format!(
+                "Column {column:?} has the values {first:?} and {second:?}. Which of them means that the event happened?"
+            );
+            let choices = values.map(str::to_owned).to_vec();
+            Question { text, flag: "--event", choices }.answer(ask)?
+        }
+    };
+    Ok(with_positive(values, event))
+}
+
+/// The two-class target for a classifier. `named` is the user's `--positive`; the default is [`Target::of_two`].
+///
+/// # Errors
+/// If `named` is neither value.
+pub fn class_pair(column: &str, values: [&str; 2], named: Option<&str>) -> Result<Target, String> {
+    let Some(named) = named else { return Ok(Target::of_two(values[0], values[1])) };
+    Ok(with_positive(values, find_value(column, &values, ("--positive", named))?))
+}
+
+fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
+    let (positive, negative) = if index == 0 { (first, second) } else { (second, first) };
+    Target::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
+}
+
+fn evident_event(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
+    let yes = [says_yes(first, second), says_yes(second, first)].iter().position(|yes| *yes);
+    let scores = [first, second].map(event_score);
+    let has_meaning = |value: &str| words_of(value).iter().any(|word| word_score(word) != 0);
+    if yes.is_some() && !has_meaning(first) && !has_meaning(second) {
+        // In a column called "censored" or "alive", 1 usually means no event, but data sets differ.
+        let words = words_of(column);
+        let is_inverted = |word: &String| {
+            word_score(word) < 0 || word.contains("censor") || NEGATIONS.contains(&word.as_str())
+        };
+        return yes.filter(|_| !words.iter().any(is_inverted));
+    }
+    (scores[0] != scores[1]).then(|| usize::from(scores[1] > scores[0]))
+}
+
+/// 1 if a value says that the event happened, -1 if it says that it did not, and 0 if it says neither.
+fn event_score(value: &str) -> i32 {
+    let words = words_of(value);
+    let score = words.iter().map(|word| word_score(word)).sum::<i32>().signum();
+    match words.iter().any(|word| NEGATIONS.contains(&word.as_str())) {
+        // "alive, no relapse" and "dead without relapse" depend on which event is studied.
+        true if words.iter().filter(|word| word_score(word) != 0).count() > 1 => 0,
+        true if score < 0 => 1,
+        true => -1,
+        false => score,
+    }
+}
+
+fn word_score(word: &str) -> i32 {
+    let is_event = EVENT_WORDS.contains(&word) || word == "uncensored";
+    i32::from(is_event) - i32::from(NO_EVENT_WORDS.contains(&word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(column: &str, values: [&str; 2], named: Option<&str>) -> Result<String, String> {
+        match event_pair(column, values, named, &mut |_| None)? {
+            Target::Pair { positive, .. } => Ok(positive),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn the_event_follows_from_the_meaning_of_the_values_in_either_order() {
+        for (happened, other) in [
+            ("Dead", "Censored"),
+            ("died", "alive"),
+            ("1:DECEASED", "0:LIVING"),
+            ("readmitted", "not readmitted"),
+            ("uncensored", "censored"),
+            ("not censored", "censored"),
+            ("Recurred", "DiseaseFree"),
+            ("1", "0"),
+            ("1.0", "0.0"),
+            ("1.0", "5.397605346934028e-79"),
+            ("Yes", "no"),
+        ] {
+            for values in [[happened, other], [other, happened]] {
+                assert_eq!(event("status", values, None).unwrap(), happened);
+            }
+        }
+        assert_eq!(event("censored", ["dead", "alive"], None).unwrap(), "dead");
+    }
+
+    #[test]
+    fn an_unclear_event_is_a_question() {
+        for (column, values) in [
+            ("status", ["2", "1"]),
+            ("status", ["A", "D"]),
+            ("status", ["alive", "censored"]),
+            ("CNSR", ["0", "1"]),
+            ("isCensored", ["yes", "no"]),
+            ("alive", ["true", "false"]),
+            ("event_free", ["1", "0"]),
+        ] {
+            let refusal = event(column, values, None).unwrap_err();
+            let options = format!("--event {} or --event {}", values[0], values[1]);
+            assert!(refusal.contains(&options), "{refusal}");
+            assert_eq!(event(column, values, Some(values[1])).unwrap(), values[1]);
+            let answered = event_pair(column, values, None, &mut |_| Some(0)).unwrap();
+            assert_eq!(answered, with_positive(values, 0));
+        }
+    }
+
+    #[test]
+    fn a_named_value_is_found_in_any_spelling_or_refused() {
+        assert_eq!(class_pair("y", ["0", "1"], Some("0.0")), Ok(with_positive(["0", "1"], 0)));
+        let refusal = class_pair("y", ["a", "b"], Some("c")).unwrap_err();
+        assert!(refusal.contains("--positive \"c\"") && refusal.contains("[\"a\", \"b\"]"));
+    }
+}

@@ -1,0 +1,224 @@
+//! Turns the profile of a table and the user's options into a draft of the job.
+
+use std::collections::HashSet;
+
+use tributary_job::draft::{
+    Ask, Decision, Draft, FAMILIES, Kind, Target, Topic, between_events, usual_delta, usual_family,
+};
+use tributary_job::spec::FeatureSpec;
+
+use super::categories::{self, Threshold};
+use super::choice::{self, Context, LeftOut};
+use super::columns::Columns;
+use super::follow_up::{FollowUp, exposure_hint};
+use super::label::{self, Request};
+use super::leaks::Outcomes;
+use super::options::{Options, Reading, Roles};
+use super::plan::Plan;
+use super::split::sites;
+use super::times;
+use crate::error::SimulationError;
+use crate::own_tables::TableFile;
+
+/// Agencies that share a table without a site column.
+const AGENCIES: u64 = 5;
+
+/// With `--keep-all`, tables with fewer rows list every category value, because hardly any would reach a threshold.
+const TINY_TABLE: u64 = 100;
+
+/// The comment above the features in the job.
+const BOUNDS: &str = "Bounds and values were read off the table. Those of a real job are public: put in what is known without \
+                      the records.";
+
+/// The inputs of a draft.
+pub(super) struct Drafting<'a> {
+    pub options: &'a Options,
+    pub file: &'a TableFile,
+    pub roles: &'a Roles,
+    pub columns: Columns,
+    pub plan: Plan<'a>,
+}
+
+impl Drafting<'_> {
+    /// Makes all decisions and records them in the plan.
+    ///
+    /// # Errors
+    /// If the table has nothing to learn, or the user does not answer a question.
+    pub fn draft(
+        &mut self,
+        origin: String,
+        dataset: String,
+        ask: Ask<'_>,
+    ) -> Result<Draft, SimulationError> {
+        let (options, roles, rows) = (self.options, self.roles, self.columns.rows);
+        let (target, outcomes) = self.target(ask)?;
+        let agencies = match roles.site {
+            Some(at) => sites(&self.columns.all[at]).map_err(|problem| self.refused(&problem))?,
+            // Every agency needs a training row, and a fifth of the rows is held out.
+            None => (1..=(rows * 4 / 5).clamp(3, AGENCIES))
+                .map(|number| format!("a{number:03}"))
+                .collect(),
+        };
+        let person = roles.person.map(|at| &self.columns.all[at]);
+        person.into_iter().for_each(|person| self.plan.require_value(person));
+        let person = person.map(|person| person.name.clone());
+        let delta = usual_delta(rows);
+        let usual = usual_family(options.epsilon.0, delta, rows, &target);
+        let family = options.family.clone().unwrap_or_else(|| usual.to_owned());
+        let mut threshold = self.threshold();
+        if options.keep_all && rows < TINY_TABLE && roles.person.is_none() {
+            threshold.min_persons = 1;
+        }
+        let is_for_trees = family == FAMILIES[0];
+        let context = Context { outcomes: &outcomes, threshold, is_for_trees, keeps_leaks: false };
+        let (features, left_out) = self.features(context)?;
+        Ok(Draft {
+            origin,
+            dataset,
+            agencies,
+            column: self.columns.all[roles.target].name.clone(),
+            target,
+            features,
+            bounds: BOUNDS.to_owned(),
+            left_out,
+            person,
+            epsilon: options.epsilon.0,
+            delta,
+            family,
+        })
+    }
+
+    /// An error about the table.
+    pub fn refused(&self, problem: &str) -> SimulationError {
+        SimulationError::Data(format!("{}: {problem}", self.options.table.display()))
+    }
+
+    fn threshold(&self) -> Threshold {
+        Threshold::new(
+            self.columns.rows,
+            self.options.epsilon.0.is_some(),
+            self.roles.person.is_some(),
+        )
+    }
+
+    fn target(&mut self, ask: Ask<'_>) -> Result<(Target, Outcomes), SimulationError> {
+        let (options, roles) = (self.options, self.roles);
+        let exposure = roles.exposure.map(|at| self.columns.all[at].name.clone());
+        let is_kept = roles.kept.contains(&roles.target);
+        let request = Request {
+            kind: options.kind.or(match roles.readings[roles.target] {
+                Reading::Category => Some(Kind::Classes),
+                Reading::Number if exposure.is_none() => Some(Kind::Number),
+                _ => None,
+            }),
+            positive: options.event.as_deref().or(options.positive.as_deref()),
+            is_event: roles.duration.is_some(),
+            exposure: exposure.as_deref(),
+            keeps_classes: is_kept || options.keep_all,
+            keeps_sentinels: is_kept,
+            has_noise: options.epsilon.0.is_some(),
+            threshold: self.threshold(),
+        };
+        let found =
+            label::target(&mut self.columns.all[roles.target], request, &mut self.plan, ask);
+        let (mut target, outcomes) = found.map_err(|problem| self.refused(&problem))?;
+        for (role, at) in
+            [(FollowUp::Duration, roles.duration), (FollowUp::Exposure, roles.exposure)]
+        {
+            let Some(at) = at else { continue };
+            let prepared =
+                role.prepare(&mut self.columns.all[at], roles.kept.contains(&at), &mut self.plan);
+            let longest = prepared.map_err(|problem| self.refused(&problem))?.max;
+            if role == FollowUp::Duration {
+                let [label, duration] =
+                    [roles.target, at].map(|at| self.columns.all[at].name.as_str());
+                let mut times = times::of_events(self.file, (label, &target), duration)?;
+                times.retain(|time| *time <= longest);
+                let timed = target.at_time(duration, between_events(times));
+                target = timed.map_err(|why| self.refused(&format!("column {label:?} {why}")))?;
+            }
+        }
+        let column = &self.columns.all[roles.target];
+        self.plan
+            .decisions
+            .splice(..0, target.decisions(&column.name, label::other_kind(column, &target)));
+        if matches!(target, Target::Count { exposure: None, .. }) {
+            let others = self.columns.all.iter().filter(|other| other.name != column.name);
+            self.plan.decisions.extend(others.filter_map(exposure_hint));
+        }
+        Ok((target, outcomes))
+    }
+
+    /// The features, and the other columns with the reason why they are left out.
+    fn features(
+        &mut self,
+        context: Context<'_>,
+    ) -> Result<(Vec<FeatureSpec>, Vec<(String, String)>), SimulationError> {
+        let roles = self.roles;
+        let mut chosen: Vec<(usize, Result<FeatureSpec, LeftOut>)> = Vec::new();
+        for at in (0..self.columns.all.len()).filter(|at| *at != roles.target) {
+            chosen.push((at, self.feature(at, context)));
+        }
+        if chosen.iter().all(|(_, feature)| feature.is_err()) {
+            // A warning serves the user better than no model.
+            for (at, feature) in &mut chosen {
+                if feature.as_ref().is_err_and(|left_out| left_out.is_leak) {
+                    *feature = self.feature(*at, Context { keeps_leaks: true, ..context });
+                }
+            }
+        }
+        let (mut features, mut left_out) = (Vec::new(), Vec::new());
+        for (at, feature) in chosen {
+            let column = &self.columns.all[at];
+            match feature {
+                Ok(feature) => features.push((column, feature)),
+                Err(why) => {
+                    let mut decision = why.decision(&column.name);
+                    if roles.other_role(at).is_some() || roles.readings[at] == Reading::Ignore {
+                        decision.option = None;
+                    }
+                    self.plan.decisions.push(decision);
+                    left_out.push((column.name.clone(), why.reason));
+                }
+            }
+        }
+        for name in self.unreadable_columns() {
+            let reason =
+                "has the same name as another column, or a type that is neither number nor text";
+            let text = format!(
+                "Column {name:?} is left out: it {reason}. Rename or convert it in the table."
+            );
+            self.plan.decisions.push(Decision::new(Topic::LeftOut, &name, text).warn_if(true));
+            left_out.push((name, reason.to_owned()));
+        }
+        if features.is_empty() {
+            let reasons: String =
+                left_out.iter().map(|(name, reason)| format!("\n  {name:?} {reason}")).collect();
+            return Err(self.refused(&format!(
+                "nothing to learn from (--keep COLUMN uses a column anyway):{reasons}"
+            )));
+        }
+        self.plan.decisions.extend(categories::finish(&mut features, context.threshold));
+        Ok((features.into_iter().map(|(_, feature)| feature).collect(), left_out))
+    }
+
+    fn feature(&mut self, at: usize, context: Context<'_>) -> Result<FeatureSpec, LeftOut> {
+        if let Some(role) = self.roles.other_role(at) {
+            return Err(LeftOut::new(role, false));
+        }
+        let reading = match self.roles.readings[at] {
+            Reading::Automatic if self.options.keep_all => Reading::Keep,
+            reading => reading,
+        };
+        choice::feature(&mut self.columns.all[at], reading, context, &mut self.plan)
+    }
+
+    /// Names in the header that the reader cannot select, each once.
+    fn unreadable_columns(&self) -> Vec<String> {
+        let mut names = self.file.open().ok().and_then(|table| table.names()).unwrap_or_default();
+        let mut known: HashSet<String> =
+            self.columns.all.iter().map(|column| column.name.clone()).collect();
+        names.retain(|name| known.insert(name.clone()));
+        names
+    }
+}
