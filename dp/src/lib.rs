@@ -49,5 +49,5 @@ pub use rng::SecretRng;
 pub use rotation::Rotation;
 pub use statement::{
     AdversaryClaim, Claims, Identification, Mode, PrivacyStatement, ReleaseClaim, STATEMENT_FORMAT,
-    SamplerClaim, Simulation, Unit,
+    SamplerClaim, Simulation, TABLE_BOUNDS_WARNING, Unit,
 };

@@ -7,6 +7,7 @@
 use std::path::Path;
 
 use tributary_dp::{Identification, PrivacyStatement, Simulation};
+use tributary_job::spec::BoundsFrom;
 
 use crate::charges::Charges;
 use crate::error::{SimulationError, read_text};
@@ -46,10 +47,14 @@ pub fn build(Replay { job, record, .. }: &Replay) -> Result<PrivacyStatement, Si
         }
         None => PrivacyStatement::for_plain_job(about),
     };
-    Ok(match (job.manifest().is_simulated(), record.unmasked) {
+    let statement = match (job.manifest().is_simulated(), record.unmasked) {
         (false, _) => statement,
         (true, false) => statement.simulated(Simulation::Masked),
         (true, true) => statement.simulated(Simulation::Unmasked),
+    };
+    Ok(match job.spec().data.bounds_from {
+        BoundsFrom::Public => statement,
+        BoundsFrom::Table => statement.with_table_bounds(),
     })
 }
 
@@ -77,6 +82,11 @@ pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, Simulat
     let says_so = stated.simulation.is_none() && stated.software.ends_with(SIMULATED);
     if derived.simulation != stated.simulation && !(derived.simulation.is_some() && says_so) {
         return Err(refuse("it does not say whether, or how, the run was simulated".into()));
+    }
+    if stated.bounds_from_table != derived.bounds_from_table {
+        return Err(refuse(
+            "it differs from the job on whether bounds were read from a table".into(),
+        ));
     }
     if stated.about.job_hash != derived.about.job_hash {
         return Err(refuse("it is about another job".into()));

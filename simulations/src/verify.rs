@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use tributary_job::query::{Answer, QuerySpec};
 use tributary_sql::show;
 use tributary_training::card::Fairness;
-use tributary_training::description::KEY_FROM_JOB;
+use tributary_training::description::{KEY_FROM_JOB, KEY_SIMULATION};
 use tributary_training::export::{ModelFile, read_with_metadata};
 
 use crate::error::SimulationError;
@@ -118,6 +118,9 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
     }
 }
 
+/// The manifest version from which the model of a simulation must say that it is one.
+const FIRST_MARKED_VERSION: u32 = 13;
+
 /// What a file's metadata says otherwise of the model's past than the evidence. A file of a simulation has no more of
 /// these keys than the job that it went on from; that one may not be missing.
 fn forged(
@@ -138,6 +141,13 @@ fn forged(
         if stated != is.as_ref() && (stated.is_some() || key == KEY_FROM_JOB) {
             return Ok(Some(key));
         }
+    }
+    // Models of earlier manifest versions were written without the mark.
+    let manifest = replay.job.manifest();
+    if manifest.version >= FIRST_MARKED_VERSION
+        && manifest.is_simulated() != metadata.contains_key(KEY_SIMULATION)
+    {
+        return Ok(Some(KEY_SIMULATION));
     }
     let key = "tributary.held_out";
     let holds = metadata.get(key).is_none_or(|stated| card::is_quality(stated, replay));

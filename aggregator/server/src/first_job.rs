@@ -7,20 +7,20 @@ mod joined;
 use std::collections::BTreeMap;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use tributary_daemon::shell::quoted;
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use tributary_job::draft::{
-    Draft, FAMILIES, Kind, Promise, name_of, up_to, usual_delta, usual_family,
+    Ask, Decision, Draft, FAMILIES, Kind, Promise, Target, Topic, name_of, up_to, usual_delta,
+    usual_family,
 };
 use tributary_job::nearest::nearest;
+use tributary_job::spec::BoundsFrom;
 
-use self::joined::{Joined, feature, joined, learned};
+use self::joined::{Joined, feature, joined, learned, other_kind};
 use crate::catalogue::Entry;
 
 /// Fewest agencies of a job.
 const LEAST: usize = 3;
-
-/// What is said of bounds and values.
-const BOUNDS: &str = "Bounds and values are those that the agencies publish.";
 
 /// What somebody wants to predict: the options of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -34,7 +34,13 @@ pub struct Wish {
     /// does.
     #[arg(long, value_name = "COLUMN")]
     pub duration: Option<String>,
-    /// What that column holds, where its bounds or values could mean several things.
+    /// With --duration, the value of the target that means that the event happened.
+    #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
+    pub event: Option<String>,
+    /// The class whose probability is predicted [default: the one that means yes, or else the second on the cards].
+    #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
+    pub positive: Option<String>,
+    /// What the target holds, where its bounds or values could mean several things.
     #[arg(long, value_name = "KIND",
         value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
     pub kind: Option<Kind>,
@@ -44,6 +50,9 @@ pub struct Wish {
     /// Which person a record belongs to, where people have several: then it is persons who are hidden.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
+    /// Leave a column out. Repeatable.
+    #[arg(long, value_name = "COLUMN")]
+    pub ignore: Vec<String>,
     /// Epsilon of the differential privacy, or `none` for a model without.
     #[arg(long, value_name = "E", default_value_t)]
     pub epsilon: Promise,
@@ -60,11 +69,15 @@ pub fn of_dataset<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = 
     entries.iter().filter(move |e| e.report.dataset.as_str().eq_ignore_ascii_case(name))
 }
 
-/// The job file, and what its author should know.
+/// The job file, and the lines that tell its author what was decided. `ask` is called if the event is unclear.
 ///
 /// # Errors
 /// If no agency offers the dataset, or fewer than three describe the target; says what each of them lacks.
-pub fn write(wish: &Wish, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
+pub fn write(
+    wish: &Wish,
+    entries: &[Entry],
+    ask: Ask<'_>,
+) -> Result<(String, Vec<String>), String> {
     let mut own = of_dataset(entries, &wish.dataset).peekable();
     if own.peek().is_none() {
         let names = entries.iter().map(|entry| entry.report.dataset.as_str());
@@ -102,6 +115,10 @@ pub fn write(wish: &Wish, entries: &[Entry]) -> Result<(String, Vec<String>), St
     }
     let columns = described(cards.iter().map(|(agency, _, card)| (*agency, *card)));
     let is = |key: &str, name: &str| key == name.to_lowercase();
+    if let Some(name) = wish.ignore.iter().find(|name| !columns.contains_key(&name.to_lowercase()))
+    {
+        return Err(format!("no card describes {name:?}, which --ignore names"));
+    }
     let (mut features, mut left_out) = (Vec::new(), Vec::new());
     let (mut target, mut duration, mut exposure) = (None, None, None);
     for (key, (name, own)) in &columns {
@@ -117,6 +134,8 @@ pub fn write(wish: &Wish, entries: &[Entry]) -> Result<(String, Vec<String>), St
             exposure = Some((*name, joined.map_err(named)?));
             left_out
                 .push(((*name).to_owned(), "says how long, or how much, was counted".to_owned()));
+        } else if wish.ignore.iter().any(|ignored| is(key, ignored)) {
+            left_out.push(((*name).to_owned(), "is ignored on request".to_owned()));
         } else {
             match joined {
                 Ok(column) => features.push(feature(name, column)),
@@ -136,8 +155,8 @@ pub fn write(wish: &Wish, entries: &[Entry]) -> Result<(String, Vec<String>), St
         }
         (Some(name), None) => return Err(format!("no card describes {name:?}, the exposure")),
     };
-    let mut target = learned(target, wish.kind, exposure)
-        .map_err(|why| format!("the target {:?} {why}", wish.target))?;
+    let other_kind = other_kind(&target, wish);
+    let mut target = learned((column, target), wish, exposure, ask)?;
     if let Some(wanted) = &wish.duration {
         let (name, ends) = match duration {
             Some((name, Joined::Number { max, .. })) => (name, up_to(max)),
@@ -158,14 +177,27 @@ pub fn write(wish: &Wish, entries: &[Entry]) -> Result<(String, Vec<String>), St
         column: column.to_owned(),
         target,
         features,
-        bounds: BOUNDS.to_owned(),
+        bounds_from: BoundsFrom::Public,
         left_out,
         person: wish.person.clone(),
         epsilon: wish.epsilon.0,
         delta,
         family: wish.family.clone().unwrap_or_else(|| usual.to_owned()),
     };
-    Ok((draft.to_toml().map_err(|error| error.to_string())?, notes))
+    let text = draft.to_toml().map_err(|error| error.to_string())?;
+    let notes = notes.iter().map(|note| format!("note: {note}"));
+    let decisions = decisions(&draft, other_kind);
+    let lines = decisions.iter().map(|decision| decision.line(|value| quoted(value)));
+    Ok((text, notes.chain(lines).collect()))
+}
+
+/// The kind of target, its positive class, event or exposure, and every column that is left out.
+fn decisions(draft: &Draft, other_kind: Option<&str>) -> Vec<Decision> {
+    let other_kind = other_kind.filter(|_| !matches!(draft.target, Target::Event { .. }));
+    let left_out = draft.left_out.iter().map(|(column, why)| {
+        Decision::new(Topic::LeftOut, column, format!("Column {column:?} is left out: {why}."))
+    });
+    draft.target.decisions(&draft.column, other_kind).into_iter().chain(left_out).collect()
 }
 
 /// Why a dataset cannot take part.

@@ -38,12 +38,20 @@ fn wish(target: &str) -> Wish {
         dataset: "Flights".into(),
         target: target.into(),
         duration: None,
+        event: None,
+        positive: None,
+        ignore: Vec::new(),
         kind: None,
         exposure: None,
         person: None,
         epsilon: Promise::default(),
         family: Some("mlp".into()),
     }
+}
+
+/// Drafts the job without a terminal.
+fn write(wish: &Wish, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
+    super::write(wish, entries, &mut |_| None)
 }
 
 fn port(values: &str) -> String {
@@ -144,4 +152,42 @@ fn numbers_may_be_counts_in_an_exposure() {
     assert!(label("distance", Some(Kind::Classes), None).unwrap_err().contains("no values"));
     assert!(label("late", Some(Kind::Count), None).unwrap_err().contains("no bounds"));
     assert!(label("distance", None, Some("hour")).unwrap_err().contains("no card describes"));
+}
+
+#[test]
+fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
+    let event = |values: &str, named: Option<&str>| {
+        let status = format!("[columns.status]\ncategory = {{ values = [{values}] }}\n");
+        let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&status), "record"));
+        let (duration, event) = (Some("distance".into()), named.map(str::to_owned));
+        let (text, notes) =
+            write(&Wish { duration, event, family: None, ..wish("status") }, &entries)?;
+        let label = JobSpec::from_toml(&text).unwrap().data.label;
+        let LabelValues::Binary { positive, .. } = label.values else { panic!() };
+        assert!(notes.concat().contains(&format!("The event is {positive:?}")), "{notes:?}");
+        Ok::<_, String>(positive)
+    };
+    assert_eq!(event("'died', 'alive'", None).unwrap(), "died");
+    assert_eq!(event("'readmitted', 'not readmitted'", None).unwrap(), "readmitted");
+    assert!(event("'1', '2'", None).unwrap_err().contains("--event 1 or --event 2"));
+    assert_eq!(event("'1', '2'", Some("1")).unwrap(), "1");
+    assert!(event("'a', 'b', 'c'", Some("a")).unwrap_err().contains("two values"));
+}
+
+#[test]
+fn decisions_are_printed_with_the_options_that_change_them() {
+    let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("'x'")), "record"));
+    let asked = Wish { positive: Some("0".into()), ignore: vec!["PORT".into()], ..wish("late") };
+    let (text, notes) = write(&asked, &entries).unwrap();
+    for line in [
+        "The target \"Late\" is learned as two classes.",
+        "The positive class is \"0\", not \"1\". [--positive 1]",
+        "Column \"port\" is left out: is ignored on request.",
+        "Column \"tail\" is left out: hidden by ua.",
+    ] {
+        assert!(notes.iter().any(|note| note == line), "{line}: {notes:?}");
+    }
+    assert_eq!(JobSpec::from_toml(&text).unwrap().data.bounds_from, BoundsFrom::Public);
+    let unknown = Wish { ignore: vec!["prot".into()], ..wish("late") };
+    assert!(write(&unknown, &entries).unwrap_err().contains("--ignore"));
 }

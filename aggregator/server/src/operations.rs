@@ -92,6 +92,8 @@ pub async fn submit(
             plan.thresholds.u_min
         ));
     }
+    notes
+        .extend(spec.data.bounds_from.warning_with_remedy().map(|text| format!("warning: {text}")));
     notes.extend(
         ResourceEstimate::of(&plan, &spec.training, Capacity::default().uploads).in_words(),
     );

@@ -54,6 +54,7 @@ impl PrivacyStatement {
             mode: Mode::None,
             about,
             simulation: None,
+            bounds_from_table: false,
             adjacency: promises::adjacency(Unit::Record).to_owned(),
             claims: None,
             not_covered: owned(&promises::NONE_NOT_COVERED),

@@ -7,6 +7,7 @@ mod build;
 mod estimate;
 mod promises;
 mod simulation;
+mod table_bounds;
 mod text;
 mod verify;
 
@@ -17,6 +18,7 @@ use crate::budget::{Adversary, Guarantee, Part};
 use crate::mechanism::{NoiseScope, Release};
 
 pub use simulation::Simulation;
+pub use table_bounds::TABLE_BOUNDS_WARNING;
 
 /// Newest version of the statement's layout. The first said of the public what holds if nobody ever drops out. The third
 /// is for jobs whose epsilon follows from loss distributions, for those without noise and for simulations; others have the
@@ -95,6 +97,9 @@ pub struct PrivacyStatement {
     /// How the job was only simulated; absent of a real one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub simulation: Option<Simulation>,
+    /// Whether the job's bounds and category values were read from records, which the guarantee does not cover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub bounds_from_table: bool,
     /// Neighbouring data sets.
     pub adjacency: String,
     /// The guarantee and all that leads to it; absent in mode `none`.

@@ -1,12 +1,15 @@
 //! What a statement promises, in sentences. How it looks is for whoever shows it.
 
 use super::promises;
-use super::{Claims, PrivacyStatement, ReleaseClaim, Unit};
+use super::{Claims, PrivacyStatement, ReleaseClaim, TABLE_BOUNDS_WARNING, Unit};
 
 impl PrivacyStatement {
     /// The promise with its numbers, and what to think of it in this mode.
     pub fn in_words(&self) -> Vec<String> {
-        let Some(claims) = &self.claims else { return vec![self.promise("nobody")] };
+        let table = self.bounds_from_table.then(|| TABLE_BOUNDS_WARNING.to_owned());
+        let Some(claims) = &self.claims else {
+            return [self.promise("nobody")].into_iter().chain(table).collect();
+        };
         let unit = match self.about.unit {
             Unit::Record => "one record",
             Unit::Person => "one person (all records of the person in one silo)",
@@ -20,7 +23,11 @@ impl PrivacyStatement {
             self.adjacency,
             claims.nature
         );
-        [promise].into_iter().chain(promises::warning(self.mode).map(str::to_owned)).collect()
+        [promise]
+            .into_iter()
+            .chain(promises::warning(self.mode).map(str::to_owned))
+            .chain(table)
+            .collect()
     }
 }
 

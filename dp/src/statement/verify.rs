@@ -73,6 +73,7 @@ impl PrivacyStatement {
             Some(simulation) => derived.simulated(simulation),
             None => derived,
         };
+        let derived = if self.bounds_from_table { derived.with_table_bounds() } else { derived };
         same("mode", &self.mode, &derived.mode)?;
         same("format", &self.format, &derived.format)?;
         same("adjacency", &self.adjacency, &derived.adjacency)?;

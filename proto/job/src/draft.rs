@@ -18,11 +18,15 @@ pub use self::intervals::{between_events, up_to};
 pub use self::pair::{class_pair, event_pair, find_value};
 pub use self::target::{Kind, Target};
 pub use self::usual::{name_of, usual_delta, usual_family};
-use crate::spec::{FeatureSpec, JobSpec, SpecError, Transform};
+use crate::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 
 /// Families that a draft can have: those that read columns. `mlp` learns every label but times to an event, and `cox` these
 /// alone.
 pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
+
+/// The comment above the mark of a job that was drafted from a table.
+const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a \
+                                    real job, put in\n# what is known without the records, then delete the next line.";
 
 /// Most characters of a line that lists something.
 const WIDTH: usize = 110;
@@ -73,8 +77,8 @@ pub struct Draft {
     pub target: Target,
     /// What is read.
     pub features: Vec<FeatureSpec>,
-    /// Where bounds and values come from, and what to do about that.
-    pub bounds: String,
+    /// Where bounds and values come from.
+    pub bounds_from: BoundsFrom,
     /// Columns that are not read, with the reason.
     pub left_out: Vec<(String, String)>,
     /// The column that says whose a record is, if persons are to be hidden.
@@ -129,7 +133,12 @@ impl Draft {
         if let Some(person) = &self.person {
             line(format!("person_column = {}", quoted(person)));
         }
-        line(format!("# {}", self.bounds));
+        line(match self.bounds_from {
+            BoundsFrom::Public => {
+                "# Bounds and values are those that the agencies publish.".to_owned()
+            }
+            BoundsFrom::Table => format!("{TABLE_BOUNDS_COMMENT}\nbounds_from = \"table\""),
+        });
         line("features = [".into());
         self.features.iter().for_each(|feature| line(format!("  {},", written(feature))));
         line("]".into());
@@ -241,7 +250,7 @@ mod tests {
                 numeric("amount, $"),
                 FeatureSpec::Category { column: "k".into(), values },
             ],
-            bounds: "Bounds.".into(),
+            bounds_from: BoundsFrom::Table,
             left_out: vec![("id\n[data]".into(), "an identifier".into())],
             person: None,
             epsilon: Some(1.0),
@@ -261,6 +270,7 @@ mod tests {
         };
         assert_eq!(positive, "yes \\ no");
         assert!(job.open.any());
+        assert_eq!(job.data.bounds_from, BoundsFrom::Table);
         let person = Draft { person: Some("who".into()), ..draft.clone() };
         let job = JobSpec::from_toml(&person.to_toml().unwrap()).unwrap();
         assert_eq!(

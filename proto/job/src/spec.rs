@@ -43,7 +43,7 @@ pub use crate::family::{
     ModelSpec, NormKind, hidden_tokens,
 };
 pub use data::{
-    DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_RECORDS_PER_PERSON, MAX_TEXT,
+    BoundsFrom, DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_RECORDS_PER_PERSON, MAX_TEXT,
 };
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;

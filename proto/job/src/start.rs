@@ -114,6 +114,11 @@ pub fn fits(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
         ("data.label", was.label == is.label),
         ("data.features", was.features == is.features),
         ("data.text", was.text == is.text),
+        // The bounds are the same, so the mark of their origin cannot be dropped.
+        (
+            "data.bounds_from",
+            was.bounds_from.warning().is_none() || was.bounds_from == is.bounds_from,
+        ),
         ("training.personal", old.training.personal == new.training.personal),
     ];
     let other: Vec<&str> =

@@ -143,6 +143,9 @@ pub struct Privacy {
     /// Those that compare groups of people; left out if there are none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub comparisons: u32,
+    /// What epsilon does not cover, if the job's bounds and values were read from a table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_covered: Option<String>,
 }
 
 fn is_zero(releases: &u32) -> bool {
@@ -336,6 +339,7 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
         // Three numbers, as cards on file have them.
         releases: ["statistics", "training", "evaluation"].map(reserved),
         comparisons: compares.map(|kind| reserved(kind.name())).sum(),
+        not_covered: spec.data.bounds_from.warning().map(str::to_owned),
     })
 }
 

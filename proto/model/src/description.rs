@@ -8,13 +8,28 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tributary_job::json;
 use tributary_job::spec::{DataSpec, ModelSpec};
-use tributary_job::{Normalisation, ParameterLayout, Personal, canonical_json};
+use tributary_job::{Job, Normalisation, ParameterLayout, Personal, canonical_json};
 
 /// Version of the keys below.
 pub const FORMAT: &str = "tributary-model/1";
 
 /// Key of the hash of the job from whose model this one went on; not there if its job started afresh.
 pub const KEY_FROM_JOB: &str = "tributary.from_job";
+
+/// Key of the warning in the model of a simulation; absent from the model of a real job.
+pub const KEY_SIMULATION: &str = "tributary.simulation";
+
+/// The value of [`KEY_SIMULATION`].
+pub const SIMULATION_WARNING: &str = "This model comes from a simulation. Any noise in it follows from a public seed and protects \
+                                      nobody: treat the model like the records that it was trained on.";
+
+/// The metadata entry that marks the model of a simulated job; `None` for a real job.
+#[must_use]
+pub fn simulation_mark(job: &Job) -> Option<(String, String)> {
+    job.manifest()
+        .is_simulated()
+        .then(|| (KEY_SIMULATION.to_owned(), SIMULATION_WARNING.to_owned()))
+}
 
 const KEY_FORMAT: &str = "tributary.format";
 pub(crate) const KEY_JOB: &str = "tributary.job_hash";

@@ -19,7 +19,7 @@ use std::time::Instant;
 use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_training::card::MARKDOWN;
-use tributary_training::description::KEY_FROM_JOB;
+use tributary_training::description::{KEY_FROM_JOB, simulation_mark};
 use tributary_training::export::write_model;
 use tributary_training::hugging_face::write_config;
 use tributary_training::{Evaluation, ModelDescription};
@@ -278,6 +278,7 @@ fn write_released_model(path: &Path, replayed: &Replay) -> Result<(), Simulation
     if let Some(start) = &job.manifest().start {
         metadata.insert(KEY_FROM_JOB.into(), start.job.clone());
     }
+    metadata.extend(simulation_mark(job));
     write_model(path, &plan.layout, replayed.state.released(), &metadata)
         .map_err(|e| refuse(&e))?;
     write_config(path, &description.model, &description.data).map_err(|e| refuse(&e))?;

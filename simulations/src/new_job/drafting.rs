@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use tributary_job::draft::{
     Ask, Decision, Draft, FAMILIES, Kind, Target, Topic, between_events, usual_delta, usual_family,
 };
-use tributary_job::spec::FeatureSpec;
+use tributary_job::spec::{BoundsFrom, FeatureSpec};
 
 use super::categories::{self, Threshold};
 use super::choice::{self, Context, LeftOut};
@@ -25,10 +25,6 @@ const AGENCIES: u64 = 5;
 
 /// With `--keep-all`, tables with fewer rows list every category value, because hardly any would reach a threshold.
 const TINY_TABLE: u64 = 100;
-
-/// The comment above the features in the job.
-const BOUNDS: &str = "Bounds and values were read off the table. Those of a real job are public: put in what is known without \
-                      the records.";
 
 /// The inputs of a draft.
 pub(super) struct Drafting<'a> {
@@ -72,6 +68,16 @@ impl Drafting<'_> {
         let is_for_trees = family == FAMILIES[0];
         let context = Context { outcomes: &outcomes, threshold, is_for_trees, keeps_leaks: false };
         let (features, left_out) = self.features(context)?;
+        if let Some(text) = options.epsilon.0.and(BoundsFrom::Table.warning_with_remedy()) {
+            let decision = Decision {
+                topic: Topic::Privacy,
+                column: None,
+                text,
+                option: None,
+                warning: false,
+            };
+            self.plan.decisions.push(decision);
+        }
         Ok(Draft {
             origin,
             dataset,
@@ -79,7 +85,7 @@ impl Drafting<'_> {
             column: self.columns.all[roles.target].name.clone(),
             target,
             features,
-            bounds: BOUNDS.to_owned(),
+            bounds_from: BoundsFrom::Table,
             left_out,
             person,
             epsilon: options.epsilon.0,

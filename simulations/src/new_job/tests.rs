@@ -1,11 +1,22 @@
 //! Tables as people have them, and what becomes of each column.
 
+mod features;
+mod fixture;
+mod targets;
+
 use std::fmt::Write as _;
 
 use tributary_job::JobSpec;
+use tributary_job::draft::{Kind, Promise};
 use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};
 
 use super::*;
+use crate::own_tables::TableFormat;
+
+/// Writes the files without a terminal.
+fn write(options: &Options) -> Result<Written, SimulationError> {
+    super::write(options, &mut |_| None)
+}
 
 /// Patients of four wards, as a spreadsheet with decimal commas saves them.
 fn patients() -> String {
@@ -14,7 +25,7 @@ fn patients() -> String {
             .to_owned();
     for at in 0..600_u32 {
         let back = at * 7 % 10 < 3;
-        let cost = if at % 50 == 0 { 90_000 } else { 100 + at % 37 };
+        let cost = 90_000 / (1 + at * 7 % 599);
         let _ = writeln!(
             text,
             "{at};P{at} Smith;{};{};{},5;{cost};{}.3.2020;{};{};kg;{};{};seen by doctor number {at} today",
@@ -36,6 +47,13 @@ fn options(table: &Path, target: &str) -> Options {
         table: table.to_owned(),
         target: target.to_owned(),
         duration: None,
+        event: None,
+        positive: None,
+        keep: Vec::new(),
+        ignore: Vec::new(),
+        category: Vec::new(),
+        number: Vec::new(),
+        keep_all: false,
         site: None,
         person: None,
         kind: None,
@@ -84,19 +102,19 @@ fn every_column_is_read_or_left_out_with_a_reason() {
         [
             numeric("age", 20.0, 80.0, Transform::Identity),
             numeric("weight", 50.0, 87.0, Transform::Identity),
-            numeric("cost", 0.0, 90_000.0, Transform::Log1p),
+            numeric("cost", 150.0, 90_000.0, Transform::Log1p),
             category("mood", &["bad", "good", "so so"]),
             category("machine_id", &machines),
         ]
     );
     for (column, reason) in [
-        ("Nr", "a row's number"),
+        ("Nr", "a row number"),
         ("name", "a name"),
         ("ward", "at which agency"),
         ("seen", "month(`seen`)"),
         ("unit", "the same in every row"),
-        ("return code", "in other words"),
-        ("remark", "a name or an identifier"),
+        ("return code", "gives the target away"),
+        ("remark", "free text"),
     ] {
         let line = text.lines().find(|line| line.starts_with(&format!("#   {column}: ")));
         assert!(line.is_some_and(|line| line.contains(reason)), "{column}: {text}");
@@ -164,6 +182,7 @@ fn the_time_until_something_happens_is_learned_where_a_column_says_it() {
         ("came back", "week", "trees", "weeks"),
         ("x", "weeks", "trees", "the target has two values"),
         ("weeks", "came back", "trees", "the target has two values"),
+        ("weeks", "weeks", "trees", "--target and --duration both name"),
     ] {
         let mut options = options(&path, target);
         (options.duration, options.family) = (Some(duration.to_owned()), Some(family.to_owned()));
@@ -244,7 +263,9 @@ fn counts_are_told_from_amounts_and_classes() {
         loads(&dir, &job);
         (job.data.label, text)
     };
-    let (found, text) = label(|_| {});
+    let (found, _) = label(|_| {});
+    assert_eq!((found.values, found.exposure), (LabelValues::Count { max: 9.0 }, None));
+    let (found, text) = label(|options| options.exposure = Some("EXPOSURE".to_owned()));
     assert_eq!(
         (found.values, found.exposure),
         (LabelValues::Count { max: 9.0 }, Some("exposure".into()))

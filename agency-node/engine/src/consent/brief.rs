@@ -153,6 +153,9 @@ pub struct Privacy {
     /// What to think about delta, if it is too large.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
+    /// What epsilon does not cover, if the job's bounds and values were read from a table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_covered: Option<String>,
 }
 
 /// What it does to the budget.
@@ -296,6 +299,7 @@ fn privacy(job: &Job) -> Privacy {
         delta: spec.privacy.delta,
         epsilon: Adversary::ALL.into_iter().filter_map(against).collect(),
         remark: job.remark_on_delta(),
+        not_covered: spec.data.bounds_from.warning_with_remedy(),
     }
 }
 

@@ -6,7 +6,7 @@
 
 use tributary_job::{Job, ModelState};
 use tributary_training::ModelDescription;
-use tributary_training::description::KEY_FROM_JOB;
+use tributary_training::description::{KEY_FROM_JOB, simulation_mark};
 use tributary_training::export::encode_model;
 
 use super::StoredJob;
@@ -85,6 +85,7 @@ impl AgencyModel {
         if let Some(start) = &self.job.manifest().start {
             metadata.insert(KEY_FROM_JOB.to_owned(), start.job.clone());
         }
+        metadata.extend(simulation_mark(&self.job));
         encode_model(plan.whole(), &self.parameters, &metadata).map_err(|e| e.to_string())
     }
 }

@@ -134,7 +134,7 @@ fn on_which_data(data: &Data) -> Section {
 fn about_privacy(privacy: &Privacy) -> Section {
     let section = Section::new("Privacy")
         .say(format!("Mode {}: it {}.", privacy.mode, privacy.promise))
-        .warn(&privacy.remark);
+        .warn(privacy.remark.iter().chain(&privacy.not_covered));
     let Some(unit) = &privacy.unit else {
         return section.warn(["There is no differential privacy."]);
     };

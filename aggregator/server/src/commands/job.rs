@@ -28,7 +28,7 @@ pub enum JobCommand {
     )]
     New {
         #[command(flatten)]
-        wish: Wish,
+        wish: Box<Wish>,
         /// For this project and its agencies, or `none`. Without it: your one project that has the dataset.
         #[arg(long)]
         project: Option<String>,
@@ -133,9 +133,11 @@ impl JobCommand {
                             .has(entry.report.agency.as_str(), entry.report.dataset.as_str())
                     });
                 }
-                let (text, notes) =
-                    first_job::write(&wish, &entries).map_err(anyhow::Error::msg)?;
-                notes.iter().for_each(|note| eprintln!("note: {note}"));
+                let written = first_job::write(&wish, &entries, &mut |question| {
+                    tributary_daemon::prompt::choose(&question.text, &question.choices)
+                });
+                let (text, notes) = written.map_err(anyhow::Error::msg)?;
+                notes.iter().for_each(|note| eprintln!("{note}"));
                 project.iter().for_each(|project| println!("project = \"{}\"", project.name()));
                 print!("{text}");
                 Ok(())

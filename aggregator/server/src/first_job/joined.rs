@@ -1,8 +1,10 @@
 //! One column as several agencies' cards describe it, and what a job makes of it.
 
 use tributary_job::catalogue::{CategoryCard, ColumnCard, NumberCard};
-use tributary_job::draft::{Kind, Target};
+use tributary_job::draft::{Ask, Kind, Target, class_pair, event_pair};
 use tributary_job::spec::{FeatureSpec, Transform};
+
+use super::Wish;
 
 /// What a column is at all agencies together.
 #[derive(Debug)]
@@ -54,35 +56,63 @@ pub(super) fn feature(name: &str, column: Joined) -> FeatureSpec {
     }
 }
 
+/// The other `--kind` that the cards allow for the target, if there is one.
+pub(super) fn other_kind(column: &Joined, wish: &Wish) -> Option<&'static str> {
+    let Joined::Number { min, max } = column else { return None };
+    let is_pair = (*min, *max) == (0.0, 1.0);
+    match wish.kind.or(wish.exposure.as_ref().map(|_| Kind::Count)) {
+        Some(Kind::Count | Kind::Classes) => Some("number"),
+        None if is_pair => Some("number"),
+        None | Some(Kind::Number) => (*min >= 0.0).then_some("count"),
+    }
+}
+
 /// What is learned of a column that all cards describe alike, or why that cannot be.
 pub(super) fn learned(
-    column: Joined,
-    kind: Option<Kind>,
+    (name, column): (&str, Joined),
+    wish: &Wish,
     exposure: Option<String>,
+    ask: Ask<'_>,
 ) -> Result<Target, String> {
-    let kind = kind.or(exposure.is_some().then_some(Kind::Count));
-    match (column, kind) {
+    let named = wish.event.as_deref().or(wish.positive.as_deref());
+    let is_event = wish.duration.is_some();
+    let mut pair = |values: [&str; 2]| match is_event {
+        true => event_pair(name, values, named, ask),
+        false => class_pair(name, values, named),
+    };
+    let refuse = |why: &str| Err(format!("the target {name:?} {why}"));
+    let kind = wish.kind.or(exposure.is_some().then_some(Kind::Count));
+    let target = match (column, kind) {
         // Yes and no are often kept as numbers.
-        (Joined::Number { min: 0.0, max: 1.0 }, None | Some(Kind::Classes)) => {
-            Ok(Target::of_two("0", "1"))
+        (Joined::Number { min: 0.0, max: 1.0 }, None | Some(Kind::Classes)) => pair(["0", "1"]),
+        // R codes a status as 1 and 2.
+        (Joined::Number { min: 1.0, max: 2.0 }, None | Some(Kind::Classes))
+            if is_event || named.is_some() =>
+        {
+            pair(["1", "2"])
         }
         (Joined::Number { min, max }, None | Some(Kind::Number)) => Ok(Target::Number { min, max }),
         (Joined::Number { min, max }, Some(Kind::Count)) if min >= 0.0 => {
             Ok(Target::Count { max: max.ceil().max(1.0), exposure })
         }
-        (Joined::Number { .. }, Some(Kind::Count)) => {
-            Err("can be below 0, and counts cannot".to_owned())
-        }
+        (Joined::Number { .. }, Some(Kind::Count)) => refuse("can be below 0, and counts cannot"),
         (Joined::Number { .. }, Some(Kind::Classes)) => {
-            Err("has bounds on its cards and no values, which classes need".to_owned())
+            refuse("has bounds on its cards and no values, which classes need")
         }
         (Joined::Category(_), Some(Kind::Number | Kind::Count)) => {
-            Err("has values on its cards and no bounds, which numbers need".to_owned())
+            refuse("has values on its cards and no bounds, which numbers need")
         }
         (Joined::Category(values), None | Some(Kind::Classes)) => match values.as_slice() {
-            [one] => Err(format!("can only be {one:?}: there is nothing to tell apart")),
-            [first, second] => Ok(Target::of_two(first, second)),
+            [one] => refuse(&format!("can only be {one:?}: there is nothing to tell apart")),
+            [first, second] => pair([first, second]),
             _ => Ok(Target::Classes(values)),
         },
+    }?;
+    match target {
+        Target::Pair { .. } => Ok(target),
+        _ if named.is_some() => {
+            refuse("does not have two values on its cards, which --positive and --event need")
+        }
+        _ => Ok(target),
     }
 }

@@ -1,8 +1,7 @@
 //! The data part of a specification: how rows become a label, features and persons, and what these must agree on.
 //!
-//! Everything that shapes an input is public and written here: bounds, categories and classes are
-//! never derived from records, because a list computed from records would itself be a release. Knows
-//! no file and no cell.
+//! Everything that shapes an input is public and written here. Bounds, categories and classes that were computed from
+//! records are themselves a release, so such a job says so in `bounds_from`. Knows no file and no cell.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -54,6 +53,38 @@ pub struct DataSpec {
     /// values, or missing, is in the group "other", which is compared with none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupSpec>,
+    /// Where bounds, category values and classes come from. `simulate new` writes "table"; data stewards, the privacy statement
+    /// and the model card then say that epsilon does not cover them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub bounds_from: BoundsFrom,
+}
+
+/// The origin of a job's bounds, category values and classes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BoundsFrom {
+    /// They are known without the records.
+    #[default]
+    Public,
+    /// They were read from records, without noise.
+    Table,
+}
+
+impl BoundsFrom {
+    /// How the author of a job gets rid of the warning.
+    pub const REMEDY: &str = "To remove this mark, replace them with public ones and delete data.bounds_from from the job.";
+
+    /// What epsilon does not cover, if anything.
+    #[must_use]
+    pub fn warning(self) -> Option<&'static str> {
+        (self == Self::Table).then_some(tributary_dp::TABLE_BOUNDS_WARNING)
+    }
+
+    /// The warning followed by [`Self::REMEDY`].
+    #[must_use]
+    pub fn warning_with_remedy(self) -> Option<String> {
+        self.warning().map(|warning| format!("{warning} {}", Self::REMEDY))
+    }
 }
 
 impl DataSpec {

@@ -120,7 +120,15 @@ impl JobSpec {
 
 impl DataSpec {
     fn columns_read(&self) -> Vec<ColumnRead<'_>> {
-        let Self { label, features, text, person_column, max_records_per_person: _, groups } = self;
+        let Self {
+            label,
+            features,
+            text,
+            person_column,
+            max_records_per_person: _,
+            groups,
+            bounds_from: _,
+        } = self;
         let LabelSpec { column, values: _, duration, exposure, class_weights: _ } = label;
         let label = self.has_label().then_some(column).into_iter().chain(duration).chain(exposure);
         let prompts = text.iter().flat_map(TextSpec::prompt_columns).map(ColumnRead::one);

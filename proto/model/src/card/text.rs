@@ -185,7 +185,8 @@ impl ModelCard {
     fn about_privacy(&self) -> Section {
         let privacy = &self.privacy;
         let section = Section::new("Privacy")
-            .say(Text::marked(format!("Mode `{}`: {}.", privacy.mode, privacy.promise)));
+            .say(Text::marked(format!("Mode `{}`: {}.", privacy.mode, privacy.promise)))
+            .warn(&privacy.not_covered);
         let Some(epsilon) = privacy.epsilon else {
             return section.say(Text::strong("No differential privacy."));
         };

@@ -1,0 +1,39 @@
+//! The statement of a job whose bounds and category values were read from records instead of being public.
+
+use super::PrivacyStatement;
+
+/// What the guarantee of such a job leaves open. Statements on file are verified against this exact text.
+pub const TABLE_BOUNDS_WARNING: &str = "The bounds, category values, classes and choice of columns of this job were read from a \
+table without noise. They are in the job and in the model, are not covered by epsilon, and can reveal single persons of that \
+table, such as the oldest one.";
+
+impl PrivacyStatement {
+    /// Marks the statement of a job whose bounds and values were read from a table.
+    #[must_use]
+    pub fn with_table_bounds(mut self) -> Self {
+        self.not_covered.insert(0, TABLE_BOUNDS_WARNING.to_owned());
+        Self { bounds_from_table: true, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Identification, Unit};
+    use super::*;
+
+    #[test]
+    fn the_mark_is_verified_and_shown_with_the_promise() {
+        let about = Identification {
+            unit: Unit::Record,
+            job_hash: None,
+            book_hash: None,
+            audit_lower_bound: None,
+        };
+        let plain = PrivacyStatement::for_plain_job(about);
+        let marked = plain.clone().with_table_bounds();
+        marked.verify().unwrap();
+        assert_eq!(marked.in_words().last().unwrap(), TABLE_BOUNDS_WARNING);
+        assert!(!plain.in_words().concat().contains("table"));
+        assert!(PrivacyStatement { not_covered: plain.not_covered, ..marked }.verify().is_err());
+    }
+}

@@ -1,0 +1,198 @@
+//! How columns are read: bounds, words among numbers, categories, identifiers and leaks.
+
+use tributary_job::draft::Topic;
+use tributary_job::spec::Transform;
+
+use super::fixture::{Random, new, refusal, table};
+
+/// A table of the column `x`, a noise column, and a target that depends on neither.
+fn with_feature(rows: usize, mut cell: impl FnMut(usize, &mut Random) -> String) -> String {
+    table("x,z,y", rows, |at, random| {
+        format!("{},{:.3},{}", cell(at, random), random.normal(), random.flip(0.4))
+    })
+}
+
+#[test]
+fn sentinels_at_either_end_do_not_stretch_the_bounds() {
+    for (sentinels, every) in [
+        (&["999999999"][..], 3000),
+        (&["-99999"], 50),
+        (&["999", "-99"], 20),
+        (&["9998", "9999"], 5),
+        (&["14000"], 3000),
+    ] {
+        let text = with_feature(3000, |at, random| match sentinels.get(at % every) {
+            Some(sentinel) => (*sentinel).to_owned(),
+            None => random.between(90, 180).to_string(),
+        });
+        for family in ["trees", "mlp"] {
+            let drafted = new(&text, &format!("--family {family}"));
+            let (min, max, _) = drafted.scale("x");
+            assert!(
+                (85.0..=90.0).contains(&min) && (180.0..=185.0).contains(&max),
+                "{sentinels:?}: {min} to {max}"
+            );
+            let decision = drafted.decision(Topic::Bounds, "x");
+            assert!(
+                decision.warning
+                    && sentinels.iter().all(|sentinel| decision.text.contains(sentinel))
+            );
+            assert_eq!(drafted.rows_used(), 3000);
+        }
+    }
+}
+
+#[test]
+fn real_distributions_keep_their_range_unless_it_hides_most_rows() {
+    let scale = |cell: fn(&mut Random) -> f64| {
+        let drafted = new(&with_feature(4000, |_, random| format!("{:.3}", cell(random))), "");
+        (
+            drafted.scale("x"),
+            drafted.decisions.iter().any(|decision| decision.topic == Topic::Bounds),
+        )
+    };
+    assert_eq!(
+        scale(|random| random.between(0, 99) as f64),
+        ((0.0, 99.0, Transform::Identity), false)
+    );
+    let doses = scale(|random| [0.0, 1.0, 10.0, 100.0, 500.0][random.between(0, 4)]);
+    assert_eq!((doses.0.1, doses.1), (500.0, false));
+    let ((_, max, transform), is_cut) = scale(|random| (8.0 + 1.5 * random.normal()).exp());
+    assert!(max > 1e5 && transform == Transform::Log1p && !is_cut);
+    let cauchy = |random: &mut Random| (std::f64::consts::PI * (random.uniform() - 0.5)).tan();
+    let ((min, max, _), is_cut) = scale(cauchy);
+    assert!(is_cut && (-40.0..-5.0).contains(&min) && (5.0..40.0).contains(&max), "{min} to {max}");
+}
+
+#[test]
+fn a_tail_that_drives_a_numeric_target_is_not_clamped() {
+    let mut largest: f64 = 0.0;
+    let text = table("x,y", 4000, |_, random| {
+        let x = random.normal() * (1.5 * random.normal()).exp();
+        largest = largest.max(x);
+        format!("{x:.3},{:.3}", x + 3.0 * random.normal())
+    });
+    assert!(new(&text, "").scale("x").1 > largest / 3.0);
+}
+
+#[test]
+fn a_word_among_numbers_does_not_cost_the_column() {
+    let stages = new(&with_feature(400, |at, _| ["1", "2", "3", "4a"][at % 4].to_owned()), "");
+    assert_eq!(stages.values("x"), ["1", "2", "3", "4a"]);
+    assert_eq!(stages.option(Topic::Category, "x"), "--number x");
+    let ages = with_feature(900, |at, random| match (at, random.between(20, 95)) {
+        (0, _) => "years".to_owned(),
+        (1, _) => "#DIV/0!".to_owned(),
+        (2, _) => "inf".to_owned(),
+        (_, 89..) => "89+".to_owned(),
+        (_, age) => age.to_string(),
+    });
+    let drafted = new(&ages, "");
+    assert_eq!((drafted.scale("x"), drafted.rows_used()), ((20.0, 89.0, Transform::Identity), 900));
+    assert!(drafted.printed.contains("\"89+\"") && drafted.printed.contains("\"#DIV/0!\""));
+    let diagnoses = with_feature(2000, |at, _| match at % 50 {
+        code @ 0..4 => format!("V5{code}"),
+        code => format!("{}.1", 400 + code),
+    });
+    assert_eq!(new(&diagnoses, "").values("x").len(), 50);
+    let forced = new(&diagnoses, "--number x");
+    assert_eq!((forced.scale("x").1, forced.rows_used()), (450.0, 2000));
+}
+
+#[test]
+fn every_category_value_with_enough_rows_is_listed() {
+    let text =
+        with_feature(12_002, |at, _| format!("c{}", if at < 12_000 { at % 1200 } else { at }));
+    let drafted = new(&text, "");
+    assert_eq!(drafted.values("x").len(), 1200);
+    assert!(drafted.decision(Topic::Category, "x").text.contains("(2 rows)"));
+}
+
+#[test]
+fn numbers_whose_order_means_nothing_are_a_category() {
+    let text = table("department,age,zip,y", 6000, |_, random| {
+        let (department, age) = (random.between(0, 199), random.between(20, 89));
+        let risk =
+            0.5 * (department * department * 7919 % 101) as f64 / 100.0 + 0.4 * f64::from(age > 60);
+        format!(
+            "{},{age},{:05},{}",
+            1000 + 7 * department,
+            990 + random.between(0, 30),
+            random.flip(risk)
+        )
+    });
+    let drafted = new(&text, "");
+    assert_eq!((drafted.values("department").len(), drafted.values("zip").len()), (200, 31));
+    assert_eq!(drafted.scale("age").1, 89.0);
+    let forced = new(&text, "--number department --category age");
+    assert_eq!((forced.scale("department").0, forced.values("age").len()), (1000.0, 70));
+}
+
+#[test]
+fn identifiers_are_told_from_measurements_with_distinct_values() {
+    let text = table("PatientID,serial,ticket,amount_paid,y", 2000, |at, random| {
+        let shuffled = at * 733 % 2000;
+        let paid = random.between(0, 1 << 40);
+        format!("{},{shuffled},{},{paid},{}", 3 * shuffled, 5 * (at * 119 % 2000), random.flip(0.5))
+    });
+    let drafted = new(&text, "");
+    for column in ["PatientID", "serial"] {
+        assert_eq!(drafted.option(Topic::LeftOut, column), format!("--keep {column}"));
+    }
+    assert_eq!(drafted.option(Topic::Identifier, "ticket"), "--ignore ticket");
+    assert!(drafted.feature("ticket").is_some() && !drafted.printed.contains("amount_paid"));
+    let changed = new(&text, "--keep serial --ignore ticket");
+    assert!(changed.feature("serial").is_some() && changed.feature("ticket").is_none());
+    assert!(refusal(&text, "--keep serial --ignore serial").contains("both name"));
+    assert!(refusal(&text, "--ignore seriall").contains("serial"));
+}
+
+#[test]
+fn repeated_persons_point_to_the_person_option() {
+    for (name, is_constant) in [("patient_id", true), ("SubjectNo", false), ("who", true)] {
+        let text = table(&format!("{name},weight,y"), 2400, |at, random| {
+            let person = at / 8;
+            let label =
+                if is_constant { person * person * 7919 % 101 % 2 } else { random.flip(0.5) };
+            format!("{person},{}.5,{label}", 2000 + person * 37 % 1009)
+        });
+        let drafted = new(&text, "");
+        assert!(
+            drafted.feature(name).is_none() && drafted.feature("weight").is_some(),
+            "{}",
+            drafted.printed
+        );
+        assert_eq!(drafted.option(Topic::Identifier, name), format!("--person {name}"));
+        assert!(!new(&text, &format!("--person {name}")).has_warning());
+    }
+}
+
+#[test]
+fn columns_that_give_the_target_away_are_named() {
+    let text = table("score,code,refund,petal,z,y", 300, |_, random| {
+        let score = random.normal();
+        let y = usize::from(score > 0.3);
+        let refund = if y == 1 { random.between(5, 90).to_string() } else { String::new() };
+        let petal = 1.0 + 3.0 * y as f64 + random.uniform();
+        format!("{score:.4},{},{refund},{petal:.2},{:.3},{y}", ["a", "b"][y], random.normal())
+    });
+    let drafted = new(&text, "");
+    for column in ["score", "code", "refund"] {
+        assert!(drafted.decision(Topic::LeftOut, column).warning, "{column}");
+    }
+    assert!(drafted.feature("petal").is_some() && drafted.decision(Topic::Leak, "petal").warning);
+    let text = table("log,pounds,near,y", 300, |_, random| {
+        let y = (3.0 + random.normal()).exp();
+        format!("{:.3},{:.1},{:.3},{y:.3}", y.ln(), 2.2 * y, y + 3.0 * random.normal())
+    });
+    let drafted = new(&text, "");
+    assert_eq!(drafted.job.data.features, [drafted.feature("near").unwrap().clone()]);
+}
+
+#[test]
+fn a_column_that_is_there_twice_is_named() {
+    let text = table("a,a,z,y", 100, |at, random| {
+        format!("{},1,{:.3},{}", at % 7, random.normal(), at % 2)
+    });
+    assert!(new(&text, "").decision(Topic::LeftOut, "a").text.contains("same name"));
+}

@@ -1,0 +1,196 @@
+//! The kind of target, its classes, event and exposure.
+
+use tributary_job::draft::Topic;
+use tributary_job::spec::{BoundsFrom, LabelValues};
+
+use super::fixture::{Random, new, new_asking, refusal, table};
+
+/// A table of a noise column and a target.
+fn with_target(rows: usize, mut target: impl FnMut(usize, &mut Random) -> String) -> String {
+    table("x,y", rows, |at, random| format!("{:.3},{}", random.normal(), target(at, random)))
+}
+
+/// Times to an event, where three in four rows have the status `common`.
+fn follow_up(common: &str, rare: &str) -> String {
+    table("x,days,y", 400, |at, random| {
+        format!(
+            "{:.3},{},{}",
+            random.normal(),
+            random.between(1, 90),
+            if at % 4 == 0 { rare } else { common }
+        )
+    })
+}
+
+#[test]
+fn an_ordinary_table_needs_no_option_and_gets_no_warning() {
+    let text = with_target(500, |_, random| ["stayed", "left"][random.flip(0.3)].to_owned());
+    let drafted = new(&text, "");
+    assert_eq!((drafted.positive(), drafted.has_warning()), ("left", false));
+    assert_eq!(drafted.job.data.bounds_from, BoundsFrom::Table);
+    assert!(
+        drafted.printed.contains("is \"left\", not \"stayed\". [--positive stayed]"),
+        "{}",
+        drafted.printed
+    );
+    assert!(drafted.printed.contains("not covered by epsilon"), "{}", drafted.printed);
+    let file = std::fs::read_to_string(drafted.folder.path().join("new/decisions.json")).unwrap();
+    let second = serde_json::json!({
+        "topic": "positive",
+        "column": "y",
+        "text": "The positive class is \"left\", not \"stayed\".",
+        "option": "--positive stayed",
+        "warning": false,
+    });
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&file).unwrap()[1], second);
+    assert_eq!(new(&text, "--positive STAYED").positive(), "stayed");
+    assert!(refusal(&text, "--positive gone").contains("is not a value"));
+}
+
+#[test]
+fn the_event_is_never_chosen_for_being_rare() {
+    assert_eq!(new(&follow_up("Dead", "Censored"), "--duration days").positive(), "Dead");
+    assert_eq!(new(&follow_up("1", "0"), "--duration days").positive(), "1");
+    let coded = follow_up("2", "1");
+    assert!(refusal(&coded, "--duration days").contains("--event 2 or --event 1"));
+    assert_eq!(new(&coded, "--duration days --event 2").positive(), "2");
+    assert_eq!(new_asking(&coded, "--duration days", &mut |_| Some(1)).unwrap().positive(), "1");
+}
+
+#[test]
+fn one_of_several_values_can_be_the_event() {
+    let text = table("x,days,y", 300, |at, random| {
+        format!("{:.3},{},{}", random.normal(), 1 + at % 50, at % 3)
+    });
+    assert!(refusal(&text, "--duration days").contains("--event"));
+    let drafted = new(&text, "--duration days --event 2");
+    assert_eq!((drafted.positive(), drafted.rows_used()), ("2", 300));
+}
+
+#[test]
+fn rows_without_a_usable_duration_are_left_out() {
+    let text = table("x,days,y", 400, |at, random| {
+        let days = ["", "-3", "unknown", "NA", "99999"].get(at % 50).map(|cell| (*cell).to_owned());
+        let days = days.unwrap_or_else(|| random.between(0, 90).to_string());
+        format!("{:.3},{days},{}", random.normal(), random.flip(0.5))
+    });
+    let drafted = new(&text, "--duration days");
+    assert_eq!(drafted.rows_used(), 360);
+    assert!(drafted.job.model.family().intervals().iter().all(|end| *end <= 90.0));
+}
+
+#[test]
+fn no_column_is_the_exposure_because_of_its_name() {
+    let text = table("smoke_exposure,population,y", 600, |at, random| {
+        format!(
+            "{},{},{}",
+            random.flip(0.5),
+            random.between(50, 300),
+            [0, 0, 1, 0, 2, 3, 0, 9][at % 8]
+        )
+    });
+    let drafted = new(&text, "");
+    assert_eq!((&drafted.job.data.label.exposure, drafted.job.data.features.len()), (&None, 2));
+    assert_eq!(drafted.rows_used(), 600);
+    assert_eq!(drafted.option(Topic::Exposure, "population"), "--exposure population");
+}
+
+#[test]
+fn numbers_with_words_and_possible_codes_are_a_question() {
+    let suppressed = with_target(900, |_, random| match random.between(1, 35) {
+        1..=5 => "<6".to_owned(),
+        cases => cases.to_string(),
+    });
+    let asked = refusal(&suppressed, "");
+    assert!(
+        asked.contains("\"<6\"") && asked.contains("--kind number or --kind classes"),
+        "{asked}"
+    );
+    let amount = new(&suppressed, "--kind number");
+    assert_eq!(amount.job.data.label.values, LabelValues::Number { min: 6.0, max: 35.0 });
+    assert_eq!(amount.rows_used(), 900);
+    assert_eq!(new(&suppressed, "--kind classes").classes().len(), 31);
+    let diagnoses = with_target(600, |at, _| {
+        ["401.9", "250.01", "428.0", "414.01", "486.3"][at % 5].to_owned()
+    });
+    assert!(refusal(&diagnoses, "").contains("may be codes"));
+    assert_eq!(
+        new(&with_target(900, |at, _| format!("{:03}", 1 + at % 24)), "").classes().len(),
+        24
+    );
+    let ratings = new(&with_target(600, |at, _| (1.0 + (at % 9) as f64 / 2.0).to_string()), "");
+    assert_eq!(ratings.job.data.label.values, LabelValues::Number { min: 1.0, max: 5.0 });
+}
+
+#[test]
+fn a_sentinel_in_the_target_is_left_out_and_a_heavy_tail_is_not() {
+    let coded = with_target(1000, |at, random| match at % 100 {
+        0 => "999999999".to_owned(),
+        1 => "-99999".to_owned(),
+        2 if at == 2 => "#DIV/0!".to_owned(),
+        _ => random.between(100, 200).to_string(),
+    });
+    let drafted = new(&coded, "");
+    assert_eq!(drafted.job.data.label.values, LabelValues::Number { min: 100.0, max: 200.0 });
+    assert_eq!((drafted.rows_used(), drafted.option(Topic::Bounds, "y")), (979, "--keep y"));
+    assert_eq!(new(&coded, "--keep y").rows_used(), 999);
+    let mut largest: f64 = 0.0;
+    let pareto = with_target(5000, |_, random| {
+        let amount = (100.0 / (1.0 - random.uniform())).round();
+        largest = largest.max(amount);
+        amount.to_string()
+    });
+    let drafted = new(&pareto, "");
+    assert!(
+        matches!(drafted.job.data.label.values, LabelValues::Number { max, .. } if max >= largest)
+    );
+    assert!(!drafted.has_warning(), "{}", drafted.printed);
+}
+
+#[test]
+fn spellings_of_yes_and_no_are_two_classes_and_a_mark_is_a_question() {
+    let spelled =
+        new(&with_target(300, |at, _| ["Y", "Yes", "N", "No", "Y"][at % 5].to_owned()), "");
+    assert_eq!((spelled.positive(), spelled.rows_used()), ("Y", 300));
+    let marked = with_target(300, |at, _| ["X", "", "", "NA"][at % 4].to_owned());
+    assert!(refusal(&marked, "").contains("--positive X"));
+    let drafted = new(&marked, "--positive X");
+    assert_eq!((drafted.positive(), drafted.rows_used()), ("X", 300));
+}
+
+#[test]
+fn classes_and_category_values_of_one_person_are_not_named() {
+    // Patient 0 has twelve stays, and the others two each.
+    let text = table("who,ward,y", 612, |at, random| match at {
+        0..12 => "0,forensic,Crohn's".to_owned(),
+        _ => format!(
+            "{},{},{}",
+            at / 2,
+            ["a", "b"][random.flip(0.5)],
+            ["flu", "cold", "gout"][at % 3]
+        ),
+    });
+    assert_eq!(new(&text, "").classes().len(), 4);
+    let drafted = new(&text, "--person who");
+    assert!(!drafted.job_text.contains("Crohn") && !drafted.job_text.contains("forensic"));
+    assert_eq!((drafted.rows_used(), drafted.option(Topic::Classes, "y")), (600, "--keep y"));
+    assert_eq!(new(&text, "--person who --keep y").classes().len(), 4);
+    let two =
+        with_target(300, |at, _| if at == 0 { "Creutzfeldt-Jakob" } else { "flu" }.to_owned());
+    assert!(refusal(&two, "").contains("--keep \"y\""));
+    assert_eq!(
+        new(&with_target(300, |at, _| usize::from(at == 0).to_string()), "").positive(),
+        "1"
+    );
+}
+
+#[test]
+fn keep_all_drafts_a_job_for_a_tiny_table() {
+    let text = table("row,constant,empty,name,y", 6, |at, _| {
+        format!("{at},1,,n{at},{}", [0, 1, 0, 1, 2, 0][at])
+    });
+    let drafted = new(&text, "--keep-all --kind classes");
+    assert_eq!((drafted.job.data.features.len(), drafted.classes().len()), (4, 3));
+    assert_eq!(drafted.rows_used(), 6);
+    assert_eq!(new(&text, "--keep-all --kind number --ignore name").job.data.features.len(), 3);
+}
