@@ -53,7 +53,7 @@ def main() -> None:
             table.to_csv(Path(folder) / "table.csv", index=False)
             found = []
             for epsilon, family in kinds:
-                options = ["--target", event, "--duration", duration, "--epsilon", epsilon, "--family", family]
+                options = ["--target", event, "--event", "1", "--duration", duration, "--epsilon", epsilon, "--family", family]
                 seeds = range(1, arguments.seeds + 1)
                 found.append(mean(concordance(arguments.program, Path(folder), options, seed) for seed in seeds))
         print(f"| {name}, {len(table):,} rows | " + " | ".join(f"{value:.3f}" for value in found) + " |", flush=True)
