@@ -5,6 +5,7 @@
 use std::fs;
 use std::path::PathBuf;
 
+use tributary_tests::call::expect_words;
 use tributary_tests::{Federation, Node, SOON, eventually};
 
 use crate::identity::help::{elsewhere, person};
@@ -52,4 +53,35 @@ fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
     fs::write(&job, text).unwrap();
     let submitted = elsewhere(&ada, &["job", "submit", "--rounds", "4", job.to_str().unwrap()]);
     federation.aggregator.wait_until_done(&submitted.last_line());
+}
+
+#[test]
+fn bounds_from_a_table_are_named_to_the_author_the_steward_and_on_the_card() {
+    let mut federation = Federation::enrolled(&["north", "east", "south"]);
+    let key = federation.node("south").ask_for_approval();
+    federation.serve_nodes();
+    let (file, unmarked) = (federation.root().join("marked.toml"), federation.job(2).to_toml());
+    fs::write(&file, format!("{unmarked}\n[data]\nbounds_from = \"table\"\n")).unwrap();
+    let submit = |more: &[&str]| {
+        federation.aggregator.call(&[&["job", "submit", file.to_str().unwrap()], more].concat())
+    };
+    let words = ["not covered by epsilon", "delete data.bounds_from"];
+    let submitted = submit(&[]);
+    expect_words("job submit", &submitted.stderr, &words);
+    let job = submitted.last_line();
+
+    let south = federation.nodes.last().unwrap();
+    let hash = south.wait_for_request();
+    let page = south.call(&["requests", "show", &hash]).ok();
+    expect_words("requests show", &page.split_whitespace().collect::<Vec<_>>().join(" "), &words);
+    south.call(&["requests", "approve", &hash, "--key", key.to_str().unwrap()]).ok();
+    federation.aggregator.wait_until_done(&job);
+    let model = federation.root().join("model.safetensors");
+    federation.aggregator.call(&["model", "export", &job, "--out", model.to_str().unwrap()]).ok();
+    let card = fs::read_to_string(model.with_file_name("model-card.md")).unwrap();
+    expect_words("the card", &card, &words[..1]);
+
+    // A job that continues the model has the same bounds, and so needs the same mark.
+    fs::write(&file, unmarked).unwrap();
+    submit(&["--from-job", &job]).refused(&["data.bounds_from must be as in job"]);
 }

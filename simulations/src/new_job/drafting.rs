@@ -26,6 +26,9 @@ const AGENCIES: u64 = 5;
 /// With `--keep-all`, tables with fewer rows list every category value, because hardly any would reach a threshold.
 const TINY_TABLE: u64 = 100;
 
+/// The name of a column that is left out, and why.
+type ColumnAndReason = (String, String);
+
 /// The inputs of a draft.
 pub(super) struct Drafting<'a> {
     pub options: &'a Options,
@@ -159,7 +162,7 @@ impl Drafting<'_> {
     fn features(
         &mut self,
         context: Context<'_>,
-    ) -> Result<(Vec<FeatureSpec>, Vec<(String, String)>), SimulationError> {
+    ) -> Result<(Vec<FeatureSpec>, Vec<ColumnAndReason>), SimulationError> {
         let roles = self.roles;
         let mut chosen: Vec<(usize, Result<FeatureSpec, LeftOut>)> = Vec::new();
         for at in (0..self.columns.all.len()).filter(|at| *at != roles.target) {

@@ -196,3 +196,23 @@ fn a_column_that_is_there_twice_is_named() {
     });
     assert!(new(&text, "").decision(Topic::LeftOut, "a").text.contains("same name"));
 }
+
+#[test]
+fn files_of_other_programs_are_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("table");
+    let sas = [&[0; 12][..], b"\xc2\xea\x81\x60\xb3\x14\x11\xcf"].concat();
+    let portable = [&[b'@'; 40][..], b"ASCII SPSS PORT FILE"].concat();
+    for (start, expected) in [
+        (&b"HEADER RECORD*******LIBV8   HEADER RECORD"[..], "SAS (.xpt)"),
+        (&sas, "SAS (.sas7bdat)"),
+        (b"$FL3@(#) IBM SPSS", "SPSS (.zsav)"),
+        (&portable, "SPSS (.por)"),
+        (b"BZh91AY&SY", "bzip2"),
+        (b"\xfd7zXZ\0\0", "xz"),
+    ] {
+        std::fs::write(&path, [start, b"\x01\xfe,\n\x80"].concat()).unwrap();
+        let error = super::write(&super::options(&path, "y")).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}

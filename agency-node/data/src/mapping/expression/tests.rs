@@ -38,6 +38,7 @@ fn the_language() {
     for (text, expected) in [
         ("1 + 2 * 3 - 4 / 2", "5"),
         ("(1 + 2) * -3", "-9"),
+        ("concat('Crohn''s', '')", "'Crohn's'"),
         ("2 - 1 - 1", "0"),
         ("a / b", "4"),
         ("`odd name` + 1", "8"),
