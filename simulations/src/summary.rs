@@ -17,7 +17,7 @@ use crate::canaries::Exposure;
 use crate::effects::Effects;
 use crate::error::{SimulationError, json, read_text, write_file};
 use crate::own_tables::TableFormat;
-use crate::trend::Ending;
+use crate::trend::{Circumstances, Ending};
 
 /// Name of the file in a results folder.
 pub const FILE: &str = "summary.json";
@@ -40,6 +40,9 @@ pub struct Summary {
     pub rounds: u32,
     /// Training rounds among them.
     pub training_rounds: u32,
+    /// Whether the job's rounds and learning rate are at least those that it would get by default.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub default_training: bool,
     /// Attempts of all rounds.
     pub attempts: u32,
     /// Names of the survivors, a list per certified round.
@@ -379,11 +382,12 @@ impl Summary {
 
     /// Whether the model was still learning when training ended.
     pub fn ending(&self) -> Ending {
-        match &self.released {
-            // The agencies' own held-out records have said so.
-            Some(released) if released.stopped_early => Ending::Settled,
-            _ => Ending::of(&self.learning_curve),
-        }
+        let run = Circumstances {
+            stopped_early: self.released.as_ref().is_some_and(|released| released.stopped_early),
+            has_default_training: self.default_training,
+            is_private: self.epsilon.is_some(),
+        };
+        Ending::from_run(&self.learning_curve, run)
     }
 
     /// How many of the first [`Self::remarks`] warn that the model is miscalibrated or worse than a constant.

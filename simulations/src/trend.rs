@@ -13,6 +13,19 @@ const FEWEST: usize = 5;
 const LEVEL: f64 = 0.01;
 /// A fall of so small a part of the loss, or so small a rise of AUC, accuracy or what is explained, is not worth more rounds.
 const WORTH: f64 = 0.005;
+/// The same for a run with default settings, where more training is worth a remark only if it gains clearly.
+const WORTH_WITH_DEFAULTS: f64 = 0.01;
+
+/// What decides, besides its learning curve, whether more training would help a run.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Circumstances {
+    /// Whether evaluations on the agencies' own held-out records ended it.
+    pub stopped_early: bool,
+    /// Whether its rounds and its learning rate are at least the defaults.
+    pub has_default_training: bool,
+    /// Whether its sums carry noise.
+    pub is_private: bool,
+}
 
 /// How training ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -35,8 +48,26 @@ pub enum Gain {
 }
 
 impl Ending {
+    /// That of a run. With noise the curve rises to the end whatever the number of rounds, because each round spends more
+    /// of the budget; the default rounds already weigh that against the noise that more rounds would need.
+    pub fn from_run(curve: &[CurvePoint], run: Circumstances) -> Self {
+        match run {
+            Circumstances { stopped_early: true, .. }
+            | Circumstances { has_default_training: true, is_private: true, .. } => Self::Settled,
+            // The loss of a nearly perfect model keeps falling by large shares of almost nothing.
+            Circumstances { has_default_training: true, .. } => {
+                Self::with_thresholds(curve, f64::INFINITY, WORTH_WITH_DEFAULTS)
+            }
+            _ => Self::of(curve),
+        }
+    }
+
     /// That of a learning curve, by the measurements of its last half, at least the last five.
     pub fn of(curve: &[CurvePoint]) -> Self {
+        Self::with_thresholds(curve, WORTH, WORTH)
+    }
+
+    fn with_thresholds(curve: &[CurvePoint], min_loss_share: f64, min_gain: f64) -> Self {
         let last = curve.last().map_or(0, |point| point.round);
         let late = curve.iter().filter(|point| point.round > last / 2).count().max(FEWEST);
         let Some(points) = curve.len().checked_sub(late).and_then(|from| curve.get(from..)) else {
@@ -44,12 +75,13 @@ impl Ending {
         };
         let losses: Vec<_> = points.iter().map(|p| (p.round, -p.test_log_loss)).collect();
         let end = points.last().map_or(1.0, |last| last.test_log_loss);
-        let fall = rise(&losses).map(|fall| fall / (end + fall)).filter(|part| *part >= WORTH);
+        let fall =
+            rise(&losses).map(|fall| fall / (end + fall)).filter(|part| *part >= min_loss_share);
         let told =
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
         // A squared error is the loss itself.
         let told: Option<Vec<_>> = points.iter().map(told).collect();
-        let quality = told.and_then(|told| rise(&told)).filter(|gain| *gain >= WORTH);
+        let quality = told.and_then(|told| rise(&told)).filter(|gain| *gain >= min_gain);
         let gain = fall.map(Gain::Loss).or(quality.map(Gain::Quality));
         gain.map_or(Self::Settled, Self::StillLearning)
     }
@@ -132,6 +164,24 @@ mod tests {
         assert_eq!(ending(|round| 0.5 + 0.01 / round), Ending::Settled);
         assert_eq!(ending(|round| 0.5 + round), Ending::Settled);
         assert_eq!(Ending::of(&[]), Ending::Unknown);
+    }
+
+    #[test]
+    fn default_settings_are_called_unfinished_only_without_noise_and_for_a_clear_gain() {
+        let ending = |slope: f64, has_default_training, is_private| {
+            let point = |round: u32| CurvePoint {
+                round,
+                test_auc: Some(0.8 + slope * f64::from(round)),
+                test_accuracy: None,
+                test_explained: None,
+                test_log_loss: 0.4 - 0.002 * f64::from(round),
+            };
+            let run = Circumstances { stopped_early: false, has_default_training, is_private };
+            Ending::from_run(&(1..=20).map(point).collect::<Vec<_>>(), run) != Ending::Settled
+        };
+        assert!(ending(0.0002, false, false) && ending(0.0002, false, true));
+        assert!(!ending(0.0002, true, false) && ending(0.003, true, false));
+        assert!(!ending(0.003, true, true));
     }
 
     /// As with 40 short steps on car crashes of which 4 % were deadly.

@@ -220,7 +220,7 @@ fn the_shortcuts_for_trees_agree_with_predicting_from_inputs() {
     let shift = table(|hour, north| (hour / 9.0).floor() * f64::from(u8::from(!north)));
     let binary = "positive = \"1\", negative = \"0\"";
     let times = format!("{binary}, duration = \"noise\"");
-    for privacy in ["mode = \"none\"", "mode = \"record\", epsilon = 4.0"] {
+    for privacy in ["mode = \"none\"", "mode = \"record\", epsilon = 4.0, delta = 1e-6"] {
         for (label, model, text) in [
             (binary, "", &late),
             ("classes = [\"0\", \"1\", \"2\"]", "", &shift),

@@ -1,29 +1,46 @@
 //! Warnings and advice about a finished run.
 
-use tributary_job::JobSpec;
+use toml::{Table, Value};
 use tributary_job::evaluation::{Calibration, PredictionKind};
-use tributary_job::spec::{ModelSpec, TrainingSpec};
+use tributary_job::spec::TrainingSpec;
+use tributary_job::{Job, JobSpec};
 use tributary_training::card::calibration;
 
 use crate::replay::Replay;
-use crate::summary::CurvePoint;
+use crate::summary::Summary;
 use crate::trend::{Ending, Gain};
 
-/// All remarks, the most serious first.
+/// All remarks on a run with this summary, warnings about calibration first. `defaults` is from [`default_training`].
 pub(super) fn remarks(
     replayed: &Replay,
-    curve: &[CurvePoint],
-    calibration: Option<&Calibration>,
+    summary: &Summary,
+    defaults: Option<&TrainingSpec>,
 ) -> Vec<String> {
-    let mut remarks = calibration.map(calibration::warnings).unwrap_or_default();
-    let advice = calibration.and_then(|found| calibration_advice(replayed.job.spec(), found));
+    let (spec, found) = (replayed.job.spec(), summary.calibration.as_ref());
+    let mut remarks = found.map(calibration::warnings).unwrap_or_default();
+    let advice = found.and_then(|found| calibration_advice(spec, found));
     if let Some((last, advice)) = remarks.last_mut().zip(advice) {
         *last += &format!(". {advice}");
     }
     remarks.extend(replayed.job.remark_on_delta());
     remarks.extend(replayed.remarks.iter().cloned());
-    remarks.extend(still_learning(replayed, curve));
+    remarks.extend(still_learning(spec, summary, defaults));
     remarks
+}
+
+/// The section `[training]` that the job would get if its file named neither rounds nor a learning rate; `None` for jobs
+/// that have to name them.
+pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
+    let mut file: Table = toml::from_str(&job.spec().to_toml().ok()?).ok()?;
+    // The size of a forest follows from the rounds.
+    for (section, key) in
+        [("training", "rounds"), ("training", "learning_rate"), ("model", "trees")]
+    {
+        file.get_mut(section).and_then(Value::as_table_mut)?.remove(key);
+    }
+    let mut spec = JobSpec::from_toml(&file.to_string()).ok()?;
+    spec.settle(&[job.declared_records()]);
+    Some(spec.training)
 }
 
 /// The likely cause of a warning about calibration, where the job shows one.
@@ -37,41 +54,50 @@ fn calibration_advice(spec: &JobSpec, found: &Calibration) -> Option<&'static st
     None
 }
 
-/// What to change where the loss was still falling at the end.
-fn still_learning(replayed: &Replay, curve: &[CurvePoint]) -> Option<String> {
-    let (spec, plan) = (replayed.job.spec(), replayed.job.plan());
-    let stopped = plan.rules.is_some() && plan.choice(&replayed.state).stopped;
-    let Ending::StillLearning(gain) = Ending::of(curve) else { return None };
+/// What to try where the model was still improving at the end.
+fn still_learning(
+    spec: &JobSpec,
+    summary: &Summary,
+    defaults: Option<&TrainingSpec>,
+) -> Option<String> {
+    let Ending::StillLearning(gain) = summary.ending() else { return None };
     let better = match gain {
-        Gain::Loss(part) => {
-            format!("the loss on the held-out records fell by {:.1} %", part * 100.0)
-        }
+        Gain::Loss(part) => format!("loss on the held-out records fell by {:.1} %", part * 100.0),
         Gain::Quality(gain) => {
-            let what = match curve.last() {
-                _ if spec.data.label.duration.is_some() => "concordance",
-                Some(CurvePoint { test_explained: Some(_), .. }) => "explained share",
-                Some(CurvePoint { test_auc: Some(_), .. }) => "AUC",
-                _ => "accuracy",
-            };
-            format!("the {what} on the held-out records rose by {gain:.3}")
+            format!("{} on the held-out records rose by {gain:.3}", summary.measure())
         }
     };
-    let TrainingSpec { rounds, learning_rate, .. } = spec.training;
-    // Trees have no rate to search for.
-    let rate = match spec.model {
-        ModelSpec::Trees(_) => String::new(),
-        _ => format!(
-            ", or a higher learning rate (training.learning_rate = {})",
-            learning_rate * 2.0
-        ),
+    let epsilon = match (spec.privacy.mode.is_private(), spec.privacy.epsilon) {
+        (false, _) => "",
+        (true, Some(_)) => {
+            "; epsilon stays what the job asks for, so more rounds each have more noise"
+        }
+        (true, None) => "; more rounds raise epsilon",
     };
-    let epsilon = spec.privacy.epsilon.map_or("", |_| "; epsilon stays what the job asks for");
-    (!stopped).then(|| {
-        format!(
-            "the model was still learning when training ended: in the last half of it {better}, and not by chance \
-             (Mann-Kendall test at 1 %). Give it more rounds (training.rounds = {}){rate}\
-             {epsilon}",
+    Some(format!(
+        "the model was still learning when training ended: in the last half of it the {better}, and not by chance \
+         (Mann-Kendall test at 1 %). Try {}{epsilon}",
+        training_advice(&spec.training, defaults)
+    ))
+}
+
+/// The defaults where the job has less than they; otherwise both ways to learn more, the one that costs no time first.
+fn training_advice(training: &TrainingSpec, defaults: Option<&TrainingSpec>) -> String {
+    let TrainingSpec { rounds, learning_rate, .. } = *training;
+    match defaults {
+        Some(defaults) if rounds < defaults.rounds => {
+            format!("the default number of rounds (training.rounds = {})", defaults.rounds)
+        }
+        Some(defaults) if learning_rate < defaults.learning_rate => {
+            format!(
+                "the default learning rate (training.learning_rate = {})",
+                defaults.learning_rate
+            )
+        }
+        _ => format!(
+            "a higher learning rate (training.learning_rate = {}) or more rounds (training.rounds = {})",
+            learning_rate * 2.0,
             rounds.saturating_mul(2)
-        )
-    })
+        ),
+    }
 }

@@ -8,7 +8,7 @@ use std::f64::consts::LN_2;
 use tributary_training::card::Fairness;
 use tributary_training::{Evaluation, trainers};
 
-use super::remarks::remarks;
+use super::remarks::{default_training, remarks};
 use super::{Finish, accuracy, auc, defined, explained, tree_comparison};
 use tributary_job::evaluation::{Calibration, Keep, Quality};
 use tributary_job::spec::{DataSpec, LabelValues};
@@ -55,7 +55,8 @@ pub(super) fn summarise(
     let alone = baselines.silos.iter();
     let alone = alone.filter_map(|(name, all)| Some((name.clone(), models(all)?)));
     let millis = entries().map(|r| r.millis as f64).collect();
-    Ok(Summary {
+    let defaults = default_training(job);
+    let summary = Summary {
         job: spec.name.clone(),
         description: spec.description.clone(),
         job_hash: job.hash().to_string(),
@@ -68,6 +69,10 @@ pub(super) fn summarise(
             .collect(),
         rounds: record.rounds.len() as u32,
         training_rounds: training_rounds(replayed).count() as u32,
+        default_training: defaults.as_ref().is_some_and(|defaults| {
+            spec.training.rounds >= defaults.rounds
+                && spec.training.learning_rate >= defaults.learning_rate
+        }),
         attempts: charges.all(),
         survivors: entries().map(|r| r.survivors.clone()).collect(),
         dropped: dropped.map(|r| (r.round, r.dropped.clone())).collect(),
@@ -128,10 +133,11 @@ pub(super) fn summarise(
         seconds: task.timings.clone(),
         record_head: RecordHead { length: record.head.length, hash: record.head.hash.clone() },
         simulated: job.manifest().is_simulated(),
-        remarks: remarks(replayed, curve, calibration.as_ref()),
+        remarks: Vec::new(),
         calibration,
         software_version: env!("CARGO_PKG_VERSION").into(),
-    })
+    };
+    Ok(Summary { remarks: remarks(replayed, &summary, defaults.as_ref()), ..summary })
 }
 
 /// What was trained on the same records, by what models are compared by.

@@ -24,6 +24,7 @@ pub(crate) fn example() -> Summary {
         declared_records: BTreeMap::from([("a".into(), 12_345), ("b".into(), 9), ("c".into(), 7)]),
         rounds: 6,
         training_rounds: 5,
+        default_training: false,
         attempts: 7,
         survivors: vec![all.clone(), all.clone(), two.clone(), two, all.clone(), all],
         dropped: BTreeMap::from([(2, names(&["b"]))]),
