@@ -113,9 +113,10 @@ fn check_summary(summary: &Value) {
     assert!(epsilon > 0.0 && epsilon <= 2.0, "epsilon {epsilon}");
     assert!(summary["delta"].as_f64().unwrap() <= 1e-6);
     assert_eq!(summary["mode"], "record");
-    // Four bytes a lane, and what the protocol adds.
+    // A round of trees sends sums for its own trees alone, far fewer numbers than the forest has.
     let bytes = summary["bytes_up_per_parameter"].as_f64().unwrap();
-    assert!((4.0..8.0).contains(&bytes), "{bytes} bytes a parameter");
+    assert!(bytes > 0.0 && bytes < 1.0, "{bytes} bytes a parameter");
+    assert_eq!(summary["calibration"]["means"][0]["is_biased"], false);
     let seconds = summary["seconds"].as_object().unwrap();
     for phase in ["enrol", "train", "total"] {
         assert!(seconds.get(phase).and_then(Value::as_f64).is_some_and(|s| s > 0.0), "{seconds:?}");

@@ -1,6 +1,7 @@
 //! All tests that start the program, or hold a simulation against the daemons' code, as one program: each program more is
 //! linked by itself.
 
+mod calibration;
 mod folder;
 mod privacy_cli;
 mod promises;

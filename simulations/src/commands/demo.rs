@@ -17,7 +17,7 @@ use crate::cli::{DemoArgs, RunArgs, TrainingArgs};
 use crate::progress::Form;
 
 /// The job that the demo of real processes runs, too.
-const JOB: &str = include_str!("../../../deploy/demo/flights.toml");
+const JOB: &str = include_str!("../../../deploy/demo/flights-trees.toml");
 
 const SCENARIO: &str = "scenario.toml";
 
@@ -63,7 +63,7 @@ pub fn run(args: &DemoArgs) -> Result<()> {
         protocol: None,
         assets: None,
         no_comparisons: args.no_comparisons,
-        with_trees: true,
+        with_trees: false,
         trainer_program: None,
         trainers: None,
         training,

@@ -69,7 +69,7 @@ fn sample_configurations_are_valid() {
 #[test]
 fn the_sample_policy_allows_the_demo() {
     let policy = Policy::parse(&read("deploy/config/policy.toml")).unwrap();
-    let job = JobSpec::from_toml(&read("deploy/demo/flights.toml")).unwrap();
+    let job = JobSpec::from_toml(&read("deploy/demo/flights-trees.toml")).unwrap();
     assert!(policy.datasets.contains(&job.dataset) && policy.modes.contains(&job.privacy.mode));
     assert!(job.privacy.epsilon.unwrap() <= policy.max_epsilon_per_job);
     assert!(job.privacy.delta <= policy.max_delta);

@@ -21,7 +21,7 @@ pub fn simulate(scene: &Scene<'_>) -> Result<()> {
     command.arg("--data").arg(scene.data);
     command.arg("--out").arg(out.root());
     command.arg("--timings").arg(out.path("timings.json"));
-    command.args(["--with-trees", "--trainer", scene.args.trainer.name()]);
+    command.args(["--trainer", scene.args.trainer.name()]);
     println!("  evaluating on the held-out days, and training the comparisons without privacy");
     call(&mut command, &out.logs().join("finish.log"))?;
     let missing: Vec<_> = RESULTS.iter().filter(|file| !out.path(file).is_file()).collect();

@@ -27,7 +27,9 @@ struct Summary {
     epsilon: Option<f64>,
     delta: f64,
     mode: String,
-    bytes_up_per_parameter: f64,
+    /// Warnings about the model, such as that it is miscalibrated.
+    #[serde(default)]
+    remarks: Vec<String>,
 }
 
 /// Prints the summary of a run.
@@ -88,8 +90,7 @@ impl Summary {
             ),
             None => format!("\n  Privacy: none promised (mode {})", self.mode),
         });
-        let bytes = self.bytes_up_per_parameter;
-        lines.push(format!("  Upload: {bytes:.2} bytes a parameter, node and round"));
+        lines.extend(self.remarks.iter().map(|remark| format!("  Note: {remark}")));
         lines.extend(mishap.map(|mishap| self.tell_mishap(mishap)));
         lines.join("\n")
     }
@@ -134,7 +135,7 @@ mod tests {
             "test_auc": auc, "test_accuracy": 0.77, "pooled_test_auc": 0.75,
             "silo_test_auc": {"ua": 0.73, "wn": 0.70},
             "epsilon": 1.9, "delta": 1e-6, "mode": "record",
-            "bytes_up_per_parameter": 4.1, "seconds": {"total": 1.0}
+            "remarks": ["it is miscalibrated"], "seconds": {"total": 1.0}
         }))
         .unwrap()
     }
@@ -145,6 +146,7 @@ mod tests {
         let text = summary(0.74).tell(2, Some(&mishap));
         assert!(text.contains("1 rounds went on without it, it is in the last one"), "{text}");
         assert!(text.contains("best single agency (ua)") && text.contains("1.900"), "{text}");
+        assert!(text.contains("Note: it is miscalibrated"), "{text}");
     }
 
     #[test]
