@@ -22,6 +22,25 @@ fn python_runs_simulations_and_sweeps() {
     check(&scripts, ("pandas, matplotlib", "requirements-results.txt"));
 }
 
+/// What tests with other libraries import, and the file that installs it.
+const INTEROP: (&str, &str) =
+    ("xgboost, shap, sklearn, pandas, polars, pyarrow", "requirements-interop.txt");
+
+#[test]
+fn shap_explains_released_trees() {
+    check(&["test_xgboost.py"], INTEROP);
+}
+
+#[test]
+fn fit_takes_the_tables_of_other_libraries() {
+    check(&["test_frames.py"], INTEROP);
+}
+
+#[test]
+fn the_estimators_follow_scikit_learn() {
+    check(&["test_estimators.py"], INTEROP);
+}
+
 #[test]
 fn the_guide_leads_to_the_curve_of_a_model_of_ones_own() {
     if program_is_built() {

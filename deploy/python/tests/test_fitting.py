@@ -3,8 +3,13 @@
 Takes the same program as ``test_run.py``.
 """
 
+import contextlib
+import io
+import pickle
+import shutil
 import tempfile
 import unittest
+import warnings
 from pathlib import Path
 
 import numpy
@@ -78,6 +83,75 @@ class Fitting(unittest.TestCase):
     def test_the_program_says_what_is_wrong(self):
         with self.assertRaisesRegex(tributary.SimulationError, "defaulted"):
             tributary.fit(loans(50), "default", **OPTIONS)
+
+    def told(self, table, target="defaulted", **more):
+        """A quick model, what `fit` printed, and its warnings."""
+        with contextlib.redirect_stderr(io.StringIO()) as printed, warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
+            model = tributary.fit(table, target, **{"epsilon": None, "rounds": 5, **OPTIONS, **more})
+        return model, printed.getvalue(), "\n".join(str(warning.message) for warning in caught)
+
+    def test_decisions_are_shown_with_the_arguments_that_change_them(self):
+        model, printed, warned = self.told(loans(), epsilon=2)
+        for text in ("keep=['number']", "keep=['written_off']", "positive='False'", "protects nobody"):
+            self.assertIn(text, printed + warned)
+        self.assertNotRegex(printed + warned, "note:|--[a-z]")
+        self.assertEqual(model.run.model.columns, ["branch", "income", "kind"])
+        model, printed, _ = self.told(loans(), keep="written_off", ignore=["branch", "kind"], positive=False)
+        self.assertEqual((model.run.model.columns, model.classes_.tolist()), (["income", "written_off"], [True, False]))
+        self.assertNotIn("protects nobody", printed)
+
+    def test_a_question_names_the_argument_that_answers_it(self):
+        frame = loans().assign(status=lambda rows: 1 + rows["defaulted"], days=lambda rows: rows["number"] % 90 + 1)
+        frame = frame[["income", "status", "days"]]
+        with self.assertRaisesRegex(tributary.SimulationError, "event="):
+            self.told(frame, "status", duration="days")
+        self.assertEqual(self.told(frame, "status", duration="days", event=2)[0].classes_.tolist(), [1, 2])
+
+    def test_format_options_hold_for_training_and_predictions(self):
+        frame = loans()[["income", "defaulted"]]
+        frame.loc[::9, "income"] = -99
+        frame.to_csv(self.folder / "loans.csv", index=False, sep=":", decimal=",")
+        model, _, _ = self.told(self.folder / "loans.csv", missing=-99, delimiter=":", decimal=",")
+        self.assertGreaterEqual(model.run.model.description["data"]["features"][0]["min"], 0)
+        coded, empty = (model.predict_proba({"income": [cell, 50.0]}).tolist() for cell in (-99, None))
+        self.assertEqual(coded, empty)
+
+    def test_settings_reach_job_and_scenario(self):
+        frame, settings = loans(), {"partition.agencies": 4, "card": {"limits": "None [known]."}}
+        usual, _, _ = self.told(frame)
+        model, _, _ = self.told(frame, depth=2, learning_rate=0.5, test_share=0.5, random_state=3, settings=settings)
+        self.assertEqual(model.run.model.description["model"]["depth"], 2)
+        self.assertEqual(len(pandas.read_csv(model.run.folder / "data" / "test.csv")), 1500)
+        self.assertEqual(len(model.run.rounds["survivors"][0]), 4)
+        self.assertIn("learning_rate = 0.5", model.job.read_text(encoding="utf-8"))
+        self.assertIn("None [known].", (model.run.folder / "model-card.json").read_text(encoding="utf-8"))
+        self.assertNotEqual(self.told(frame, seed=3)[0].predict_proba(frame).tolist(), usual.predict_proba(frame).tolist())
+        for weights in ({1: 5}, "balanced"):
+            weighted, _, _ = self.told(frame, class_weight=weights, rounds=20)
+            self.assertGreater(weighted.predict_proba(frame)[:, 1].mean(), frame["defaulted"].mean() + 0.03)
+        with self.assertRaisesRegex(tributary.SimulationError, "depht"):
+            self.told(frame, settings={"model.depht": 2})
+
+    def test_a_model_outlives_its_folder(self):
+        frame, out = loans(), self.folder / "out"
+        frame.loc[::9, "income"] = -99
+        expected = self.told(frame, missing=-99)[0].predict_proba(frame)
+        first, _, _ = self.told(frame, missing=-99, out=out)
+        pickled, job = pickle.dumps(first), first.job.read_bytes()
+        self.told(frame.assign(defaulted=~frame["defaulted"]), out=out, rounds=2)
+        numpy.testing.assert_array_equal(first.predict_proba(frame), expected)
+        self.assertEqual((first.job.read_bytes(), len(first.run.rounds)), (job, first.run.summary["rounds"]))
+        shutil.rmtree(out)
+        numpy.testing.assert_array_equal(pickle.loads(pickled).predict_proba(frame), expected)
+        self.assertTrue(pickle.loads(pickled).report.is_file())
+
+    def test_unreliable_inputs_are_warnings_at_the_callers_line(self):
+        frame = loans()
+        model, _, _ = self.told(frame)
+        with self.assertWarnsRegex(tributary.TributaryWarning, '"income": 3000 of 3000 values are outside') as caught:
+            model.predict(frame.assign(income=frame["income"] * 1000))
+        self.assertEqual(caught.filename, __file__)
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 >>> import tributary
 >>> model = tributary.fit(frame, target="late", site="carrier", epsilon=2)    # a data frame, or a file
 >>> model.predict_proba(frame)
+>>> tributary.FederatedClassifier(epsilon=2).fit(X, y)      # for scikit-learn's pipelines and searches
 >>> run = tributary.simulate("scenario.toml", "results")    # a whole federation on this machine
 >>> run.rounds[["round", "survivors", "epsilon"]]
 >>> run.model.tensors["layers.0.weight"].shape
@@ -14,6 +15,9 @@ The programs `simulate`, `aggregator` and `agency-node` come with this package. 
 arrays numpy: ``pip install "tributary-federated[notebook]"``. They are imported when they are first needed.
 """
 
+from typing import TYPE_CHECKING, Any
+
+from ._messages import SimulatedPrivacyWarning, TributaryWarning
 from ._program import SimulationError
 from .export import ExportError, Network, export, group_norm, load, write_job
 from .fitting import Fitted, fit
@@ -22,14 +26,21 @@ from .results import Run
 from .run import simulate
 from .sweep import Sweep, sweep
 
+if TYPE_CHECKING:
+    from .estimators import FederatedClassifier as FederatedClassifier
+    from .estimators import FederatedRegressor as FederatedRegressor
+
+# Without the estimators, so that `from tributary import *` works where scikit-learn is not installed.
 __all__ = [
     "ExportError",
     "Fitted",
     "Model",
     "Network",
     "Run",
+    "SimulatedPrivacyWarning",
     "SimulationError",
     "Sweep",
+    "TributaryWarning",
     "export",
     "fit",
     "group_norm",
@@ -39,3 +50,12 @@ __all__ = [
     "sweep",
     "write_job",
 ]
+
+
+def __getattr__(name: str) -> Any:
+    """Imports the estimators, and with them scikit-learn, on first use."""
+    if name in ("FederatedClassifier", "FederatedRegressor"):
+        from . import estimators
+
+        return getattr(estimators, name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -5,12 +5,15 @@ Python itself parses no table, so that it cannot disagree with the agencies abou
 
 from __future__ import annotations
 
+import os
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Union
+from typing import TYPE_CHECKING, Any, Mapping, Sequence, Union
 
+from ._frames import columns_of, has_names
+from ._messages import warn
 from ._program import call
-from ._progress import display
+from ._progress import Display
 from ._scenario import AnyPath, table_file
 
 if TYPE_CHECKING:
@@ -18,17 +21,50 @@ if TYPE_CHECKING:
     import pandas
     from numpy.typing import NDArray
 
-    #: A file, or what would be in it.
-    Table = Union[AnyPath, pandas.DataFrame]
+    #: A file, or what would be in it: a frame of pandas or polars, an Arrow table, a dictionary of columns or an array.
+    Table = Union[AnyPath, pandas.DataFrame, Any]
 
 
-def predict(model: Path, table: Table, **options: Any) -> NDArray[numpy.float32]:
-    """An array with a row for each row of the table; ``options`` are those of the command."""
+def predict(
+    model: Path, copies: Mapping[str, bytes], table: Table, options: Mapping[str, Any], quiet: bool = False
+) -> NDArray[numpy.float32]:
+    """An array with a row for each row of the table; ``options`` are those of the command.
+
+    ``copies`` are the contents that the model's file and its neighbours had when they were loaded. They are used if the
+    files have changed since. The program's warnings become Python warnings, unless ``quiet`` is set.
+    """
     import numpy
 
+    shown = Display()
+    shown.warnings = []
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+        if not all(has_content(model.with_name(name), content) for name, content in copies.items()):
+            model = Path(folder, "model", model.name)
+            model.parent.mkdir()
+            for name, content in copies.items():
+                model.with_name(name).write_bytes(content)
         out = Path(folder, "rows.npy")
         file = table_file(table, Path(folder, "table.csv"))
-        call("predict", file, out, {"model": model, **options}, display(False))
+        call("predict", file, out, {"model": model, **options}, shown)
         rows: NDArray[numpy.float32] = numpy.load(out, allow_pickle=False)
-        return rows
+    warn([] if quiet else shown.warnings)
+    return rows
+
+
+def with_names(table: Table, layouts: Sequence[Sequence[str]]) -> Table:
+    """Gives the columns of an array the first of these lists of names that is as long. Other tables stay as they are."""
+    if isinstance(table, (str, os.PathLike)) or has_names(table):
+        return table
+    columns = columns_of(table)
+    names = next((names for names in layouts if len(names) == len(columns)), None)
+    if names is None:
+        raise ValueError(f"the array has {len(columns)} columns, and the model reads these in order: {list(layouts[-1])}")
+    return {name: column.values for name, column in zip(names, columns)}
+
+
+def has_content(path: Path, content: bytes) -> bool:
+    """Whether a file exists and has these bytes."""
+    try:
+        return path.stat().st_size == len(content) and path.read_bytes() == content
+    except OSError:
+        return False

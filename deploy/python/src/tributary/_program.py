@@ -87,7 +87,7 @@ def call(command: str, file: Path, out: Path, options: Mapping[str, Any], displa
                     elif failure or line.startswith("error: "):
                         failure.append(line)
                     else:
-                        display.say(line)
+                        display.hear(line)
                 display.draw()
             code = child.wait()
         except BaseException:
@@ -106,7 +106,9 @@ def call(command: str, file: Path, out: Path, options: Mapping[str, Any], displa
 
 
 def _option(name: str, value: Any) -> list[str]:
-    """``no_comparisons=True`` is ``--no-comparisons``; what is ``None`` or ``False`` is left out."""
+    """``no_comparisons=True`` is ``--no-comparisons``; what is ``None`` or ``False`` is left out. A list repeats the option."""
+    if isinstance(value, (list, tuple)):
+        return [word for each in value for word in _option(name, each)]
     flag = "--" + name.replace("_", "-")
     if value is None or value is False:
         return []

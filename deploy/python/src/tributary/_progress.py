@@ -42,6 +42,17 @@ class Display:
         self.text = ""
         #: When it may be drawn again.
         self.due = 0.0
+        #: If it is a list, warnings are collected in it and not printed.
+        self.warnings: Optional[list[str]] = None
+        #: Whether notes are left out.
+        self.quiet = False
+
+    def hear(self, line: str) -> None:
+        """Collects, drops or prints a line of the program."""
+        if self.warnings is not None and line.startswith("warning: "):
+            self.warnings.append(line.removeprefix("warning: "))
+        elif not (self.quiet and line.startswith("note: ")):
+            self.say(line)
 
     def take(self, event: dict[str, Any]) -> None:
         """Hears an event."""

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Iterator, Mapping, Optional, Union
 
+from ._frames import columns_of, library_of, write_csv
 from ._toml import dumps
 
 AnyPath = Union[str, "os.PathLike[str]"]
@@ -34,8 +35,14 @@ def folder(out: Optional[AnyPath]) -> Path:
         return Path(out)
     if _interrupted:
         return _interrupted.pop()
-    made = Path(tempfile.mkdtemp(prefix="tributary-"))
+    made = temporary_folder()
     _made.add(made)
+    return made
+
+
+def temporary_folder() -> Path:
+    """A new folder that is removed when Python ends."""
+    made = Path(tempfile.mkdtemp(prefix="tributary-"))
     atexit.register(shutil.rmtree, made, ignore_errors=True)
     return made
 
@@ -70,7 +77,7 @@ def file(scenario: Scenario, out: Path) -> Path:
     if isinstance(written.get("partition"), Mapping):
         partition = written["partition"] = dict(written["partition"])
         for name in ("table", "test"):
-            if hasattr(partition.get(name), "to_csv"):
+            if not isinstance(partition.get(name), (str, os.PathLike, type(None))):
                 given.mkdir(parents=True, exist_ok=True)
                 partition[name] = write_table(given / f"{name}.csv", partition[name]).name
             else:
@@ -86,10 +93,17 @@ def write(path: Path, table: Mapping[str, Any]) -> Path:
 
 
 def write_table(path: Path, frame: Any) -> Path:
-    """Writes a data frame as CSV. An index with a name is a column to whoever made it."""
+    """Writes a table in memory as CSV. An index with a name is a column to whoever made it."""
+    if not writes_itself(frame):
+        return write_csv(path, columns_of(frame))
     names = getattr(getattr(frame, "index", None), "names", [None])
     frame.to_csv(path, index=None not in names)
     return path
+
+
+def writes_itself(frame: Any) -> bool:
+    """Whether a frame is of a library that only imitates pandas, and so is written by its own ``to_csv``."""
+    return hasattr(frame, "to_csv") and not library_of(frame)
 
 
 def table_file(table: Any, path: Path) -> Path:

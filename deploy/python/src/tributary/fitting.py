@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass
-import os
-from typing import TYPE_CHECKING, Any, Optional
+from typing import TYPE_CHECKING, Any, Mapping, Optional, Sequence, Union
 
-from . import _scenario
-from ._program import call
-from ._progress import display
+from . import _scenario, _settings, _training
+from ._frames import cell_text, is_missing
+from ._given import Given
+from ._messages import as_argument, warn, with_arguments
+from ._prediction import with_names
+from ._progress import Display, display
 from ._scenario import GIVEN, AnyPath
 from .results import Run
-from .run import simulate
+from .run import run_scenario
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -21,15 +24,28 @@ if TYPE_CHECKING:
 
     from ._prediction import Table
 
+#: One column's name, or several.
+Names = Union[str, Sequence[Any], None]
+#: Decisions that are printed for one topic. Warnings and columns that are left out are always shown.
+MAX_NOTES_PER_TOPIC = 10
+
 
 @dataclass(frozen=True, repr=False)
 class Fitted:
-    """A model that a simulated federation has trained, with its run."""
+    """A model that a simulated federation has trained, with its run. A pickle of it contains both.
+
+    The noise of a simulation protects nobody: treat the model as you treat the table.
+    """
 
     #: The run: ``run.rounds``, ``run.privacy``, ``run.model`` and all other results.
     run: Run
     #: The labels, in the order of the columns of ``predict_proba``. Of a regression there are none.
     classes_: Optional[NDArray[Any]]
+    #: What ``fit`` decided about the table. Each has a ``topic``, a ``column``, a ``text``, the ``option`` that changes it,
+    #: and whether it is a ``warning``.
+    decisions: tuple[dict[str, Any], ...] = ()
+    #: The column names that an array to predict may stand for.
+    _layouts: tuple[tuple[str, ...], ...] = ()
 
     def __repr__(self) -> str:
         return f"<fitted by a simulated federation: {self.run.folder}>"
@@ -37,20 +53,21 @@ class Fitted:
     @property
     def report(self) -> Path:
         """The page with all figures, for a browser."""
-        return self.run.folder / "report.html"
+        return self.run._path("report.html")
 
     @property
     def job(self) -> Path:
         """The job: to change, to simulate again, or to submit to real agencies."""
-        return self.run.folder / GIVEN / "job.toml"
+        return self.run._path(f"{GIVEN}/job.toml")
 
     def predict(self, table: Table, **more: Any) -> NDArray[Any]:
         """The most probable label of each row, or the number that is expected.
 
-        Arguments are those of ``Model.predict``.
+        Arguments are those of ``Model.predict``. An array has the columns that ``fit`` was given, with or without the
+        target.
         """
         if self.classes_ is None:
-            return self.run.model.predict(table, **more)
+            return self._answers(table, more)
         labels: NDArray[Any] = self.classes_[self.predict_proba(table, **more).argmax(axis=1)]
         return labels
 
@@ -60,74 +77,177 @@ class Fitted:
 
         if self.classes_ is None:
             raise AttributeError("this model predicts numbers, which have no probabilities")
-        rows = self.run.model.predict(table, **more)
+        rows = self._answers(table, more)
         return rows if rows.ndim == 2 else numpy.stack([1 - rows, rows], axis=1)
+
+    def to_xgboost(self, table: Table, **more: Any) -> tuple[Any, Any]:
+        """The trees as an XGBoost booster, and the table as its inputs: see ``Model.to_xgboost``."""
+        return self.run.model.to_xgboost(self._named(table), **more)
+
+    def _answers(self, table: Table, options: Mapping[str, Any]) -> NDArray[numpy.float32]:
+        return self.run.model.predict(self._named(table), **options)
+
+    def _named(self, table: Table) -> Table:
+        return with_names(table, [*self._layouts, self.run.model.columns])
 
 
 def fit(
     table: Table,
-    target: str,
+    target: Any,
     *,
-    duration: Optional[str] = None,
-    site: Optional[str] = None,
-    person: Optional[str] = None,
+    duration: Any = None,
+    site: Any = None,
+    person: Any = None,
     epsilon: Optional[float] = 2.0,
     family: Optional[str] = None,
     kind: Optional[str] = None,
-    exposure: Optional[str] = None,
+    exposure: Any = None,
+    positive: Any = None,
+    event: Any = None,
+    keep: Names = None,
+    ignore: Names = None,
+    category: Names = None,
+    number: Names = None,
+    keep_all: bool = False,
+    missing: Any = None,
+    delimiter: Optional[str] = None,
+    decimal: Optional[str] = None,
+    encoding: Optional[str] = None,
+    timezone: Optional[str] = None,
+    class_weight: Union[Mapping[Any, float], str, None] = None,
+    seed: Any = None,
+    random_state: Any = None,
+    settings: Optional[Mapping[str, Any]] = None,
     out: Optional[AnyPath] = None,
     progress: bool = True,
     **more: Any,
 ) -> Fitted:
     """Trains a model in a simulated federation, from a table and the name of what is to be predicted.
 
+    It prints what it decided about the table, with the argument that changes each decision.
+
     Args:
-        table: A data frame, or a CSV, Parquet or JSON lines file.
-        target: The column to predict. Two values, several, numbers, or how often something happened.
+        table: A CSV, Parquet or JSON lines file, a frame of pandas or polars, an Arrow table, a dictionary of columns or
+            an array. Categorical columns stay categories, and durations become days.
+        target: The column to predict: two values, several, numbers, or how often something happened. With a table in
+            memory this, ``duration``, ``site``, ``person`` and ``exposure`` may also be the values themselves.
         duration: The column that says how long each row was followed, where the target says whether something happened by
             then. Predicted is the probability that it does.
         site: The column that says whose records these are: each value is an agency. Left out, five agencies share the
             rows at random.
         person: The column that says which person a row belongs to, where people have several rows.
-        epsilon: The promise to each record, or person. ``None`` for no differential privacy.
+        epsilon: The differential privacy that is simulated, for each record or person; ``None`` for none. The noise
+            follows from the seed and protects nobody: it shows the accuracy that a real federation would reach.
         family: The model family.
         kind: What the target is if it could be several things: ``"classes"``, ``"number"`` or ``"count"``.
         exposure: Of a count, the column that says how long, or how much, was counted.
-        out: Results folder; files of an earlier run in it are replaced. Left out, it is a temporary one. Its folder
-            ``from-python`` has the job, with every column that was left out and why.
-        progress: Whether to show how far it is.
-        more: Further options of ``simulate run``, such as ``rounds=200``.
+        positive: Of two labels, the one that comes second in ``classes_``.
+        event: With ``duration``, the label that means that the event happened.
+        keep: Columns to read although they would be left out.
+        ignore: Columns to leave out.
+        category: Columns to read as categories.
+        number: Columns to read as numbers.
+        keep_all: Whether to keep every column and class that can be read.
+        missing: A value, or several, that mean that a cell is missing, such as ``-99``.
+        delimiter: The character between the cells of a CSV file.
+        decimal: The decimal mark.
+        encoding: The encoding of a text file that is not UTF-8.
+        timezone: The time zone of timestamps.
+        class_weight: Weights by label, or ``"balanced"``. Predicted probabilities move with them.
+        seed: The seed of the split into agencies, the trees and the noise. ``random_state`` is another name for it.
+        settings: Any keys of job and scenario, such as ``{"evaluation.every": 5}``. ``None`` removes one.
+        out: Results folder; files of an earlier run in it are replaced, and models from earlier calls stay as they are.
+            Left out, it is a temporary one. Its folder ``from-python`` has the job.
+        progress: Whether to show how far it is, and notes. Decisions and warnings are always shown.
+        more: The settings ``depth``, ``learning_rate``, ``trees_per_round``, ``hidden``, ``intervals``, ``clip_norm``,
+            ``delta``, ``sampling_rate``, ``max_records_per_person`` and ``test_share``, and options of ``simulate run``,
+            such as ``rounds=200``.
 
-    A fifth of the rows is held out to measure the model. After an interruption the same call goes on where it was.
+    A fifth of the rows (``test_share``) is held out to measure the model. After an interruption the same call goes on where
+    it was.
 
     Raises:
         SimulationError: With what the program says.
     """
-    folder = _scenario.folder(out)
-    given = folder / GIVEN
-    file = _scenario.table_file(table, given / "table.csv")
-    said: dict[str, Any] = {
-        "target": target, "duration": duration, "kind": kind, "exposure": exposure, "site": site, "person": person,
-        "family": family,
+    if seed is not None and random_state is not None:
+        raise TypeError("seed and random_state are the same setting: give one of them")
+    roles = {"target": target, "duration": duration, "site": site, "person": person, "exposure": exposure}
+    given = Given(table, roles)
+    if given.columns and (delimiter or encoding):
+        raise TypeError("delimiter and encoding describe a file, and this table is in memory: leave them out")
+    shortcuts = {key: more.pop(name, None) for name, key in _settings.SHORTCUTS.items()}
+    changes = {
+        **_training.seed_settings(random_state if seed is None else seed),
+        **{key: value for key, value in shortcuts.items() if value is not None},
+        **_weights(given, class_weight),
+        **dict(_settings.flatten(settings or {})),
     }
-    promise = "none" if epsilon is None else epsilon
-    call("new", file, given, {**said, "epsilon": promise, "replace": True, "progress": None}, display(False))
-    run = simulate(given / "scenario.toml", folder, progress=progress, **more)
-    return Fitted(run, _classes(run, table, target))
+    choices = {"keep": keep, "ignore": ignore, "category": category, "number": number}
+    options = {
+        **given.roles,
+        **given.column_options(choices, infers_kind=kind is None and exposure is None),
+        **{name: given.label_text(value) for name, value in (("positive", positive), ("event", event))},
+        "kind": kind, "family": family, "keep_all": keep_all, "missing": _texts(missing), "delimiter": delimiter,
+        "decimal": decimal, "encoding": encoding, "timezone": timezone,
+    }
+    folder = _scenario.folder(out)
+    decisions = _training.draft(given.file(folder / GIVEN / "table.csv"), folder / GIVEN, epsilon, options)
+    _settings.apply(folder / GIVEN, changes)
+    decisions = [{**each, "option": each["option"] and as_argument(each["option"])} for each in decisions]
+    _show(decisions)
+    shown = display(progress)
+    shown.quiet, shown.warnings = not progress, []
+    cluster = more.pop("cluster", None)
+    run = run_scenario(folder / GIVEN / "scenario.toml", folder, more, shown, cluster)
+    warn(map(with_arguments, shown.warnings))
+    if run.summary.get("epsilon") is not None:
+        Display().say(_training.SIMULATED_NOISE)
+    return Fitted(run, _classes(run, given), tuple(decisions), given.layouts)
 
 
-def _classes(run: Run, table: Table, target: str) -> Optional[NDArray[Any]]:
+def _show(decisions: Sequence[Mapping[str, Any]]) -> None:
+    """Prints decisions, and issues as warnings those that may make the model wrong."""
+    printed: Counter[str] = Counter()
+    hidden = 0
+    for decision in decisions:
+        text = decision["text"] + (f" [{decision['option']}]" if decision["option"] else "")
+        if decision["warning"]:
+            warn([text])
+        elif decision["topic"] == "left_out" or printed[decision["topic"]] < MAX_NOTES_PER_TOPIC:
+            printed[decision["topic"]] += 1
+            Display().say(text)
+        else:
+            hidden += 1
+    if hidden:
+        Display().say(f"{hidden} more decisions like these are in the model's `decisions`.")
+
+
+def _texts(values: Any) -> list[str]:
+    """One value or several, as texts."""
+    is_one = isinstance(values, (str, bytes)) or not hasattr(values, "__iter__")
+    return [cell_text(value) for value in ([values] if is_one else values) if not is_missing(value)]
+
+
+def _weights(given: Given, class_weight: Union[Mapping[Any, float], str, None]) -> dict[str, Any]:
+    """The setting for class weights, if there are any."""
+    if class_weight is None:
+        return {}
+    if isinstance(class_weight, Mapping):
+        return {_training.CLASS_WEIGHTS: {given.label_text(label): weight for label, weight in class_weight.items()}}
+    if class_weight != "balanced" or given.labels is None:
+        raise ValueError('class_weight is a dictionary of weights by label or, for a table in memory, "balanced"')
+    return {_training.CLASS_WEIGHTS: _training.balanced_weights(given.labels.values)}
+
+
+def _classes(run: Run, given: Given) -> Optional[NDArray[Any]]:
     """The labels by the model's own order, as the data frame has them."""
     import numpy
 
     label = run.model.description["data"]["label"]
-    known: dict[str, Any] = {}
-    if not isinstance(table, (str, os.PathLike)):
-        known = {str(value): value for value in table[target].dropna().unique()}
     if "classes" in label:
         texts = label["classes"]
     elif "positive" in label:
         texts = [label["negative"], label["positive"]]
     else:
         return None
-    return numpy.array([known.get(text, text) for text in texts])
+    return numpy.array([given.known_labels.get(text, text) for text in texts])

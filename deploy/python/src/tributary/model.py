@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import math
 import os
-from dataclasses import dataclass
+import tempfile
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Optional, Union
 
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     import numpy
     import pandas
     import torch
+    import xgboost
     from numpy.typing import NDArray
 
     from ._prediction import Table
@@ -35,10 +37,21 @@ class Model:
     description: dict[str, Any]
     #: Where it was read from.
     path: Optional[Path] = None
+    #: That file and the run's summary as they were then, by name: the model outlives them, and pickles contain it.
+    _copies: Optional[dict[str, bytes]] = field(default=None, compare=False)
 
     def __repr__(self) -> str:
         parameters = sum(tensor.size for tensor in self.tensors.values())
         return f"<a model of {parameters:,} parameters in {', '.join(self.tensors)}>"
+
+    @property
+    def columns(self) -> list[str]:
+        """The names of the columns that the model's features read, in order."""
+        names: list[str] = []
+        for feature in self.description["data"].get("features", []):
+            is_block = feature["kind"] == "block"
+            names += [f"{feature['prefix']}{at}" for at in range(feature["count"])] if is_block else [feature["column"]]
+        return names
 
     def predict(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
         """The probability of the label's positive value for each row; one for each class if there are several.
@@ -48,13 +61,17 @@ class Model:
         exposures and the table has them, otherwise in an exposure of 1.
 
         Args:
-            table: A data frame, or a CSV or Parquet file. It needs the columns of the model's features and no label.
+            table: A file, a frame of pandas or polars, an Arrow table or a dictionary of columns. It needs the columns
+                of the model's features and no label. An array has exactly these, in the order of ``columns``.
             more: Further options of ``simulate predict``, such as ``assets="folder"``.
+
+        Every row gets a prediction, in order. A ``TributaryWarning`` names each column that is absent, out of the
+        model's range or mostly unknown to it.
 
         Raises:
             SimulationError: With what the program says.
         """
-        rows = _prediction.predict(self._file(), table, **more)
+        rows = self._call(table, more)
         return rows[:, 0] if rows.shape[1] == 1 else rows
 
     def inputs(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
@@ -63,7 +80,35 @@ class Model:
         A module that ``tributary.load`` has filled reads them, too; only numbers that choose rows of an
         ``nn.Embedding`` are scaled to 0 to 1 here. Arguments are those of ``predict``.
         """
-        return _prediction.predict(self._file(), table, inputs=True, **more)
+        return self._call(table, {"inputs": True, **more})
+
+    def to_xgboost(self, table: Table, **more: Any) -> tuple[xgboost.Booster, pandas.DataFrame]:
+        """Boosted trees as an XGBoost booster, and a table as the frame of floats that this booster reads.
+
+        >>> booster, inputs = model.to_xgboost(frame)
+        >>> shap.TreeExplainer(booster)(inputs)
+
+        Cells are read as by ``predict``, whose arguments these are. A category becomes the index of its value in the
+        job's list, and an unknown value NaN. Characters that XGBoost refuses in names are replaced, and a column whose
+        numbers are too large for 32 bits is shifted, as its name then says. Needs xgboost and pandas.
+        """
+        import pandas
+        import xgboost
+
+        content, rows = self._booster(table, more)
+        booster = xgboost.Booster(model_file=bytearray(content))
+        index = table.index if isinstance(table, pandas.DataFrame) else None
+        return booster, pandas.DataFrame(rows, index=index, columns=list(booster.feature_names or []))
+
+    def importances(self) -> dict[str, float]:
+        """Of boosted trees, each column's share of the total gain of all splits, as XGBoost computes it from the export."""
+        content, _ = self._booster({name: [None] for name in self.columns}, {}, quiet=True)
+        gains = [0.0] * len(self.columns)
+        for tree in json.loads(content)["learner"]["gradient_booster"]["model"]["trees"]:
+            for column, gain in zip(tree["split_indices"], tree["loss_changes"]):
+                gains[column] += gain
+        total = sum(gains) or 1.0
+        return {name: gain / total for name, gain in zip(self.columns, gains)}
 
     def numbers(self, answers: Union[NDArray[Any], torch.Tensor]) -> pandas.DataFrame:
         """Answers of a regression or an autoencoder in the units of their columns. Needs pandas.
@@ -91,6 +136,16 @@ class Model:
         import torch
 
         return {name: torch.from_numpy(array.copy()) for name, array in self.tensors.items()}
+
+    def _call(self, table: Table, options: dict[str, Any], quiet: bool = False) -> NDArray[numpy.float32]:
+        path, named = self._file(), _prediction.with_names(table, [self.columns])
+        return _prediction.predict(path, self._copies or {}, named, options, quiet)
+
+    def _booster(self, table: Table, options: dict[str, Any], quiet: bool = False) -> tuple[bytes, NDArray[numpy.float32]]:
+        with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+            file = Path(folder, "xgboost.json")
+            rows = self._call(table, {"xgboost": file, **options}, quiet)
+            return file.read_bytes(), rows
 
     def _file(self) -> Path:
         if self.path is None:
@@ -130,7 +185,10 @@ def load_model(path: Union[str, os.PathLike[str]]) -> Model:
         raise ValueError(f"{path} is not a safetensors file that this module reads: {problem!r}") from problem
     prefix = "tributary."
     description = {name[len(prefix) :]: _value(text) for name, text in metadata.items() if name.startswith(prefix)}
-    return Model(tensors, description, Path(path))
+    # The summary says how the run's tables were written.
+    summary = Path(path).with_name("summary.json")
+    copies = {summary.name: summary.read_bytes()} if summary.is_file() else {}
+    return Model(tensors, description, Path(path), {**copies, Path(path).name: content})
 
 
 def _value(text: str) -> Any:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Iterable, Union
+from typing import TYPE_CHECKING, Any, Iterable, Optional, Union
 
+from . import _scenario
+from ._prediction import has_content
 from .model import Model, load_model
 
 if TYPE_CHECKING:
@@ -14,12 +16,30 @@ if TYPE_CHECKING:
 
     import pandas
 
+#: The files of a results folder that ``Run`` and ``Fitted`` read or name.
+KEPT_FILES = (
+    "summary.json",
+    "privacy-statement.json",
+    "rounds.jsonl",
+    "model.safetensors",
+    "report.html",
+    f"{_scenario.GIVEN}/job.toml",
+)
+#: Larger files, such as language models, are not copied into memory.
+MAX_KEPT_BYTES = 256 << 20
+
 
 class Run:
     """What a run left in its results folder. Files are read when they are first asked for.
 
+    A run that ``simulate`` or ``fit`` has returned keeps copies of these files, so it still has its own results after a
+    later run has replaced them in the folder, and after pickling.
+
     Nothing is verified here: that is what ``simulate verify --run FOLDER`` does.
     """
+
+    _copies: Optional[dict[str, bytes]] = None
+    _restored: Optional[Path] = None
 
     def __init__(self, folder: Union[str, os.PathLike[str]]) -> None:
         self.folder = Path(folder)
@@ -45,7 +65,7 @@ class Run:
     @cached_property
     def model(self) -> Model:
         """The released model."""
-        return load_model(self.folder / "model.safetensors")
+        return load_model(self._path("model.safetensors"))
 
     @cached_property
     def rounds(self) -> pandas.DataFrame:
@@ -114,13 +134,33 @@ class Run:
             return name.replace("log_loss", "deviance" if amounts["counts"] else "squared_error")
         return name.replace("log_loss", "squared_error") if "squared_error" in self.summary else name
 
+    def _keep_copies(self) -> None:
+        paths = {name: self.folder / name for name in KEPT_FILES}
+        small = (name for name, path in paths.items() if path.is_file() and path.stat().st_size <= MAX_KEPT_BYTES)
+        self._copies = {name: paths[name].read_bytes() for name in small}
+
+    def _path(self, name: str) -> Path:
+        """A file of this run: in the results folder, or in a temporary one if that no longer holds this run."""
+        if not self._copies or "summary.json" not in self._copies:
+            return self.folder / name
+        for folder in (self.folder, self._restored):
+            if folder and has_content(folder / "summary.json", self._copies["summary.json"]):
+                return folder / name
+        if name not in self._copies:
+            raise FileNotFoundError(f"{self.folder} no longer holds this run, and no copy of {name} was kept")
+        self._restored = _scenario.temporary_folder()
+        for kept, content in self._copies.items():
+            (self._restored / kept).parent.mkdir(exist_ok=True)
+            (self._restored / kept).write_bytes(content)
+        return self._restored / name
+
     def _json(self, name: str) -> dict[str, Any]:
-        content: dict[str, Any] = json.loads((self.folder / name).read_text(encoding="utf-8"))
+        content: dict[str, Any] = json.loads(self._path(name).read_text(encoding="utf-8"))
         return content
 
     def _record(self, kind: str) -> list[dict[str, Any]]:
         """What the entries of a kind say in the signed record."""
-        lines = (self.folder / "rounds.jsonl").read_text(encoding="utf-8").splitlines()
+        lines = self._path("rounds.jsonl").read_text(encoding="utf-8").splitlines()
         return [entry["body"] for entry in map(json.loads, lines) if entry["kind"] == kind]
 
 

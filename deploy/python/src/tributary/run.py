@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Optional
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Mapping, Optional
 
 from . import _scenario
 from ._program import call
-from ._progress import display
+from ._progress import Display, display
 from ._scenario import AnyPath, Scenario
 from .cluster import trainers
 from .results import Run
 
 if TYPE_CHECKING:
     from .cluster import AnyCluster
+
+#: How those remarks of a summary begin that say that the model's predictions cannot be trusted.
+WARNING_REMARKS = ("the model is worse than a constant", "the model is miscalibrated")
 
 
 def simulate(
@@ -46,12 +50,18 @@ def simulate(
     Raises:
         SimulationError: With what the program says.
     """
-    folder = _scenario.folder(out)
     options = {"rounds": rounds, "protocol": protocol, **more}
-    shown = display(progress)
+    return run_scenario(scenario, _scenario.folder(out), options, display(progress), cluster)
+
+
+def run_scenario(
+    scenario: Scenario, folder: Path, options: Mapping[str, Any], shown: Display, cluster: Optional[AnyCluster] = None
+) -> Run:
+    """Calls ``simulate run`` with these options, and passes what it says to ``shown``."""
     with _scenario.left_to_the_next(folder), trainers(cluster) as elsewhere:
         call("run", _scenario.file(scenario, folder), folder, {**options, **elsewhere}, shown)
     run = Run(folder)
+    run._keep_copies()
     for remark in run.summary.get("remarks", []):
-        shown.say(f"note: {remark}")
+        shown.hear(f"{'warning' if remark.startswith(WARNING_REMARKS) else 'note'}: {remark}")
     return run

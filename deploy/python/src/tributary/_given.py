@@ -1,0 +1,122 @@
+"""The table that ``fit`` is given, and the arguments that name its columns and labels."""
+
+from __future__ import annotations
+
+import numbers
+import os
+from collections.abc import Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from ._frames import (
+    Column,
+    cell_text,
+    column_of,
+    columns_of,
+    has_names,
+    is_missing,
+    name_of,
+    unused_name,
+    write_csv,
+)
+from ._scenario import table_file, writes_itself
+
+
+class Given:
+    """A file or a table in memory, with the columns that have a role: the target, the site and so on."""
+
+    def __init__(self, table: Any, roles: Mapping[str, Any]) -> None:
+        self._table = table
+        is_opaque = isinstance(table, (str, os.PathLike)) or (writes_itself(table) and not hasattr(table, "to_pandas"))
+        #: Empty for a file, which only the program reads.
+        self.columns = [] if is_opaque else columns_of(table)
+        self._is_array = bool(self.columns) and not has_names(table)
+        own = tuple(column.name for column in self.columns)
+        #: The name of each role's column.
+        self.roles = {role: self._role(role, value) for role, value in roles.items() if value is not None}
+        #: The table's own columns, and the same without the target.
+        self.layouts = (own, tuple(name for name in own if name != self.roles.get("target")))
+        #: The target's column, if the table is in memory and has it.
+        self.labels = self._find(self.roles.get("target", ""))
+
+    @cached_property
+    def known_labels(self) -> dict[str, Any]:
+        """The labels of a table in memory, with their own types, by their texts."""
+        if self.labels is None:
+            return {} if isinstance(self._table, (str, os.PathLike)) else self._labels_of_other_frame()
+        return {cell_text(value): value for value in dict.fromkeys(self.labels.values) if not is_missing(value)}
+
+    def label_text(self, label: Any) -> str | None:
+        """A label as the table's file has it: ``1`` is ``1.0`` in a column of floats."""
+        if label is None:
+            return None
+        return next((text for text, value in self.known_labels.items() if value == label), cell_text(label)).strip()
+
+    def column_options(self, choices: Mapping[str, Any], infers_kind: bool) -> dict[str, list[str]]:
+        """The lists ``keep``, ``ignore``, ``category`` and ``number``, with the columns that are categorical by type.
+
+        A categorical target counts as classes if ``infers_kind`` is set.
+        """
+        options = {option: self._names(value) for option, value in choices.items()}
+        decided = {*options["ignore"], *options["category"], *options["number"]}
+        decided.update(name for role, name in self.roles.items() if role != "target" or not infers_kind)
+        # Words are categories anyway, and a column that no option names is still checked for leaks and identifiers.
+        for column in self.columns:
+            if column.is_category and column.name not in decided and (column is self.labels or _has_digits(column)):
+                options["category"].append(column.name)
+        return options
+
+    def file(self, path: Path) -> Path:
+        """The table's file: its own, or ``path`` after the table has been written there."""
+        return write_csv(path, self.columns) if self.columns else table_file(self._table, path)
+
+    def _labels_of_other_frame(self) -> dict[str, Any]:
+        return {str(value): value for value in self._table[self.roles["target"]].dropna().unique()}
+
+    def _role(self, role: str, value: Any) -> str:
+        """The name of a role's column. Values that are given in place of a name become a new column."""
+        if self._is_name(value):
+            return self._name(value)
+        if not self.columns:
+            raise TypeError(f"with a file, {role} is the name of a column, and not a {type(value).__name__}")
+        name = getattr(value, "name", None)
+        new = column_of(name if isinstance(name, str) and name.strip() else role, value)
+        rows = len(self.columns[0].values)
+        if len(new.values) != rows:
+            raise ValueError(f"{role} has {len(new.values)} values, and the table has {rows} rows")
+        same = self._find(new.name)
+        if same is not None and same.texts() == new.texts():
+            return same.name
+        self.columns.append(Column(unused_name(new.name, self.columns), new.values, new.is_category))
+        return self.columns[-1].name
+
+    def _names(self, value: Any) -> list[str]:
+        return [] if value is None else [self._name(each) for each in ([value] if self._is_name(value) else value)]
+
+    def _is_name(self, value: Any) -> bool:
+        if isinstance(value, tuple):
+            return self._find(name_of(value)) is not None
+        return isinstance(value, (str, numbers.Number))
+
+    def _name(self, value: Any) -> str:
+        """A column's own name, from any spelling of it or from its position in an array."""
+        if self._is_array and isinstance(value, numbers.Integral):
+            own = len(self._table[0])
+            if not -own <= int(value) < own:
+                raise ValueError(f"the array has {own} columns, and no column {value}")
+            return f"x{int(value) % own}"
+        found = self._find(name_of(value))
+        return name_of(value) if found is None else found.name
+
+    def _find(self, name: str) -> Column | None:
+        """The column with this name, or else the only one that differs from it in case and blanks alone."""
+        exact = [column for column in self.columns if column.name == name]
+        alike = [column for column in self.columns if column.name.casefold().split() == name.casefold().split()]
+        return exact[0] if exact else alike[0] if len(alike) == 1 else None
+
+
+def _has_digits(column: Column) -> bool:
+    """Whether some value has digits and no letters, and so could be taken for a number."""
+    texts = map(cell_text, set(column.values))
+    return any(any(map(str.isdigit, text)) and not any(map(str.isalpha, text)) for text in texts)

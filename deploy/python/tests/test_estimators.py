@@ -1,0 +1,137 @@
+"""Checks the estimators with scikit-learn's own tools: ``python test_estimators.py``.
+
+Takes the same program as ``test_run.py``.
+"""
+
+import os
+import pickle
+import subprocess
+import sys
+import unittest
+import warnings
+
+import numpy
+import pandas
+import polars
+import pyarrow
+import tributary
+from sklearn.base import clone
+from sklearn.metrics import roc_auc_score
+from sklearn.model_selection import cross_val_score
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import StandardScaler
+from sklearn.utils.estimator_checks import (
+    check_dataframe_column_names_consistency,
+    check_estimator,
+)
+from tributary import FederatedClassifier, FederatedRegressor
+
+#: The checks that fail with noise, and why. Without noise all checks pass.
+EXPECTED_TO_FAIL = {}
+
+
+def patients(rows=1500):
+    draw = numpy.random.default_rng(7)
+    frame = pandas.DataFrame(
+        {
+            "id": draw.permutation(rows),
+            "age": numpy.where(draw.random(rows) < 0.05, numpy.nan, draw.normal(55, 15, rows)),
+            "ward": pandas.Categorical(draw.integers(1, 5, rows)),
+            "constant": 1.0,
+        }
+    )
+    risk = (frame["age"].fillna(55) - 55) / 6 + 2 * (frame["ward"] == 3)
+    return frame, risk.to_numpy(), numpy.where(risk + draw.logistic(size=rows) > 2, "died", "survived")
+
+
+class Estimators(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.X, cls.risk, cls.y = patients()
+        cls.model = FederatedClassifier(epsilon=None, rounds=30).fit(cls.X, cls.y)
+        cls.expected = cls.model.predict_proba(cls.X)
+
+    def setUp(self):
+        context = warnings.catch_warnings()
+        context.__enter__()
+        self.addCleanup(context.__exit__, None, None, None)
+        warnings.simplefilter("ignore", tributary.TributaryWarning)
+
+    def test_classes_are_sorted_and_keep_their_type(self):
+        self.assertEqual(self.model.classes_.tolist(), ["died", "survived"])
+        self.assertGreater(roc_auc_score(self.y, self.expected[:, 1]), 0.85)
+        grades = numpy.digitize(self.risk, [-1, 2])
+        for labels in (numpy.array([10, 9, -1], "int8")[grades], numpy.array(["NA", " na", ""])[grades], grades > 0):
+            model = clone(self.model).fit(self.X, labels)
+            predicted = model.predict(self.X)
+            self.assertEqual((model.classes_.tolist(), predicted.dtype), (sorted(set(labels.tolist())), labels.dtype))
+            self.assertGreater((predicted == labels).mean(), 0.85)
+
+    def test_all_rows_and_columns_are_used(self):
+        self.assertEqual(self.model.feature_names_in_.tolist(), list(self.X))
+        self.assertIn('kind = "category", column = "ward"', self.model.job_)
+        identifier, age, ward, constant = self.model.feature_importances_
+        self.assertTrue(age > ward > identifier >= constant == 0, self.model.feature_importances_)
+        self.assertAlmostEqual(self.model.feature_importances_.sum(), 1)
+
+    def test_other_frames_and_arrays_give_the_same_model(self):
+        numbers = self.X.astype(float).set_axis(["x0", "x1", "x2", "x3"], axis=1)
+        expected = clone(self.model).fit(numbers, self.y).predict_proba(numbers)
+        for X in (polars.from_pandas(numbers), pyarrow.table(numbers), numbers.to_dict("list"), numbers.to_numpy()):
+            with self.subTest(type(X)):
+                model = clone(self.model).fit(X, polars.Series(self.y))
+                numpy.testing.assert_array_equal(model.predict_proba(X), expected)
+        with self.assertRaisesRegex(ValueError, "feature names should match"):
+            self.model.predict(polars.from_pandas(numbers[numbers.columns[::-1]]))
+
+    def test_a_pickle_predicts_in_another_process(self):
+        code = "import pickle, sys; m, X = pickle.load(sys.stdin.buffer); pickle.dump(m.predict_proba(X), sys.stdout.buffer)"
+        done = subprocess.run([sys.executable, "-c", code], input=pickle.dumps((self.model, self.X)), capture_output=True, check=True)
+        numpy.testing.assert_array_equal(pickle.loads(done.stdout), self.expected)
+
+    def test_the_seed_decides_the_noise_which_protects_nobody(self):
+        with self.assertWarnsRegex(tributary.SimulatedPrivacyWarning, "protects nobody"):
+            models = [FederatedClassifier(epsilon=4, rounds=10, random_state=seed).fit(self.X, self.y) for seed in (1, 1, 2)]
+        first, again, other = (model.predict_proba(self.X).tolist() for model in models)
+        self.assertEqual(first, again)
+        self.assertNotEqual(first, other)
+
+    def test_sites_and_persons_reach_the_job_through_a_pipeline(self):
+        site, person = numpy.array(["north", "east", "south"])[self.X.index % 3], self.X.index // 2
+        pipeline = make_pipeline(StandardScaler(), FederatedClassifier(epsilon=8, rounds=5))
+        pipeline.fit(self.X, self.y, federatedclassifier__site=site, federatedclassifier__person=person)
+        for line in ('agencies = ["east", "north", "south"]', 'mode = "person"', "rounds = 5"):
+            self.assertIn(line, pipeline[-1].job_)
+        self.assertFalse({"site", "person"} & set(pipeline[-1].model_.columns))
+        self.assertRaisesRegex(ValueError, "site has 2 values", pipeline[-1].fit, self.X, self.y, site=[1, 2])
+
+    def test_a_regressor_is_cross_validated(self):
+        pipeline = make_pipeline(StandardScaler(), FederatedRegressor(epsilon=None, rounds=60))
+        self.assertGreater(cross_val_score(pipeline, self.X, self.risk, cv=2).min(), 0.8)
+
+
+class Conformance(unittest.TestCase):
+    maxDiff = None
+
+    def check(self, estimator, expected_to_fail=None):
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            results = check_estimator(estimator, expected_failed_checks=expected_to_fail, on_fail=None)
+            check_dataframe_column_names_consistency(type(estimator).__name__, estimator)
+        self.assertGreater(len(results), 40)
+        self.assertEqual({each["check_name"]: each["exception"] for each in results if each["status"] == "failed"}, {})
+
+    def test_without_noise_every_check_passes(self):
+        for estimator in (FederatedClassifier, FederatedRegressor):
+            with self.subTest(estimator):
+                self.check(estimator(epsilon=None, rounds=30))
+
+    @unittest.skipUnless(os.environ.get("TRIBUTARY_ALL"), "`cargo xtask test --all` runs it")
+    def test_the_defaults_pass_except_where_noise_hides_a_small_table(self):
+        for estimator in (FederatedClassifier, FederatedRegressor):
+            with self.subTest(estimator):
+                self.check(estimator(), EXPECTED_TO_FAIL)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,148 @@
+"""Checks that `fit` and its models take the tables of other libraries: ``python test_frames.py``.
+
+Takes the same program as ``test_run.py``.
+"""
+
+import contextlib
+import datetime
+import io
+import subprocess
+import sys
+import tempfile
+import unittest
+import warnings
+from pathlib import Path
+
+import numpy
+import pandas
+import polars
+import pyarrow
+import tributary
+from pyarrow import parquet
+from tributary import _frames
+
+
+def stays(rows=600):
+    draw = numpy.random.default_rng(4)
+    age, ward = draw.integers(20, 90, rows), draw.choice(["heart", 'lung, "east"', "skin"], rows)
+    back = (age - 55) / 10 + 2 * (ward == "heart") + draw.logistic(size=rows) > 1
+    return {"age": age.tolist(), "ward": ward.tolist(), "back": (back * 1).tolist()}
+
+
+def fit(table, target="back", **more):
+    with contextlib.redirect_stderr(io.StringIO()), warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        return tributary.fit(table, target, epsilon=None, rounds=5, progress=False, no_comparisons=True, **more)
+
+
+def features(model):
+    return {feature["column"]: feature for feature in model.run.model.description["data"]["features"]}
+
+
+def written(table):
+    with tempfile.TemporaryDirectory() as folder:
+        return _frames.write_csv(Path(folder, "t.csv"), _frames.columns_of(table)).read_text("utf-8")
+
+
+class Tables(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.columns = stays()
+        cls.frame = pandas.DataFrame(cls.columns)
+        cls.model = fit(cls.frame)
+        cls.expected = cls.model.predict_proba(cls.frame)
+
+    def test_every_kind_of_table_gives_the_same_model(self):
+        self.assertGreater(self.expected[:, 1].std(), 0.01)
+        tables = [self.columns, polars.DataFrame(self.columns).lazy(), pyarrow.table(self.columns)]
+        for table in [*tables, self.frame.to_dict("records"), self.frame.to_records(index=False)]:
+            with self.subTest(type(table)):
+                model = fit(table)
+                self.assertEqual(model.classes_.tolist(), [0, 1])
+                numpy.testing.assert_array_equal(model.predict_proba(table), self.expected)
+
+    def test_the_target_may_be_values_a_position_an_index_or_in_other_capitals(self):
+        array, levels = self.frame.to_numpy(), self.frame.set_axis([("a", "age"), ("a", "ward"), ("b", "back")], axis=1)
+        levels.columns = pandas.MultiIndex.from_tuples(levels.columns)
+        for table, target, new in [
+            (self.frame.drop(columns="back"), self.frame["back"], array[:, :2]),
+            (self.frame, self.frame["back"], self.frame),
+            (array[:, :2], array[:, 2].astype(int), array[:, :2]),
+            (array[:, [2, 0, 1]], 0, array[:, :2]),
+            (self.frame.set_index("back"), "BACK", self.frame),
+            (levels, ("b", "back"), levels),
+        ]:
+            with self.subTest(target=type(target), table=type(table)):
+                model = fit(table, target)
+                self.assertEqual(model.classes_.tolist(), [0, 1])
+                # Other names make another job, which rounds its sums differently.
+                self.assertEqual(len(model.run.model.columns), 2)
+                self.assertGreater(numpy.corrcoef(model.predict_proba(new)[:, 1], self.expected[:, 1])[0, 1], 0.9)
+
+    def test_rows_without_any_value_are_predicted_in_their_place(self):
+        rows = {"age": [None, 25, None, 85, None], "ward": [None, "skin", None, "heart", None]}
+        with tempfile.TemporaryDirectory() as folder:
+            parquet.write_table(pyarrow.table(rows), Path(folder, "t.parquet"))
+            polars.DataFrame(rows).write_csv(Path(folder, "t.csv"))
+            pandas.DataFrame(rows).to_json(Path(folder, "t.jsonl"), orient="records", lines=True)
+            found = []
+            for table in [rows, pandas.DataFrame(rows), polars.DataFrame(rows), *Path(folder).iterdir()]:
+                with self.assertWarnsRegex(tributary.TributaryWarning, "empty in 3 of the rows"):
+                    found.append(self.model.predict_proba(table)[:, 1].tolist())
+        self.assertEqual(found, [found[0]] * 6)
+        self.assertEqual(found[0][1::2], self.model.predict_proba({"age": [25, 85], "ward": ["skin", "heart"]})[:, 1].tolist())
+
+    def test_categoricals_stay_categories_and_durations_become_days(self):
+        code = [age // 10 for age in self.columns["age"]]
+        stay = [datetime.timedelta(hours=12 * (age % 9)) for age in self.columns["age"]]
+        columns = {"code": code, "stay": stay, "back": self.columns["back"]}
+        for table in [
+            pandas.DataFrame(columns).astype({"code": "category"}),
+            polars.DataFrame(columns).with_columns(polars.col("code").cast(polars.String).cast(polars.Categorical)),
+            pyarrow.table({**columns, "code": pyarrow.array(code).dictionary_encode()}),
+        ]:
+            with self.subTest(type(table)):
+                found = features(fit(table))
+                self.assertEqual(found["code"]["values"], list("2345678"))
+                self.assertEqual((found["stay"]["min"], found["stay"]["max"]), (0, 4))
+
+    def test_cells_are_written_as_they_are_shown(self):
+        frame = pandas.DataFrame(
+            {
+                "single": numpy.array([0.1, numpy.nan], "float32"),
+                "whole": pandas.array([2**60 + 1, None], "Int64"),
+                "code": pandas.Categorical([7, None]),
+                "day": pandas.to_datetime(["2020-01-02", None]),
+                "wait": pandas.to_timedelta(["36h", None]),
+                "a;b": ['x\n"y"', None],
+                "": [True, None],
+            }
+        )
+        header = 'single,whole,code,day,wait,"a;b","Unnamed: 6"\n'
+        self.assertEqual(written(frame), header + '0.1,1152921504606846977,7,2020-01-02,1.5,"x\n""y""",True\n,,,,,,\n')
+        self.assertEqual(written(pandas.Series([None, 1.5], name="x")), 'x\n""\n1.5\n')
+
+    def test_what_is_no_table_is_refused_with_the_reason(self):
+        for table, error, reason in [
+            (7, TypeError, "a table is a file name"),
+            ({"age": 30, "ward": "skin"}, TypeError, "'age' must be a one-dimensional"),
+            ({"age": [30], "ward": []}, ValueError, "differ in length"),
+            (numpy.zeros(2), ValueError, "reshape"),
+            (numpy.zeros((2, 5)), ValueError, r"5 columns.*\['age', 'ward'\]"),
+        ]:
+            with self.subTest(reason), self.assertRaisesRegex(error, reason):
+                self.model.predict(table)
+        self.assertRaisesRegex(ValueError, "target has 2 values", fit, self.frame, [0, 1])
+
+    def test_the_package_imports_without_other_libraries(self):
+        code = (
+            "import sys; sys.modules.update(dict.fromkeys(['numpy', 'pandas', 'sklearn'])); from tributary import *;"
+            "print(fit.__name__); import tributary; tributary.FederatedClassifier"
+        )
+        done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+        self.assertEqual(done.stdout, "fit\n")
+        self.assertIn("tributary-federated[sklearn]", done.stderr)
+
+
+if __name__ == "__main__":
+    unittest.main()

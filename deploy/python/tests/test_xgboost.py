@@ -1,0 +1,137 @@
+"""Checks released trees in the real XGBoost and SHAP: ``python test_xgboost.py``.
+
+Takes the same program as ``test_run.py``.
+"""
+
+import contextlib
+import io
+import re
+import tempfile
+import textwrap
+import unittest
+import warnings
+from pathlib import Path
+
+import numpy
+import pandas
+import polars
+import shap
+import tributary
+import xgboost
+
+GUIDE = Path(__file__).parents[2] / "docs" / "researchers" / "models.md"
+COUNTIES = ["Bernalillo", "Doña Ana", "Otero", "Évora", "東京"]
+
+
+def patients(rows=2000):
+    """The outcome depends on the first three columns, most of all on the first."""
+    draw = numpy.random.default_rng(1)
+    frame = pandas.DataFrame(
+        {
+            "weight [kg]": draw.gamma(9, 8, rows).round(1),
+            "county": draw.choice(COUNTIES, rows),
+            "größe <2m": (draw.random(rows) < 0.1) * 1,
+            "year": draw.integers(2019, 2023, rows),
+            "noise": draw.normal(size=rows),
+        }
+    )
+    risk = (frame["weight [kg]"] - 72) / 12 + (frame["county"] == "Doña Ana") + frame["größe <2m"]
+    return frame.assign(y=(risk + draw.logistic(size=rows) > 0.5) * 1)
+
+
+def train(frame, **more):
+    with contextlib.redirect_stderr(io.StringIO()) as told, warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        model = tributary.fit(frame, "y", **{"epsilon": None, "rounds": 15, "family": "trees", **more}, no_comparisons=True)
+    return model, told.getvalue()
+
+
+def exported(model):
+    return xgboost.Booster(model_file=str(model.run.folder / "xgboost.json"))
+
+
+def by_the_guide(model, frame):
+    """Runs the guide's lines for XGBoost without this package, and returns their matrix and predictions."""
+    block = next(code for code in re.findall(r"```python\n(.*?)```", GUIDE.read_text("utf-8"), re.DOTALL) if "xgboost.json" in code)
+    names = {"frame": frame.copy()}
+    exec(textwrap.dedent(block).replace('"results/', f'"{model.run.folder}/'), names)  # noqa: S102
+    return names["matrix"], names["predictions"]
+
+
+class Export(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.frame = patients()
+        cls.model, _ = train(cls.frame)
+        cls.ours = cls.model.predict_proba(cls.frame)[:, 1]
+
+    def test_the_guide_predicts_the_same_for_accents_and_brackets(self):
+        self.assertGreater(self.ours.std(), 0.05)
+        numpy.testing.assert_allclose(by_the_guide(self.model, self.frame)[1], self.ours, atol=1e-5)
+
+    def test_categories_are_found_by_name_in_any_order(self):
+        booster = exported(self.model)
+        columns = self.frame.drop(columns="y").set_axis(booster.feature_names, axis=1)
+        frame = polars.from_pandas(columns).with_columns(polars.col("county").cast(polars.Enum(COUNTIES[::-1])))
+        numpy.testing.assert_allclose(booster.predict(xgboost.DMatrix(frame, enable_categorical=True)), self.ours, atol=1e-5)
+
+    def test_values_whose_misread_spellings_collide_predict_the_same(self):
+        frame = self.frame.assign(county=self.frame["county"].map(dict(zip(COUNTIES, "БВГДЖ"))))
+        model, _ = train(frame)
+        numpy.testing.assert_allclose(by_the_guide(model, frame)[1], model.predict_proba(frame)[:, 1], atol=1e-5)
+
+    def test_shap_values_of_the_file_add_up_and_start_at_the_mean(self):
+        booster, (matrix, _) = exported(self.model), by_the_guide(self.model, self.frame)
+        margins = numpy.log(self.ours / (1 - self.ours))
+        contributions = booster.predict(matrix, pred_contribs=True)
+        numpy.testing.assert_allclose(contributions.sum(axis=1), margins, atol=1e-3)
+        # Covers that are merely positive would pass the sum, but not this.
+        self.assertLess(abs(contributions[0, -1] - margins.mean()), 0.1 * margins.std())
+        values = shap.TreeExplainer(booster).shap_values(matrix)
+        numpy.testing.assert_allclose(values, contributions[:, :-1], atol=1e-5)
+        weight, county, _, _, noise = abs(values).mean(axis=0)
+        self.assertTrue(weight > county > noise, (weight, county, noise))
+
+    def test_importances_are_those_of_xgboost(self):
+        booster = exported(self.model)
+        gains = booster.get_score(importance_type="total_gain")
+        shares = [gains.get(name, 0) / sum(gains.values()) for name in booster.feature_names]
+        ours = self.model.run.model.importances()
+        numpy.testing.assert_allclose(list(ours.values()), shares, atol=1e-4)
+        self.assertGreater(ours["weight [kg]"], 0.5)
+        self.assertGreater(ours["county"], ours["noise"])
+
+    def test_the_helper_reads_cells_as_the_product_does(self):
+        draw = numpy.random.default_rng(2)
+        day, ward = 20180101 + draw.integers(0, 30, 2000), draw.integers(1, 5, 2000)
+        frame = pandas.DataFrame({"day": day, "ward": ward, "county": draw.choice(COUNTIES, 2000)})
+        risk = 2.0 * (day >= 20180116) + 2.0 * (ward == 2) + (frame["county"] == "Otero")
+        model, told = train(frame.assign(y=(risk + draw.logistic(size=2000) > 2) * 1), category="ward")
+        self.assertRegex(told, 'XGBoost rounds the numbers in "day"')
+        # One empty cell makes floats of the codes.
+        new = frame.assign(ward=frame["ward"].where(frame.index > 0), county=" " + frame["county"].str.upper())
+        booster, inputs = model.to_xgboost(new.set_axis(new.index + 7))
+        self.assertEqual((inputs.index[0], inputs.notna().sum().tolist()), (7, [2000, 1999, 2000]))
+        ours = model.predict_proba(new)[:, 1]
+        numpy.testing.assert_allclose(booster.predict(xgboost.DMatrix(inputs)), ours, atol=1e-5)
+        explanation = shap.TreeExplainer(booster)(inputs)
+        margins = explanation.values.sum(axis=1) + explanation.base_values
+        numpy.testing.assert_allclose(margins, numpy.log(ours / (1 - ours)), atol=1e-3)
+
+    def test_shap_explains_noisy_trees_several_classes_and_numbers(self):
+        grade = pandas.cut(self.frame["weight [kg]"] + 20 * self.frame["y"], 3, labels=False)
+        for y, more in [(self.frame["y"], {"epsilon": 4}), (grade, {"kind": "classes"}), (grade + self.frame["noise"], {})]:
+            with self.subTest(more=more):
+                booster, inputs = train(self.frame.assign(y=y), **more)[0].to_xgboost(self.frame)
+                explanation = shap.TreeExplainer(booster)(inputs[:200])
+                margins = booster.predict(xgboost.DMatrix(inputs[:200]), output_margin=True)
+                self.assertGreater(margins.std(), 0.05)
+                numpy.testing.assert_allclose(explanation.values.sum(axis=1) + explanation.base_values, margins, atol=1e-3)
+
+    def test_a_network_is_refused(self):
+        with tempfile.TemporaryDirectory() as out, self.assertRaisesRegex(tributary.SimulationError, "only trees"):
+            train(self.frame, family="mlp", rounds=2, out=out, trainer="reference")[0].to_xgboost(self.frame)
+
+
+if __name__ == "__main__":
+    unittest.main()
