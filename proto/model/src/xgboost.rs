@@ -18,7 +18,7 @@ use tributary_job::spec::{DataSpec, LabelValues, ModelSpec};
 use self::categories::Categories;
 pub use self::column::{Column, Inputs};
 use self::tree::{Context, Tree};
-use crate::description::ModelDescription;
+use crate::description::{KEY_SIMULATION, ModelDescription};
 use crate::export::{ExportError, ModelFile, decode_model};
 
 /// Name of the file.
@@ -52,7 +52,15 @@ pub fn file(
     let context = Context { columns, categories, shares: &shares, outputs };
     // The trees are written one by one: as JSON values they would take ten times the memory of the file.
     let mut file = Vec::new();
-    let enclosing = enclosing_objects(&forest, data, &context);
+    let mut enclosing = enclosing_objects(&forest, data, &context);
+    // The file is passed on without the model card, so it carries the warnings about privacy itself.
+    let simulation = metadata.get(KEY_SIMULATION).map(String::as_str);
+    for (name, warning) in [("simulation", simulation), ("not_covered", data.bounds_from.warning())]
+    {
+        if let (Some(warning), [_, (learner, _), ..]) = (warning, &mut enclosing) {
+            learner["attributes"][name] = json!(warning);
+        }
+    }
     for (object, key) in &enclosing {
         file.extend(object.to_string().bytes());
         file.pop();

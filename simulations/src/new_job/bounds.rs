@@ -16,8 +16,11 @@ const MAX_COARSENESS: f64 = 1.5e-3;
 /// Shares of the rows that may be clamped at either end, in the order in which they are tried.
 const CLAMPED_SHARES: [f64; 6] = [0.0, 0.001, 0.004, 0.01, 0.025, 0.05];
 
-/// Clamping more rows must reduce the coarseness at least by this factor.
-const MIN_IMPROVEMENT: f64 = 0.7;
+/// The coarseness that clamping is charged for each share of the rows: 1 % of them costs as much as [`MAX_COARSENESS`].
+const CLAMPING_COST: f64 = 0.15;
+
+/// A later candidate must reduce the cost at least by this factor.
+const MIN_IMPROVEMENT: f64 = 0.85;
 
 /// A tail is not clamped if the differences within it explain more than this share of a numeric target's variance.
 const MAX_LOST_VARIANCE: f64 = 0.005;
@@ -47,15 +50,21 @@ pub(super) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
     if best.1 <= MAX_COARSENESS {
         return full;
     }
-    for range in ranges(numbers, with_target) {
-        for transform in transforms {
-            if transform == Transform::Log1p && range.0 < 0.0 {
-                continue;
-            }
-            let candidate = Scale::new(range, transform, numbers);
-            let coarseness = bins.coarseness(candidate);
-            if coarseness < MIN_IMPROVEMENT * best.1 {
-                best = (candidate, coarseness);
+    for (clamped, range) in ranges(numbers, with_target) {
+        let allowed = transforms
+            .iter()
+            .filter(|transform| **transform == Transform::Identity || range.0 >= 0.0);
+        let mut candidates: Vec<Scale> =
+            allowed.map(|transform| Scale::new(range, *transform, numbers)).collect();
+        if numbers.sentinels.iter().all(|(number, _)| *number > range.0) {
+            // The finest bins are next to the lower bound, and rounding moves it away from values that crowd there.
+            let min = round_to_digits(range.0, (range.1 - range.0) / 1000.0, f64::floor);
+            candidates.push(Scale { min, ..Scale::new(range, Transform::Identity, numbers) });
+        }
+        for candidate in candidates {
+            let cost = bins.coarseness(candidate) + CLAMPING_COST * clamped;
+            if cost < MIN_IMPROVEMENT * best.1 {
+                best = (candidate, cost);
             }
             if best.1 <= MAX_COARSENESS {
                 return best.0;
@@ -65,8 +74,8 @@ pub(super) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
     best.0
 }
 
-/// Candidate ranges, those that clamp the fewest rows first.
-fn ranges(numbers: &Measurements, with_target: &[(f64, f64)]) -> Vec<(f64, f64)> {
+/// Candidate ranges, each after the share of rows that it clamps at most, the smallest share first.
+fn ranges(numbers: &Measurements, with_target: &[(f64, f64)]) -> Vec<(f64, (f64, f64))> {
     let sorted = &numbers.sorted;
     // `sign` is -1 for the lower end and 1 for the upper end.
     let ends = |extreme: f64, sign: f64| {
@@ -88,7 +97,7 @@ fn ranges(numbers: &Measurements, with_target: &[(f64, f64)]) -> Vec<(f64, f64)>
         ranges.extend(above.map(|(above, high)| (below + above, (*low, *high))));
     }
     ranges.sort_by(|a, b| a.0.total_cmp(&b.0));
-    ranges.into_iter().map(|(_, range)| range).collect()
+    ranges
 }
 
 /// The share of the target's variance that a straight line through the pairs in a tail explains.

@@ -100,7 +100,7 @@ pub(super) fn finish(
         let unlisted = column.present() - listed.map(|value| value.rows).sum::<u64>();
         if unlisted > 0 {
             let text = format!(
-                "Column {:?} lists {} of its values; {why}. An unlisted value ({}) is read like an empty cell.",
+                "Column {:?} lists {} of its values; {why}. Unlisted values ({}) are read like empty cells.",
                 column.name,
                 thousands(values.len()),
                 count_of_rows(unlisted)

@@ -85,10 +85,9 @@ pub(super) fn feature(
             column.texts == 0 || words::is_mostly_numeric(column, context.threshold.min_persons)
         }
     };
-    let identifier = identifier(column);
+    let identifier = identifier(column, is_numeric);
     if reading == Reading::Automatic {
         check_content(column, is_numeric, context.threshold)?;
-        let identifier = identifier.filter(|_| column.is_numeric() || !is_numeric);
         check_identifier(column, identifier, context.threshold, plan)?;
         check_leak(column, identifier, context, plan)?;
     }
@@ -154,7 +153,7 @@ fn check_identifier(
 ) -> Result<(), LeftOut> {
     let name = &column.name;
     match identifier {
-        Some(Identifier::OfRows) if column.is_numeric() => Err(LeftOut::new(
+        Some(Identifier::OfRows) if column.is_nearly_numeric() => Err(LeftOut::new(
             "has a different number in each row, like a row number or an identifier",
             false,
         )),
@@ -207,7 +206,8 @@ fn check_leak(
         Some(Leak::ConstantPerValue) => {
             suggest_person(column, context.threshold, plan);
             // A measurement that is made once for each person, such as a birth weight, has the same pattern.
-            let is_measurement = column.is_numeric() && identifier.is_none() && !is_dense(column);
+            let is_measurement =
+                column.is_nearly_numeric() && identifier.is_none() && !is_dense(column);
             let is_personal = column.values().filter(|value| value.persons == 1).count() * 2
                 > column.values().count();
             if is_measurement || (context.threshold.counts_persons && is_personal) {
@@ -308,8 +308,8 @@ fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Fe
     if clamped > 0 {
         let rows = clamped as f64 / numbers.sorted.len() as f64 * column.numbers.count as f64;
         let text = format!(
-            "Column {name:?} has long tails. About {} are clamped to the bounds, {min} to {max}, so that the others are told \
-             apart. The bounds can be changed in the job.",
+            "Column {name:?} has long tails. The bounds, {min} to {max}, clamp about {}, so that the others are told \
+             apart. They can be changed in the job.",
             count_of_rows(rows.round() as u64)
         );
         plan.decisions.push(Decision::new(Topic::Bounds, &name, text));

@@ -3,6 +3,7 @@
 use tributary_value::matching::is_coded;
 
 use super::columns::Column;
+use super::identifiers::is_dense;
 use super::leaks::{Outcomes, sort_pairs, sorted_runs};
 
 /// Trees can isolate each of fewer values by thresholds, so reading them as numbers loses little.
@@ -11,9 +12,14 @@ const MIN_VALUES: usize = 12;
 /// Standard deviations by which neighbouring values must differ in their targets more than chance allows.
 const MIN_Z_SCORE: f64 = 5.0;
 
-/// Neighbouring values must differ at least this much, relative to arbitrary values. It is 1 for codes in random order and
-/// near 0 for a smooth effect.
-const MIN_ROUGHNESS: f64 = 0.5;
+/// A few ranges of codes explain at most this share of what the single values explain. For a measurement it is near 1.
+const MAX_ORDERED_SHARE: f64 = 0.5;
+
+/// Codes that are numbered by frequency look like a count. They are recognised from this many values on.
+const MIN_RANKED_VALUES: usize = 100;
+
+/// Codes such as diagnoses are typically at least this many units of their last digit apart.
+const MIN_CODE_SPACING: f64 = 20.0;
 
 /// Classes that are tested, the most common first.
 const TESTED_CLASSES: usize = 3;
@@ -34,6 +40,10 @@ pub(super) fn is_unordered(column: &Column, outcomes: &Outcomes) -> bool {
     }
     let mut pairs = outcomes.paired_with(column.sample.iter().map(|cell| cell.number));
     sort_pairs(&mut pairs);
+    let may_be_ranks = is_dense(column) && column.values().count() >= MIN_RANKED_VALUES;
+    if column.numbers.min() < -1.0 || (!may_be_ranks && has_smooth_frequencies(&pairs)) {
+        return false;
+    }
     if outcomes.is_numeric {
         // Ranks, because a few large targets would make any column look rough.
         let mut targets: Vec<f64> = pairs.iter().map(|(_, target)| *target).collect();
@@ -49,40 +59,63 @@ pub(super) fn is_unordered(column: &Column, outcomes: &Outcomes) -> bool {
     2 * rough.count() > classes.len()
 }
 
-/// Compares the mean scores of neighbouring values (von Neumann's successive differences) with those of values that are far
-/// apart in the order. Both are in units of what chance alone would give.
+/// Whether neighbouring values are about equally common, as those of a measurement are, but distant ones are not.
+fn has_smooth_frequencies(sorted_pairs: &[(f64, f64)]) -> bool {
+    // The square root gives counts of every size the same noise.
+    let roots: Vec<f64> =
+        sorted_pairs.chunk_by(|a, b| a.0 == b.0).map(|group| (group.len() as f64).sqrt()).collect();
+    let difference = |distance: usize| {
+        let pairs = roots.iter().zip(roots.iter().skip(distance));
+        pairs.map(|(a, b)| (a - b).abs()).sum::<f64>()
+            / roots.len().saturating_sub(distance).max(1) as f64
+    };
+    difference(roots.len() / 2) > 2.0 * difference(1)
+}
+
+/// Whether the mean scores of neighbouring values differ more than by chance (von Neumann's successive differences), and a
+/// few ranges of values do not explain these differences.
 fn is_rough(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -> bool {
-    let (mut groups, mut sum, mut squares) = (Vec::new(), 0.0, 0.0);
+    // The sum of scores and the rows of each value.
+    let (mut groups, mut squares): (Vec<(f64, f64)>, f64) = (Vec::new(), 0.0);
     for group in sorted_pairs.chunk_by(|a, b| a.0 == b.0) {
         let scores = group.iter().map(|(_, target)| score(*target));
-        let (own, own_squares) =
-            scores.fold((0.0, 0.0), |(s, q), score| (s + score, q + score * score));
-        groups.push((own / group.len() as f64, group.len() as f64));
-        (sum, squares) = (sum + own, squares + own_squares);
+        groups.push((scores.inspect(|score| squares += score * score).sum(), group.len() as f64));
     }
     let rows = sorted_pairs.len() as f64;
-    let variance = squares / rows - (sum / rows).powi(2);
+    let mean = groups.iter().map(|(sum, _)| sum).sum::<f64>() / rows;
+    let variance = squares / rows - mean * mean;
     if groups.len() < MIN_VALUES || variance <= 0.0 {
         return false;
     }
-    // The mean excess of the squared differences over chance, and its standard error.
-    let excess = |distance: usize| {
-        let pairs = groups.iter().zip(groups.iter().skip(distance));
-        let terms: Vec<f64> =
-            pairs.map(|(a, b)| (a.0 - b.0).powi(2) / (1.0 / a.1 + 1.0 / b.1) / variance).collect();
-        let count = terms.len() as f64;
-        let mean = terms.iter().sum::<f64>() / count;
-        // A few large steps, or a rare outcome, widen the spread beyond the 2 of a chi-squared term.
-        let spread = terms.iter().map(|term| (term - mean).powi(2)).sum::<f64>() / count;
-        (mean - 1.0, (spread.max(2.0) / count).sqrt())
+    // Without any effect, each term has a chi-squared distribution with mean 1 and variance 2.
+    let term = |a: (f64, f64), b: (f64, f64)| {
+        (a.0 / a.1 - b.0 / b.1).powi(2) / (1.0 / a.1 + 1.0 / b.1) / variance
     };
-    let (near, error) = excess(1);
-    let far = excess(groups.len() / 2).0.max(excess(groups.len() / 4).0);
-    // With few values the z-score is limited to about the square root of half their number.
-    let needed = MIN_Z_SCORE.min(0.45 * (groups.len() as f64).sqrt());
-    near > needed * error
-        && near > MIN_Z_SCORE * (3.0 / groups.len() as f64).sqrt()
-        && near > MIN_ROUGHNESS * far
+    let terms: Vec<f64> = groups.windows(2).map(|pair| term(pair[0], pair[1])).collect();
+    let count = terms.len() as f64;
+    let excess = terms.iter().sum::<f64>() / count - 1.0;
+    // A few large steps, or a rare outcome, widen the spread. With few values that limits the z-score.
+    let spread = terms.iter().map(|term| (term - 1.0 - excess).powi(2)).sum::<f64>() / count;
+    let is_significant = excess > MIN_Z_SCORE * (3.0 / count).sqrt()
+        && excess > MIN_Z_SCORE.min(0.45 * count.sqrt()) * (spread / count).sqrt();
+    // The sum of squares between groups, less what chance contributes.
+    let explained = |groups: &[(f64, f64)]| {
+        groups.iter().map(|(sum, rows)| (sum - mean * rows).powi(2) / rows - variance).sum::<f64>()
+    };
+    is_significant && explained(&ranges(&groups, rows)) < MAX_ORDERED_SHARE * explained(&groups)
+}
+
+/// Merges neighbouring groups (sum and rows) into a few ranges with about equally many rows.
+fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
+    let size = rows / (groups.len() / 5).clamp(3, 16) as f64;
+    let mut ranges: Vec<(f64, f64)> = Vec::new();
+    for group in groups {
+        match ranges.last_mut().filter(|range| range.1 < size) {
+            Some(range) => *range = (range.0 + group.0, range.1 + group.1),
+            None => ranges.push(*group),
+        }
+    }
+    ranges
 }
 
 /// Whether a numeric target may hold codes such as 401.9 or 5812: a few irregular values, nearly all of them common.
@@ -103,7 +136,7 @@ pub(super) fn may_be_codes(column: &Column) -> bool {
     let (Some(smallest), Some(median)) = (gaps.first(), gaps.get(gaps.len() / 2)) else {
         return false;
     };
-    let is_irregular = *median >= 5.0 && *median > 2.0 * smallest;
+    let is_irregular = *median >= MIN_CODE_SPACING && *median > 2.0 * smallest;
     let common = numbers.iter().filter(|(_, rows)| *rows >= 3).count();
     column.numbers.min() >= 1.0 && is_irregular && !is_round && common * 10 >= numbers.len() * 9
 }

@@ -148,6 +148,11 @@ impl Column {
         self.texts == 0 && self.numbers.count > 0
     }
 
+    /// Whether the cells that have a value are numbers, apart from a stray word such as a unit.
+    pub fn is_nearly_numeric(&self) -> bool {
+        self.numbers.count > 20 * self.texts
+    }
+
     /// The counted values, in the order in which they first occur.
     pub fn values(&self) -> impl Iterator<Item = &Value> {
         self.values.iter().filter(|value| value.content != Content::Gap)

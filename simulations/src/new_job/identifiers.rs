@@ -75,10 +75,11 @@ pub(super) enum Identifier {
     OfGroups,
 }
 
-/// The kind of identifier that a column is, if any.
-pub(super) fn identifier(column: &Column) -> Option<Identifier> {
+/// The kind of identifier that a column is, if any. `is_numeric` says whether it would be read as numbers.
+pub(super) fn identifier(column: &Column, is_numeric: bool) -> Option<Identifier> {
     let (name, numbers) = (Name::new(&column.name), &column.numbers);
-    if column.present() < MIN_CELLS || (column.is_numeric() && !numbers.whole) {
+    if column.present() < MIN_CELLS || (is_numeric && (numbers.count < MIN_CELLS || !numbers.whole))
+    {
         return None;
     }
     let rows_per_value = column.rows_per_value();
@@ -90,7 +91,7 @@ pub(super) fn identifier(column: &Column) -> Option<Identifier> {
             Name::Neutral => None,
         };
     }
-    if !column.is_numeric() || name != Name::Neutral {
+    if !is_numeric || name != Name::Neutral {
         return Some(Identifier::OfRows);
     }
     if rows_per_value > 1.0 {

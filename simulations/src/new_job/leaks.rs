@@ -49,7 +49,7 @@ impl Outcomes {
                 return Some(Leak::Derived);
             }
         }
-        if column.is_numeric() {
+        if column.is_nearly_numeric() {
             let pairs = self.paired_with(cells().map(|cell| cell.number));
             let found = match self.is_numeric {
                 true => is_function(pairs).then_some(Leak::Derived),

@@ -5,6 +5,7 @@ use tributary_job::draft::{Decision, Topic};
 use tributary_value::number::{self, Shape};
 
 use super::columns::{Column, Value};
+use super::leaks::sorted_runs;
 use super::sentinels::count_of_rows;
 
 /// Up to this many distinct numbers, a column that also has common words is a category, like the stages 1, 2, 3 and 4a.
@@ -57,10 +58,18 @@ pub(super) fn is_mostly_numeric(column: &Column, min_persons: u64) -> bool {
     let word_rows: u64 = words.iter().map(|word| word.rows).sum();
     match distinct_numbers(column) {
         0 => false,
+        1..=FEW_NUMBERS if has_ambiguous_limit(column) => false,
         1..=FEW_NUMBERS => common.is_empty() && word_rows * 20 <= column.numbers.count,
         _ if common.iter().filter(|word| is_code(&word.text)).count() > 1 => false,
         _ => words.len() <= FEW_WORDS || word_rows * 10 <= column.numbers.count,
     }
+}
+
+/// Whether reading a limit as its number would merge it with another value, as `<5` with `5`.
+fn has_ambiguous_limit(column: &Column) -> bool {
+    let number_of = |value: &Value| value.number().or_else(|| limit(&value.text));
+    let numbers: Vec<f64> = column.values().filter_map(number_of).collect();
+    sorted_runs(numbers).iter().any(|(_, values)| *values > 1)
 }
 
 /// The word that kept the reader from recognising decimal commas, if most words of the column are such numbers.

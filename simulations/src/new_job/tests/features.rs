@@ -80,6 +80,8 @@ fn a_word_among_numbers_does_not_cost_the_column() {
     let stages = new(&with_feature(400, |at, _| ["1", "2", "3", "4a"][at % 4].to_owned()), "");
     assert_eq!(stages.values("x"), ["1", "2", "3", "4a"]);
     assert_eq!(stages.option(Topic::Category, "x"), "--number x");
+    let doses = new(&with_feature(400, |at, _| ["<5", "5", "6", ">6"][at % 4].to_owned()), "");
+    assert_eq!(doses.values("x").len(), 4);
     let ages = with_feature(900, |at, random| match (at, random.between(20, 95)) {
         (0, _) => "years".to_owned(),
         (1, _) => "#DIV/0!".to_owned(),
@@ -124,6 +126,15 @@ fn numbers_whose_order_means_nothing_are_a_category() {
     let drafted = new(&text, "");
     assert_eq!((drafted.values("department").len(), drafted.values("zip").len()), (200, 31));
     assert_eq!(drafted.scale("age").1, 89.0);
+    // Each customer has several rows with the same balance and the same outcome, but most balances are small.
+    let mut customer = (0.0, 0);
+    let balances = table("balance,z,y", 9000, |at, random| {
+        if at % 3 == 0 {
+            customer = ((6.0 + random.normal()).exp().round(), random.flip(0.3));
+        }
+        format!("{},{:.3},{}", customer.0, random.normal(), customer.1)
+    });
+    assert!(new(&balances, "").scale("balance").1 > 1000.0);
     let forced = new(&text, "--number department --category age");
     assert_eq!((forced.scale("department").0, forced.values("age").len()), (1000.0, 70));
 }
