@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tributary_dp::SecretRng;
 use tributary_job::query::{Grid, Person};
 use tributary_job::spec::{
-    DataSpec, FeatureSpec, GroupSpec, LabelSpec, TextSpec, TokenizerSpec, Transform,
+    BoundsFrom, DataSpec, FeatureSpec, GroupSpec, LabelSpec, TextSpec, TokenizerSpec, Transform,
 };
 use tributary_training::source::{Row, Table};
 use tributary_training::{Assets, DataError, Dataset, query};
@@ -52,6 +52,7 @@ fn jobs() -> Vec<JobSpec> {
         person_column: Some("patient".into()),
         max_records_per_person: None,
         groups: groups.clone(),
+        bounds_from: BoundsFrom::Public,
     };
     let text = DataSpec {
         label: LabelSpec::binary("topic", "a", "b"),
@@ -68,6 +69,7 @@ fn jobs() -> Vec<JobSpec> {
         person_column: Some("patient".into()),
         max_records_per_person: None,
         groups,
+        bounds_from: BoundsFrom::Public,
     };
     let toy = JobSpec::from_toml(JOB).unwrap();
     let mut question = JobSpec::from_toml(QUESTION).unwrap();
