@@ -1,0 +1,51 @@
+//! The files of a run say that the model was simulated, and that its bounds were read from a table.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// Runs the program in `folder`. Returns its error output if it fails.
+fn simulate(folder: &Path, arguments: &str) -> Result<(), String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
+    let output = command.current_dir(folder).args(arguments.split(' ')).output().unwrap();
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+}
+
+#[test]
+fn a_simulated_model_with_table_bounds_says_both_and_the_marks_are_verified() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let rows: String =
+        (0..600).map(|at| format!("{},{}\n", 20 + at % 61, at * 7 % 10 / 7)).collect();
+    fs::write(folder.join("t.csv"), format!("age,y\n{rows}")).unwrap();
+    simulate(folder, "new t.csv --target y --family trees --out job").unwrap();
+    simulate(folder, "run job/scenario.toml --out run --rounds 3 --no-comparisons").unwrap();
+    let read = |name: &str| fs::read(folder.join("run").join(name)).unwrap();
+    let says = |name: &str, words: &str| String::from_utf8_lossy(&read(name)).contains(words);
+    for name in [
+        "privacy-statement.json",
+        "model-card.md",
+        "model-card.json",
+        "report.html",
+        "xgboost.json",
+    ] {
+        assert!(says(name, "not covered by epsilon"), "{name}");
+    }
+    assert!(
+        says("model.safetensors", "protects nobody") && says("xgboost.json", "protects nobody")
+    );
+    simulate(folder, "verify --run run").unwrap();
+
+    let mut model = read("model.safetensors");
+    let key = b"tributary.simulation";
+    let at = model.windows(key.len()).position(|bytes| bytes == key).unwrap();
+    model[at] = b'T';
+    fs::write(folder.join("run/model.safetensors"), model).unwrap();
+    assert!(simulate(folder, "verify --run run").unwrap_err().contains("tributary.simulation"));
+}
