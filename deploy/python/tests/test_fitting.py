@@ -132,6 +132,8 @@ class Fitting(unittest.TestCase):
             self.assertGreater(weighted.predict_proba(frame)[:, 1].mean(), frame["defaulted"].mean() + 0.03)
         with self.assertRaisesRegex(tributary.SimulationError, "depht"):
             self.told(frame, settings={"model.depht": 2})
+        with self.assertRaisesRegex(tributary.SimulationError, "(?s)depht.*settings="):
+            self.told(frame, depht=2)
 
     def test_a_model_outlives_its_folder(self):
         frame, out = loans(), self.folder / "out"

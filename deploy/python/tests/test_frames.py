@@ -67,7 +67,7 @@ class Tables(unittest.TestCase):
         for table, target, new in [
             (self.frame.drop(columns="back"), self.frame["back"], array[:, :2]),
             (self.frame, self.frame["back"], self.frame),
-            (array[:, :2], array[:, 2].astype(int), array[:, :2]),
+            (array[:, :2], array[:, 2:].astype(int), array[:, :2]),
             (array[:, [2, 0, 1]], 0, array[:, :2]),
             (self.frame.set_index("back"), "BACK", self.frame),
             (levels, ("b", "back"), levels),
@@ -78,6 +78,10 @@ class Tables(unittest.TestCase):
                 # Other names make another job, which rounds its sums differently.
                 self.assertEqual(len(model.run.model.columns), 2)
                 self.assertGreater(numpy.corrcoef(model.predict_proba(new)[:, 1], self.expected[:, 1])[0, 1], 0.9)
+
+    def test_labels_keep_the_type_that_the_frame_has(self):
+        for given, kept in [("Int8", "int8"), ("float32", "float32"), ("boolean", "bool"), ("str", "<U1")]:
+            self.assertEqual(fit(self.frame.astype({"back": given})).classes_.dtype, kept)
 
     def test_rows_without_any_value_are_predicted_in_their_place(self):
         rows = {"age": [None, 25, None, 85, None], "ward": [None, "skin", None, "heart", None]}

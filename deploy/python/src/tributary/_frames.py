@@ -134,8 +134,10 @@ def column_of(name: str, values: Any) -> Column:
     """A series, array or list as a column.
 
     Raises:
-        TypeError: If it is a single value, or has more than one dimension.
+        TypeError: If it is a single value, or has several columns.
     """
+    if tuple(getattr(values, "shape", ()))[1:] == (1,):
+        return replace(columns_of(values, with_index=False)[0], name=name)
     library = library_of(values)
     if isinstance(values, (str, bytes, Mapping)) or not isinstance(values, Iterable) or getattr(values, "ndim", 1) != 1:
         raise TypeError(f"column {name!r} must be a one-dimensional sequence, and is a {type(values).__name__}")
@@ -166,7 +168,7 @@ def write_csv(path: Path, columns: Sequence[Column]) -> Path:
     """Writes columns of equal length as CSV, with a line for every row, even one without any value."""
     path.parent.mkdir(parents=True, exist_ok=True)
     step = max(1, CELLS_PER_CHUNK // len(columns))
-    with open(path, "w", encoding="utf-8", newline="") as file:
+    with open(path, "w", encoding="utf-8", errors="replace", newline="") as file:
         names = (column.name for column in columns)
         file.write(",".join(name if re.fullmatch(r"\w+", name) else _quoted(name) for name in names) + "\n")
         for start in range(0, len(columns[0].values), step):
@@ -242,7 +244,7 @@ def _pandas_column(name: str, values: Any) -> Column:
         return Column(name, [categories[code] for code in series.cat.codes.tolist()], is_category=True)
     if isinstance(dtype, numpy.dtype) and dtype.kind in "biufm":
         return column_of(name, series.to_numpy())
-    cells = [None if missing else value for value, missing in zip(series.tolist(), series.isna().tolist())]
+    cells = [None if missing else value for value, missing in zip(series, series.isna().tolist())]
     if dtype.kind == "M" and isinstance(dtype, numpy.dtype) and series.dropna().dt.normalize().equals(series.dropna()):
         cells = [cell and cell.date() for cell in cells]
     return Column(name, cells, is_category=str(dtype).startswith("dictionary"))

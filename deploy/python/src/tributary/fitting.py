@@ -11,6 +11,7 @@ from ._frames import cell_text, is_missing
 from ._given import Given
 from ._messages import as_argument, warn, with_arguments
 from ._prediction import with_names
+from ._program import MISUSED, SimulationError
 from ._progress import Display, display
 from ._scenario import GIVEN, AnyPath
 from .results import Run
@@ -198,7 +199,13 @@ def fit(
     shown = display(progress)
     shown.quiet, shown.warnings = not progress, []
     cluster = more.pop("cluster", None)
-    run = run_scenario(folder / GIVEN / "scenario.toml", folder, more, shown, cluster)
+    try:
+        run = run_scenario(folder / GIVEN / "scenario.toml", folder, more, shown, cluster)
+    except SimulationError as error:
+        if error.code != MISUSED:
+            raise
+        advice = "help(tributary.fit) lists the arguments. Other keys of the job go into settings={'section.key': value}"
+        raise SimulationError(f"{str(error).splitlines()[0]}\n{advice}", error.code, error.folder) from None
     warn(map(with_arguments, shown.warnings))
     if run.summary.get("epsilon") is not None:
         Display().say(_training.SIMULATED_NOISE)
