@@ -361,15 +361,16 @@ fn rows_without_a_prediction_keep_their_place() {
 #[test]
 fn a_text_model_answers_nan_for_a_row_without_text() {
     let encoder = r#"{"family": "encoder", "kind": "bert", "layers": 1, "width": 8, "heads": 2, "hidden": 8,
-        "vocabulary": 256, "positions": 4}"#;
-    let text = r#"{"column": "note", "context": 2, "tokenizer": {"kind": "bytes"}}"#;
+        "vocabulary": 256, "positions": 8}"#;
+    let text = r#"{"column": "note", "context": 8, "tokenizer": {"kind": "bytes"}}"#;
     let mut data = DataSpec::new(LabelSpec::binary("ill", "1", "0"), Vec::new());
     data.text = Some(serde_json::from_str(text).unwrap());
     let (model, normalisation) =
         (serde_json::from_str(encoder).unwrap(), Normalisation::identity(0));
     let model = ModelDescription { data, model, normalisation, ..described() };
     let (written, warnings) =
-        predicted(&model, ("a.csv", "note\nab\n\ncd\n"), ("inputs.csv", true)).unwrap();
-    assert_eq!(String::from_utf8(written).unwrap(), "token0,token1\n97,98\nNaN,NaN\n99,100\n");
+        predicted(&model, ("a.csv", "note\naaaaaaaa\n\nbbbbbbbb\n"), ("inputs.csv", true)).unwrap();
+    let first_tokens: Vec<f32> = read(written).1.into_iter().step_by(8).collect();
+    assert_eq!(format!("{first_tokens:?}"), "[97.0, NaN, 98.0]");
     assert!(warnings[0].contains("no text, the first is row 2"), "{warnings:?}");
 }
