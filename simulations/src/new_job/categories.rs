@@ -23,9 +23,6 @@ const MAX_VALUES: usize = 10_000;
 /// Values of all columns together, and their bytes. They keep the job within the limits on inputs and on its size.
 const MAX_TOTAL: (usize, usize) = (80_000, 800_000);
 
-/// Stands in for the values of a category that must be kept although none of its values may be listed.
-const PLACEHOLDER: &str = "(no common value)";
-
 /// How many persons must share a class or a category value before the job lists it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Threshold {
@@ -59,11 +56,12 @@ impl fmt::Display for Threshold {
 }
 
 /// The category with every value that may be listed, the most common first. [`finish`] completes it.
-pub(super) fn feature(column: &Column, threshold: Threshold) -> FeatureSpec {
+/// `None` if no value may be listed.
+pub(super) fn feature(column: &Column, threshold: Threshold) -> Option<FeatureSpec> {
     let values = column.by_frequency().into_iter();
     let values = values.filter(|value| threshold.admits(value) && value.text.len() <= MAX_TEXT);
-    let values = values.map(|value| value.text.clone()).collect();
-    FeatureSpec::Category { column: column.name.clone(), values }
+    let values: Vec<String> = values.map(|value| value.text.clone()).collect();
+    (!values.is_empty()).then(|| FeatureSpec::Category { column: column.name.clone(), values })
 }
 
 /// Shortens the longest lists until the job fits its limits, sorts the values, and reports those that are not listed.
@@ -107,9 +105,6 @@ pub(super) fn finish(
             );
             let decision = Decision::new(Topic::Category, &column.name, text);
             decisions.push(decision.warn_if(2 * unlisted > column.present()));
-        }
-        if values.is_empty() {
-            values.push(PLACEHOLDER.to_owned());
         }
     }
     decisions

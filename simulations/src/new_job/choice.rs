@@ -48,25 +48,37 @@ pub(super) struct LeftOut {
     pub reason: String,
     /// Whether the model may be worse without the column.
     pub is_warning: bool,
-    /// The option that brings it back, if that is not `--keep`.
-    pub option: Option<(&'static str, String)>,
+    pub remedy: Remedy,
     pub is_leak: bool,
+}
+
+/// The option that brings a column back.
+#[derive(Debug)]
+pub(super) enum Remedy {
+    Keep,
+    /// `--missing` with this text.
+    Missing(String),
+    None,
 }
 
 impl LeftOut {
     pub fn new(reason: impl Into<String>, is_warning: bool) -> Self {
-        Self { reason: reason.into(), is_warning, option: None, is_leak: false }
+        Self { reason: reason.into(), is_warning, remedy: Remedy::Keep, is_leak: false }
+    }
+
+    /// A column that the user has excluded or given another role.
+    pub fn on_request(reason: &str) -> Self {
+        Self { remedy: Remedy::None, ..Self::new(reason, false) }
     }
 
     pub fn decision(&self, column: &str) -> Decision {
         let text = format!("Column {column:?} is left out: it {}.", self.reason);
-        let (flag, value) = self
-            .option
-            .as_ref()
-            .map_or(("--keep", column), |(flag, value)| (*flag, value.as_str()));
-        Decision::new(Topic::LeftOut, column, text)
-            .with_option(flag, value)
-            .warn_if(self.is_warning)
+        let decision = Decision::new(Topic::LeftOut, column, text).warn_if(self.is_warning);
+        match &self.remedy {
+            Remedy::Keep => decision.with_option("--keep", column),
+            Remedy::Missing(word) => decision.with_option("--missing", word),
+            Remedy::None => decision,
+        }
     }
 }
 
@@ -78,8 +90,8 @@ pub(super) fn feature(
     plan: &mut Plan<'_>,
 ) -> Result<FeatureSpec, LeftOut> {
     let is_numeric = match reading {
-        Reading::Ignore => return Err(LeftOut::new("is ignored on request", false)),
-        Reading::Category => return Ok(categories::feature(column, context.threshold)),
+        Reading::Ignore => return Err(LeftOut::on_request("is ignored on request")),
+        Reading::Category => false,
         Reading::Number => true,
         Reading::Keep | Reading::Automatic => {
             column.texts == 0 || words::is_mostly_numeric(column, context.threshold.min_persons)
@@ -89,8 +101,10 @@ pub(super) fn feature(
     if reading == Reading::Automatic {
         check_content(column, is_numeric, context.threshold)?;
         check_identifier(column, identifier, context.threshold, plan)?;
-        check_leak(column, identifier, context, plan)?;
     }
+    // A column that the user has asked for is only warned about.
+    let keeps_leaks = context.keeps_leaks || reading != Reading::Automatic;
+    check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
     if is_numeric {
         let why = code_evidence(column, identifier, context).filter(|_| reading != Reading::Number);
         let Some(why) = why else { return Ok(numeric(column, context, plan)) };
@@ -98,11 +112,20 @@ pub(super) fn feature(
     } else if reading == Reading::Automatic && context.threshold.coverage(column) < MIN_COVERAGE {
         let reason = format!("has hardly any value that {} share", context.threshold);
         return Err(LeftOut::new(reason, true));
-    } else if column.numbers.count > 0 && column.values().count() > 2 {
+    } else if reading != Reading::Category
+        && column.numbers.count > 0
+        && column.values().count() > 2
+    {
         let why = format!("it has {} among its numbers", words::listed(column.words()));
         report_category(column, &why, plan);
     }
-    Ok(categories::feature(column, context.threshold))
+    categories::feature(column, context.threshold).ok_or_else(|| {
+        let reason = format!(
+            "has no value that {} share, and a model names only such values",
+            context.threshold
+        );
+        LeftOut { remedy: Remedy::None, ..LeftOut::new(reason, true) }
+    })
 }
 
 /// Leaves out columns that are empty or constant, or hold dates or free text.
@@ -118,8 +141,8 @@ fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Res
             "has words such as {} among numbers with decimal commas",
             words::listed([word])
         );
-        let option = Some(("--missing", word.text.clone()));
-        return Err(LeftOut { option, ..LeftOut::new(reason, true) });
+        let remedy = Remedy::Missing(word.text.clone());
+        return Err(LeftOut { remedy, ..LeftOut::new(reason, true) });
     }
     if is_numeric {
         return Ok(());

@@ -15,6 +15,10 @@ const MIN_Z_SCORE: f64 = 5.0;
 /// A few ranges of codes explain at most this share of what the single values explain. For a measurement it is near 1.
 const MAX_ORDERED_SHARE: f64 = 0.5;
 
+/// Frequencies are smooth if distant values differ this many times as much as neighbours. Bank balances give
+/// about 3, shuffled codes 1, and codes that are numbered by first appearance up to 1.6.
+const SMOOTH_FREQUENCIES: f64 = 1.7;
+
 /// Codes that are numbered by frequency look like a count. They are recognised from this many values on.
 const MIN_RANKED_VALUES: usize = 100;
 
@@ -69,7 +73,7 @@ fn has_smooth_frequencies(sorted_pairs: &[(f64, f64)]) -> bool {
         pairs.map(|(a, b)| (a - b).abs()).sum::<f64>()
             / roots.len().saturating_sub(distance).max(1) as f64
     };
-    difference(roots.len() / 2) > 2.0 * difference(1)
+    difference(roots.len() / 2) > SMOOTH_FREQUENCIES * difference(1)
 }
 
 /// Whether the mean scores of neighbouring values differ more than by chance (von Neumann's successive differences), and a

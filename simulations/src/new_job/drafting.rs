@@ -182,11 +182,7 @@ impl Drafting<'_> {
             match feature {
                 Ok(feature) => features.push((column, feature)),
                 Err(why) => {
-                    let mut decision = why.decision(&column.name);
-                    if roles.other_role(at).is_some() || roles.readings[at] == Reading::Ignore {
-                        decision.option = None;
-                    }
-                    self.plan.decisions.push(decision);
+                    self.plan.decisions.push(why.decision(&column.name));
                     left_out.push((column.name.clone(), why.reason));
                 }
             }
@@ -213,7 +209,7 @@ impl Drafting<'_> {
 
     fn feature(&mut self, at: usize, context: Context<'_>) -> Result<FeatureSpec, LeftOut> {
         if let Some(role) = self.roles.other_role(at) {
-            return Err(LeftOut::new(role, false));
+            return Err(LeftOut::on_request(role));
         }
         let reading = match self.roles.readings[at] {
             Reading::Automatic if self.options.keep_all => Reading::Keep,

@@ -111,6 +111,15 @@ fn every_category_value_with_enough_rows_is_listed() {
 }
 
 #[test]
+fn a_category_without_a_common_value_is_left_out_even_on_request() {
+    let text = with_feature(300, |at, _| format!("name{at}"));
+    for arguments in ["--category x", "--keep x", "--keep-all"] {
+        let drafted = new(&text, arguments);
+        assert!(drafted.feature("x").is_none() && drafted.decision(Topic::LeftOut, "x").warning);
+    }
+}
+
+#[test]
 fn numbers_whose_order_means_nothing_are_a_category() {
     let text = table("department,age,zip,y", 6000, |_, random| {
         let (department, age) = (random.between(0, 199), random.between(20, 89));
@@ -191,6 +200,8 @@ fn columns_that_give_the_target_away_are_named() {
     for column in ["score", "code", "refund"] {
         assert!(drafted.decision(Topic::LeftOut, column).warning, "{column}");
     }
+    let asked_for = new(&text, "--category code");
+    assert!(asked_for.feature("code").is_some() && asked_for.decision(Topic::Leak, "code").warning);
     assert!(drafted.feature("petal").is_some() && drafted.decision(Topic::Leak, "petal").warning);
     let text = table("log,pounds,near,y", 300, |_, random| {
         let y = (3.0 + random.normal()).exp();
