@@ -105,6 +105,7 @@ pub(super) fn feature(
     // A column that the user has asked for is only warned about.
     let keeps_leaks = context.keeps_leaks || reading != Reading::Automatic;
     check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
+    report_gaps(column, is_numeric, plan);
     if is_numeric {
         let why = code_evidence(column, identifier, context).filter(|_| reading != Reading::Number);
         let Some(why) = why else { return Ok(numeric(column, context, plan)) };
@@ -291,6 +292,23 @@ fn code_evidence(
         Some("the target depends on its values but not on their order")
     } else {
         None
+    }
+}
+
+/// Reports words that are read as missing and may be meant as values: any among texts, and `none` or `nil` among numbers.
+fn report_gaps(column: &Column, is_numeric: bool, plan: &mut Plan<'_>) {
+    let may_be_zero =
+        |text: &str| ["none", "nil"].iter().any(|word| text.eq_ignore_ascii_case(word));
+    let gaps: Vec<&Value> =
+        column.gaps().filter(|gap| !is_numeric || may_be_zero(&gap.text)).collect();
+    if !gaps.is_empty() {
+        let rows = count_of_rows(gaps.iter().map(|gap| gap.rows).sum());
+        let text = format!(
+            "Column {:?} has {} in {rows}; such a cell is read as missing.",
+            column.name,
+            words::listed(gaps)
+        );
+        plan.decisions.push(Decision::new(Topic::Words, &column.name, text));
     }
 }
 

@@ -129,7 +129,7 @@ fn told(draft: &Draft, decisions: &[Decision], job: &Path, scenario: &Path) -> V
     let results = scenario.with_file_name("results");
     lines.extend([
         format!(
-            "{}: predicts {} from {read} columns; {left} are left out. The options in brackets change a decision",
+            "{}: predicts {}; columns read: {read}, left out: {left}. The options in brackets change a decision",
             job.display(),
             printable(&draft.column)
         ),

@@ -22,6 +22,10 @@ const OF_DOS: &str = "text that is not UTF-8 and looks like that of MS-DOS, whic
 const ESCAPED: &str = "; within texts, quotation marks have a backslash before them, and CSV has them twice: let the program \
                        write \"\" (Spark: .option(\"escape\", \"\\\"\")), or save the table as Parquet";
 
+/// What to do about columns of fixed width.
+const ALIGNED: &str = "; columns that are aligned with several blanks are not read: save the table as CSV (pandas: read_fwf, \
+                       then to_csv)";
+
 /// Advice for agencies, and what replaces it here.
 const ADVICE: [(&str, &str); 4] = [
     ("mapping: ", "tables."),
@@ -91,6 +95,9 @@ impl TableFile {
             {
                 Some(ESCAPED.to_owned())
             }
+            DataError::Ragged { .. } if self.reading.csv.delimiter == Some(b' ') => {
+                Some(ALIGNED.to_owned())
+            }
             DataError::MissingColumn { nearest, .. } => self.of_header(nearest.is_none()),
             DataError::Ragged { expected, found, .. } if *found == expected + 1 => {
                 Some("; if R wrote it, leave out the names of rows: row.names = FALSE".to_owned())
@@ -133,6 +140,7 @@ impl TableFile {
         {
             let one = format!("; all of it is one column, {name:?}");
             return Some(match self.reading.csv.delimiter {
+                None if name.trim().contains("  ") => format!("{one}{ALIGNED}"),
                 Some(named) => format!("{one}, without {:?} between cells", char::from(named)),
                 None => format!(
                     "{one}. If something else than a comma, semicolon, tab or bar separates the cells, name it in the \

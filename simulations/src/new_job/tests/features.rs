@@ -80,6 +80,8 @@ fn a_word_among_numbers_does_not_cost_the_column() {
     let stages = new(&with_feature(400, |at, _| ["1", "2", "3", "4a"][at % 4].to_owned()), "");
     assert_eq!(stages.values("x"), ["1", "2", "3", "4a"]);
     assert_eq!(stages.option(Topic::Category, "x"), "--number x");
+    let packs = new(&with_feature(400, |at, _| ["none", "1", "2", "NA"][at % 4].to_owned()), "");
+    assert!(packs.decision(Topic::Words, "x").text.contains("has \"none\" in 100 rows"));
     let doses = new(&with_feature(400, |at, _| ["<5", "5", "6", ">6"][at % 4].to_owned()), "");
     assert_eq!(doses.values("x").len(), 4);
     let ages = with_feature(900, |at, random| match (at, random.between(20, 95)) {
@@ -237,4 +239,13 @@ fn files_of_other_programs_are_named() {
         let error = super::write(&super::options(&path, "y")).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn aligned_columns_get_advice_that_works() {
+    let error = refusal("age   weight  y\n5     100     1\n41    7       0\n", "");
+    assert!(
+        error.contains("aligned with several blanks") && !error.contains("--delimiter"),
+        "{error}"
+    );
 }
