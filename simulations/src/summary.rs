@@ -180,6 +180,9 @@ pub struct Summary {
     pub record_head: RecordHead,
     /// Whether the run was a simulation: its noise follows from a seed and protects nobody.
     pub simulated: bool,
+    /// What epsilon does not cover, if the job's bounds and values were read from a table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_covered: Option<String>,
     /// Version of this software.
     pub software_version: String,
 }

@@ -133,6 +133,7 @@ pub(super) fn summarise(
         seconds: task.timings.clone(),
         record_head: RecordHead { length: record.head.length, hash: record.head.hash.clone() },
         simulated: job.manifest().is_simulated(),
+        not_covered: job.spec().data.bounds_from.warning().map(str::to_owned),
         remarks: Vec::new(),
         calibration,
         software_version: env!("CARGO_PKG_VERSION").into(),

@@ -28,6 +28,7 @@ pub fn spent(s: &Summary) -> Markup {
     html! {
         section id="privacy-spent" {
             h2 { "Privacy spent" }
+            @if let Some(warning) = &s.not_covered { p { b { (warning) } } }
             p.note {
                 "Every agency keeps a budget book and pays before a vector leaves. The curve is what the record shows, per \
                  record after each round; the dashed line is what the approved plan allowed at most."

@@ -80,6 +80,7 @@ pub(crate) fn example() -> Summary {
         seconds: BTreeMap::from([("train".into(), 90.0), ("total".into(), 90.0)]),
         record_head: RecordHead { length: 9, hash: "cd".repeat(32) },
         simulated: false,
+        not_covered: None,
         software_version: "0.1.0".into(),
     }
 }
