@@ -3,7 +3,7 @@
 
 use rand_core::RngCore;
 use tributary_dp::Unit;
-use tributary_job::spec::PrivacyMode;
+use tributary_job::spec::{BoundsFrom, PrivacyMode};
 use tributary_job::{JobSpec, Plan};
 use tributary_round::Capacity;
 use tributary_secagg::VerifyingKey;
@@ -92,8 +92,10 @@ pub async fn submit(
             plan.thresholds.u_min
         ));
     }
-    notes
-        .extend(spec.data.bounds_from.warning_with_remedy().map(|text| format!("warning: {text}")));
+    if let Some(warning) = spec.data.bounds_from.warning() {
+        // Two notes, because the protocol limits the length of each.
+        notes.extend([format!("warning: {warning}"), format!("note: {}", BoundsFrom::REMEDY)]);
+    }
     notes.extend(
         ResourceEstimate::of(&plan, &spec.training, Capacity::default().uploads).in_words(),
     );

@@ -44,7 +44,9 @@ pub(super) fn is_unordered(column: &Column, outcomes: &Outcomes) -> bool {
     }
     let mut pairs = outcomes.paired_with(column.sample.iter().map(|cell| cell.number));
     sort_pairs(&mut pairs);
-    let may_be_ranks = is_dense(column) && column.values().count() >= MIN_RANKED_VALUES;
+    let may_be_ranks = column.numbers.min() >= 0.0
+        && is_dense(column)
+        && column.values().count() >= MIN_RANKED_VALUES;
     if column.numbers.min() < -1.0 || (!may_be_ranks && has_smooth_frequencies(&pairs)) {
         return false;
     }
@@ -111,7 +113,9 @@ fn is_rough(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -> bool {
 
 /// Merges neighbouring groups (sum and rows) into a few ranges with about equally many rows.
 fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
-    let size = rows / (groups.len() / 5).clamp(3, 16) as f64;
+    // A value that fills most rows, such as 0, must not leave the others with a single range.
+    let largest = groups.iter().map(|(_, rows)| *rows).fold(0.0, f64::max);
+    let size = (rows - largest) / (groups.len() / 5).clamp(3, 16) as f64;
     let mut ranges: Vec<(f64, f64)> = Vec::new();
     for group in groups {
         match ranges.last_mut().filter(|range| range.1 < size) {
