@@ -5,6 +5,7 @@ Takes the same program as ``test_run.py``.
 
 import contextlib
 import io
+import json
 import re
 import tempfile
 import textwrap
@@ -127,6 +128,15 @@ class Export(unittest.TestCase):
                 margins = booster.predict(xgboost.DMatrix(inputs[:200]), output_margin=True)
                 self.assertGreater(margins.std(), 0.05)
                 numpy.testing.assert_allclose(explanation.values.sum(axis=1) + explanation.base_values, margins, atol=1e-3)
+
+    def test_long_lists_of_values_are_stored_once_for_each_level(self):
+        draw = numpy.random.default_rng(3)
+        codes = draw.integers(0, 200, (3, 4000))
+        frame = pandas.DataFrame({f"k{at}": [f"v{code}" for code in own] for at, own in enumerate(codes)})
+        model, _ = train(frame.assign(y=(codes % 2).sum(axis=0) + draw.logistic(size=4000) > 1.5), depth=5, keep_all=True)
+        file = json.loads((model.run.folder / "xgboost.json").read_bytes())
+        self.assertLessEqual(max(len(tree["categories"]) for tree in file["learner"]["gradient_booster"]["model"]["trees"]), 5 * 200)
+        numpy.testing.assert_allclose(by_the_guide(model, frame)[1], model.predict_proba(frame)[:, 1], atol=1e-5)
 
     def test_a_network_is_refused(self):
         with tempfile.TemporaryDirectory() as out, self.assertRaisesRegex(tributary.SimulationError, "only trees"):

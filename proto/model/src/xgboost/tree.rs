@@ -4,6 +4,7 @@
 //! independent. A split's gain (`loss_changes`) is the variance of the tree's output that it explains under those shares.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 
 use serde::Serialize;
 use tributary_job::family::trees::{Split, bin};
@@ -17,7 +18,7 @@ const NO_PARENT: usize = i32::MAX as usize;
 /// TreeSHAP divides by covers, so none may round to zero.
 const MIN_COVER: f32 = 1e-30;
 
-/// Splits of categories with more values move towards the root: every node of a level repeats the list of values.
+/// Splits of categories with more values move towards the root: in memory XGBoost keeps the list once for each node.
 const MAX_VALUES_IN_PLACE: usize = 32;
 
 /// What all trees of a model share.
@@ -43,10 +44,16 @@ struct Node {
     left: Option<usize>,
     /// In a leaf, its number in the oblivious tree.
     leaf: usize,
+    test: Test,
+}
+
+/// What an inner node asks of a record, in XGBoost's terms.
+#[derive(Default, Clone)]
+struct Test {
     column: usize,
     threshold: f32,
-    /// The codes that go right, in a split of a category.
-    codes: Vec<usize>,
+    /// Of a category, where the codes that go right stand in the tree's list. All nodes of a level share them.
+    codes: Range<usize>,
     missing_goes_left: bool,
 }
 
@@ -55,6 +62,11 @@ struct Level {
     split: Split,
     /// What going right adds to the number of the leaf.
     bit: usize,
+    test: Test,
+    /// Whether XGBoost's sides are the opposite of the model's.
+    is_swapped: bool,
+    /// The shares of all records that go left and right.
+    shares: [f64; 2],
 }
 
 /// The arrays of XGBoost's schema that are the same for every output.
@@ -89,22 +101,17 @@ impl Tree {
     /// `leaves` are by leaf and then by output. Splits that no record can pass both ways, or that change no output, are
     /// left out.
     pub(super) fn new(splits: Vec<Split>, leaves: &[f32], context: &Context<'_>) -> Self {
-        let bits = (0..splits.len()).rev().map(|level| 1 << level);
-        let mut levels: Vec<Level> =
-            splits.into_iter().zip(bits).map(|(split, bit)| Level { split, bit }).collect();
-        for Level { split, .. } in &mut levels {
-            let number = context.columns[split.column].number.as_ref();
-            if number.is_some_and(|number| number.missing_is_zero) {
-                split.right[bin(0, f32::NAN)] = split.right[bin(0, 0.0)];
-            }
-        }
+        let (bits, mut codes) = ((0..splits.len()).rev().map(|level| 1 << level), Vec::new());
+        let level = |(split, bit)| Level::new(split, bit, context, &mut codes);
+        let levels: Vec<Level> = splits.into_iter().zip(bits).map(level).collect();
+        let mut levels: Vec<&Level> = levels.iter().collect();
         levels.sort_by_key(|level| {
             Reverse(context.columns[level.split.column].values.len().max(MAX_VALUES_IN_PLACE))
         });
         let root = Node { parent: NO_PARENT, cover: 1.0, ..Node::default() };
         let mut builder = Builder { context, leaves, nodes: vec![root] };
         builder.expand(0, &levels, 0, 0);
-        let structure = Structure::new(&builder.nodes, context.columns.len());
+        let structure = Structure::new(&builder.nodes, codes, context.columns.len());
         Self { nodes: builder.nodes, structure }
     }
 
@@ -123,11 +130,49 @@ impl Tree {
             gains[at] =
                 (self.nodes[left].cover * right_share * step * step).min(f32::MAX.into()) as f32;
         }
-        let condition = |(node, mean): (&Node, &f32)| node.left.map_or(*mean, |_| node.threshold);
+        let condition =
+            |(node, mean): (&Node, &f32)| node.left.map_or(*mean, |_| node.test.threshold);
         let split_conditions = self.nodes.iter().zip(&means).map(condition).collect();
         let structure = &self.structure;
         OutputTree { id, base_weights: means, loss_changes: gains, split_conditions, structure }
     }
+}
+
+impl Level {
+    /// Appends the codes of a category's split to `codes`.
+    fn new(mut split: Split, bit: usize, context: &Context<'_>, codes: &mut Vec<usize>) -> Self {
+        let (column, missing) = (split.column, split.right.len() - 1);
+        let (mut test, mut is_swapped) = (Test { column, ..Test::default() }, false);
+        if let Some(number) = &context.columns[column].number {
+            if number.missing_is_zero {
+                split.right[missing] = split.right[bin(0, 0.0)];
+            }
+            let first = split.right[..missing].iter().position(|right| *right);
+            test.threshold = first.map_or(f32::MAX, |first| number.thresholds[first]);
+        } else {
+            let [left, right] = [false, true]
+                .map(|side| context.categories.codes(column, |value| split.right[value] == side));
+            // The shorter list is stored, but XGBoost takes no empty one.
+            is_swapped = right.is_empty() || (!left.is_empty() && left.len() < right.len());
+            let start = codes.len();
+            codes.extend(if is_swapped { left } else { right });
+            test.codes = start..codes.len();
+        }
+        test.missing_goes_left = split.right[missing] == is_swapped;
+        let shares = shares_of_sides(&split, &context.shares[column], |_| true);
+        Self { split, bit, test, is_swapped, shares }
+    }
+}
+
+/// The shares of the records that go left and right, of those in the bins for which `reaches` holds.
+fn shares_of_sides(split: &Split, shares: &[f64], reaches: impl Fn(usize) -> bool) -> [f64; 2] {
+    let mut sides = [0.0; 2];
+    for (bin, (share, right)) in shares.iter().zip(&split.right).enumerate() {
+        if reaches(bin) {
+            sides[usize::from(*right)] += share;
+        }
+    }
+    sides
 }
 
 struct Builder<'a> {
@@ -138,40 +183,36 @@ struct Builder<'a> {
 
 impl Builder<'_> {
     /// Grows the subtree of `node`. The first `passed` levels lie above it, and `leaf` has their bits.
-    fn expand(&mut self, node: usize, levels: &[Level], passed: usize, leaf: usize) {
+    fn expand(&mut self, node: usize, levels: &[&Level], passed: usize, leaf: usize) {
         let (above, below) = levels.split_at(passed);
-        let Some((Level { split, bit }, rest)) = below.split_first() else {
+        let Some((Level { split, bit, test, is_swapped, shares }, rest)) = below.split_first()
+        else {
             self.nodes[node].leaf = leaf;
             return;
         };
-        // The bins of this column that can get here.
-        let mut reaches = vec![true; split.right.len()];
-        for level in above.iter().filter(|level| level.split.column == split.column) {
-            let went_right = leaf & level.bit != 0;
-            let sides = reaches.iter_mut().zip(&level.split.right);
-            sides.for_each(|(reaches, right)| *reaches &= *right == went_right);
-        }
-        let mut shares = [0.0; 2];
-        for ((share, right), reaches) in
-            self.context.shares[split.column].iter().zip(&split.right).zip(&reaches)
-        {
-            shares[usize::from(*right)] += if *reaches { *share } else { 0.0 };
-        }
+        // Earlier splits of the same column keep some of its bins from getting here.
+        let earlier: Vec<_> =
+            above.iter().filter(|level| level.split.column == split.column).collect();
+        let reaches = |bin: usize| {
+            earlier.iter().all(|level| level.split.right[bin] == (leaf & level.bit != 0))
+        };
+        let shares = match earlier.is_empty() {
+            true => *shares,
+            false => shares_of_sides(split, &self.context.shares[split.column], reaches),
+        };
         if shares.contains(&0.0) {
             let leaf = if shares[0] == 0.0 { leaf | bit } else { leaf };
             return self.expand(node, levels, passed + 1, leaf);
         }
         if self.are_equal(leaf, leaf | bit, rest) {
             // Without this level, since its bit says nothing about the records below.
-            let kept = above.iter().chain(rest);
-            let kept: Vec<Level> =
-                kept.map(|level| Level { split: level.split.clone(), bit: level.bit }).collect();
+            let kept = [above, rest].concat();
             return self.expand(node, &kept, passed, leaf);
         }
-        let is_swapped = self.set_split(node, split, &reaches);
+        self.nodes[node].test = test.clone();
         let (left, cover) = (self.nodes.len(), self.nodes[node].cover);
         self.nodes[node].left = Some(left);
-        let sides = [is_swapped, !is_swapped];
+        let sides = [*is_swapped, !is_swapped];
         for side in sides {
             let cover = cover * shares[usize::from(side)] / (shares[0] + shares[1]);
             self.nodes.push(Node { parent: node, cover, ..Node::default() });
@@ -182,7 +223,7 @@ impl Builder<'_> {
     }
 
     /// Whether two subtrees with these levels have the same leaves.
-    fn are_equal(&self, first: usize, second: usize, levels: &[Level]) -> bool {
+    fn are_equal(&self, first: usize, second: usize, levels: &[&Level]) -> bool {
         let values = |leaf: usize| self.leaves.chunks_exact(self.context.outputs).nth(leaf);
         match levels.split_first() {
             None => values(first) == values(second),
@@ -192,51 +233,29 @@ impl Builder<'_> {
             }
         }
     }
-
-    /// Writes a split into a node. Returns whether XGBoost's sides are the opposite of the model's.
-    fn set_split(&mut self, node: usize, split: &Split, reaches: &[bool]) -> bool {
-        let (node, missing) = (&mut self.nodes[node], split.right.len() - 1);
-        let mut is_swapped = false;
-        if let Some(number) = &self.context.columns[split.column].number {
-            let first = split.right[..missing].iter().position(|right| *right);
-            node.threshold = first.map_or(f32::MAX, |first| number.thresholds[first]);
-        } else {
-            let [left, right] = [false, true].map(|side| {
-                let is_listed = |value: usize| reaches[value] && split.right[value] == side;
-                self.context.categories.codes(split.column, is_listed)
-            });
-            // The shorter list is stored, but XGBoost takes no empty one.
-            is_swapped = right.is_empty() || (!left.is_empty() && left.len() < right.len());
-            node.codes = if is_swapped { left } else { right };
-        }
-        node.column = split.column;
-        node.missing_goes_left = split.right[missing] == is_swapped;
-        is_swapped
-    }
 }
 
 impl Structure {
-    fn new(nodes: &[Node], columns: usize) -> Self {
+    fn new(nodes: &[Node], categories: Vec<usize>, columns: usize) -> Self {
         let tree_param = serde_json::json!({
             "num_deleted": "0",
             "num_feature": columns.to_string(),
             "num_nodes": nodes.len().to_string(),
             "size_leaf_vector": "1",
         });
-        let mut structure = Self { tree_param, ..Self::default() };
+        let mut structure = Self { categories, tree_param, ..Self::default() };
         for (at, node) in nodes.iter().enumerate() {
-            if !node.codes.is_empty() {
+            if !node.test.codes.is_empty() {
                 structure.categories_nodes.push(at);
-                structure.categories_segments.push(structure.categories.len());
-                structure.categories_sizes.push(node.codes.len());
-                structure.categories.extend(&node.codes);
+                structure.categories_segments.push(node.test.codes.start);
+                structure.categories_sizes.push(node.test.codes.len());
             }
-            structure.default_left.push(node.missing_goes_left.into());
+            structure.default_left.push(node.test.missing_goes_left.into());
             structure.left_children.push(node.left.map_or(-1, |left| left as i64));
             structure.right_children.push(node.left.map_or(-1, |left| left as i64 + 1));
             structure.parents.push(node.parent);
-            structure.split_indices.push(node.column);
-            structure.split_type.push((!node.codes.is_empty()).into());
+            structure.split_indices.push(node.test.column);
+            structure.split_type.push((!node.test.codes.is_empty()).into());
             structure.sum_hessian.push((node.cover as f32).max(MIN_COVER));
         }
         structure
