@@ -1,1 +1,21 @@
+//! Released trees in XGBoost, which has to say what we say.
 
+use std::path::Path;
+use std::process::Command;
+
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call;
+use tributary_tests::python;
+
+#[test]
+fn trees_say_the_same_in_xgboost() {
+    let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let Some(python) = python::with("xgboost", "requirements-interop.txt", temporary) else {
+        return;
+    };
+    let script = python::folder().join("load_xgboost.py");
+    let mut command = Command::new(python);
+    let outcome = call(command.arg(script).arg(binaries::path(Program::Simulate)));
+    assert_eq!(outcome.code, Some(0), "{}{}", outcome.stdout, outcome.stderr);
+    assert!(outcome.stdout.contains("largest difference"), "{}", outcome.stdout);
+}
