@@ -37,6 +37,10 @@ class SimulationError(RuntimeError):
         #: The results folder, which may have what was finished before.
         self.folder = folder
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Worker processes, such as those of scikit-learn's n_jobs, send errors back as pickles.
+        return type(self), (str(self), self.code, self.folder)
+
 
 def find() -> Path:
     """The program that came with this package. Never one of the ``PATH``, where another may have its name."""
