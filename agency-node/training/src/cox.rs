@@ -14,6 +14,8 @@
 //! Everything is f64; a unit's gradient is made as a whole, clipped, and added. It must not know where
 //! records came from, noise or peers.
 
+use tributary_data::Dataset;
+use tributary_job::Normalisation;
 use tributary_job::family::Cox;
 
 use crate::batch::{Batch, MICROBATCH, Rows};
@@ -120,6 +122,28 @@ impl Trainer for CoxTrainer {
 
     fn outputs(&self) -> usize {
         1
+    }
+
+    fn table_scores(
+        &mut self,
+        parameters: &[f32],
+        (table, norm): (&Dataset, &Normalisation),
+        rows: &[u32],
+    ) -> Result<Option<Vec<f32>>, TrainerError> {
+        let mut inputs = Vec::new();
+        table.features(rows, norm, &mut inputs);
+        check_call(
+            self.dimension(),
+            self.inputs,
+            parameters,
+            Rows::new(&inputs, table.input_width())?,
+        )?;
+        let scores = inputs.chunks_exact(self.inputs).map(|row| score(parameters, row) as f32);
+        Ok(Some(scores.collect()))
+    }
+
+    fn baseline_hazards(&self, parameters: &[f32]) -> Vec<f32> {
+        parameters.iter().skip(self.inputs).map(|log_hazard| log_hazard.exp()).collect()
     }
 
     fn clipped_gradient_sum(

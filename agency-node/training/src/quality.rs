@@ -67,9 +67,9 @@ pub fn contribution(
     })
 }
 
-/// The sum of the units' vectors of this length, each clipped. `of_group` looks at some records, and gives what adds the
+/// The sum of the units' vectors of this length, each clipped to [`RECORD_NORM`]. `of_group` looks at some records, and gives what adds the
 /// one at a place among them to its unit's vector.
-fn clipped_sum<A: Fn(usize, &mut [f64])>(
+pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
     units: &[&[u32]],
     length: usize,
     once: bool,

@@ -110,6 +110,37 @@ impl Target {
         self.weigh(outputs, *own);
     }
 
+    /// [`Target::gradient`] of classes divided by the largest norm that any label could give it at these outputs, so that its
+    /// norm is at most 1 and reaches 1 however uncertain the model is. The divisor does not depend on the label, so the
+    /// expected gradient is still 0 at the true probabilities, which is not so after clipping. Other labels are unchanged.
+    pub fn normalised_gradient(&self, outputs: &mut [f32], label: &[f32]) {
+        let Some(own) = label.first() else { return };
+        match (self.kind, &mut *outputs) {
+            (Kind::Binary, [output]) => {
+                let p = sigmoid(*output);
+                *output = (p - own) / p.max(1.0 - p);
+            }
+            (Kind::Classes(_), outputs) => {
+                softmax::gradient(outputs, *own);
+                let probability = |(class, g): (usize, &f32)| g + f32::from(class as f32 == *own);
+                let probabilities = outputs.iter().enumerate().map(probability);
+                let (square, least) = probabilities
+                    .fold((0.0, 1.0), |(square, least), p| (square + p * p, p.min(least)));
+                let largest: f32 = 1.0 + square - 2.0 * least;
+                let factor = 1.0 / largest.sqrt();
+                outputs.iter_mut().for_each(|gradient| *gradient *= factor);
+            }
+            _ => return self.gradient(outputs, label),
+        }
+        self.weigh(outputs, *own);
+    }
+
+    /// The weight of a record with this label, at most 1.
+    #[must_use]
+    pub fn weight(&self, label: f32) -> f32 {
+        self.weights.get(label as usize).copied().unwrap_or(1.0)
+    }
+
     /// Replaces a record's outputs with the diagonal of the second derivative of its loss by them. Where a bounded gradient
     /// stops rising it stays what it was there, so that steps of Newton's method do not grow.
     pub fn curvature(&self, outputs: &mut [f32], label: &[f32]) {
@@ -182,7 +213,7 @@ impl Target {
 }
 
 /// Units that are to be expected of a count whose label this is.
-fn expected(output: f32, label: &[f32]) -> f32 {
+pub(crate) fn expected(output: f32, label: &[f32]) -> f32 {
     let rate = output + label.get(1).copied().unwrap_or_default();
     // `min` would turn NaN into a rate.
     if rate > HIGHEST_RATE { HIGHEST_RATE.exp() } else { rate.exp() }

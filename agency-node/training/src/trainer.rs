@@ -156,6 +156,26 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
+    /// The scores of rows of a table before the link function, `[rows, outputs]`: logits, or the logarithm of a hazard over
+    /// its baseline. `None` from a trainer that has only [`Trainer::predict`], whose link the caller then inverts.
+    ///
+    /// # Errors
+    /// As [`Trainer::predict`].
+    fn table_scores(
+        &mut self,
+        _parameters: &[f32],
+        (_table, _norm): (&Dataset, &Normalisation),
+        _rows: &[u32],
+    ) -> Result<Option<Vec<f32>>, TrainerError> {
+        Ok(None)
+    }
+
+    /// The events that a record with a score of 0 is expected to have in each interval; empty unless the model is one of
+    /// proportional hazards.
+    fn baseline_hazards(&self, _parameters: &[f32]) -> Vec<f32> {
+        Vec::new()
+    }
+
     /// What a language model loses on each window of tokens. The bits of a window's losses depend on that
     /// window and the parameters alone; which tokens are hidden from an encoder, on the window alone, so that
     /// models can be compared. Where numbers are learned a row is a window, its numbers are tokens of which none is right,

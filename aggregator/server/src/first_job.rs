@@ -10,8 +10,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_daemon::shell::quoted;
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use tributary_job::draft::{
-    Ask, Decision, Draft, FAMILIES, Kind, Promise, Target, Topic, name_of, up_to, usual_delta,
-    usual_family,
+    Ask, DEFAULT_FAMILY, Decision, Draft, FAMILIES, Kind, Promise, Target, Topic, name_of, up_to,
+    usual_delta,
 };
 use tributary_job::nearest::nearest;
 use tributary_job::spec::BoundsFrom;
@@ -56,7 +56,7 @@ pub struct Wish {
     /// Epsilon of the differential privacy, or `none` for a model without.
     #[arg(long, value_name = "E", default_value_t)]
     pub epsilon: Promise,
-    /// The model family [default: trees, or mlp (cox with --duration) where records are few for the promise].
+    /// The model family [default: trees].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
 }
@@ -166,7 +166,6 @@ pub fn write(
         target = target.at_time(name, ends).map_err(|why| format!("{column:?} {why}"))?;
     }
     let delta = usual_delta(records);
-    let usual = usual_family(wish.epsilon.0, delta, records, &target);
     let draft = Draft {
         origin: format!(
             "Written by `aggregator job new` from the cards of {} agencies.",
@@ -182,7 +181,8 @@ pub fn write(
         person: wish.person.clone(),
         epsilon: wish.epsilon.0,
         delta,
-        family: wish.family.clone().unwrap_or_else(|| usual.to_owned()),
+        records,
+        family: wish.family.clone().unwrap_or_else(|| DEFAULT_FAMILY.to_owned()),
     };
     let text = draft.to_toml().map_err(|error| error.to_string())?;
     let notes = notes.iter().map(|note| format!("note: {note}"));

@@ -2,6 +2,7 @@
 
 use tributary_secagg::{MAX_ROSTER, MAX_STEPS_AHEAD, Thresholds};
 
+use crate::calibration::Calibration;
 use crate::family::trees::Growth;
 use crate::layout::{MAX_PARAMETERS, ParameterLayout};
 use crate::manifest::ManifestError;
@@ -105,6 +106,7 @@ impl Plan {
             thresholds,
             numeric_features,
             growth,
+            calibration: Calibration::from_job(spec),
             rounds: schedule.rounds(),
             schedule,
             rules,

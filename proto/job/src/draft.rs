@@ -17,7 +17,7 @@ pub use self::decision::{Ask, Decision, Question, Topic, words_of};
 pub use self::intervals::{between_events, up_to};
 pub use self::pair::{class_pair, event_pair, find_value};
 pub use self::target::{Kind, Target};
-pub use self::usual::{name_of, usual_delta, usual_family};
+pub use self::usual::{name_of, usual_delta};
 use crate::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 
 /// Families that a draft can have: those that read columns. `mlp` learns every label but times to an event, and `cox` these
@@ -27,6 +27,16 @@ pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
 /// The comment above the mark of a job that was drafted from a table.
 const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a \
                                     real job, put in\n# what is known without the records, then delete the next line.";
+
+/// The family of a draft whose author names none.
+pub const DEFAULT_FAMILY: &str = FAMILIES[0];
+
+/// Fewest records of which an eighth can tell when to stop.
+const MIN_RECORDS_FOR_STOPPING: u64 = 400;
+
+/// Early stopping for trees without noise, which would otherwise overfit.
+const EARLY_STOPPING: &str = "# An eighth of the records is held out, and training stops once their loss no longer falls.\n\
+    [evaluation]\nholdout = 0.125\nevery = 5\nkeep = \"best\"\nstopping = { metric = \"log_loss\", patience = 8 }\n";
 
 /// Most characters of a line that lists something.
 const WIDTH: usize = 110;
@@ -89,6 +99,8 @@ pub struct Draft {
     pub delta: f64,
     /// The model family.
     pub family: String,
+    /// Records of all agencies together.
+    pub records: u64,
 }
 
 impl Draft {
@@ -127,6 +139,9 @@ impl Draft {
         line("# Rounds, learning rate, clip norm and the like follow from the model, epsilon and the records.".into());
         line(format!("[model]\n{}\n", self.model()));
         line(self.privacy());
+        if self.stops_early() {
+            line(EARLY_STOPPING.into());
+        }
         line("[data]".into());
         self.target.comment().into_iter().for_each(&mut line);
         line(format!("label = {}", self.target.written(column)));
@@ -150,6 +165,14 @@ impl Draft {
             line(shown.chars().filter(|c| crate::spec::is_printable(*c)).collect());
         }
         out
+    }
+
+    /// Evaluation rounds cannot measure times to an event.
+    fn stops_early(&self) -> bool {
+        let is_greedy = self.epsilon.is_none() && self.family == FAMILIES[0];
+        is_greedy
+            && self.records >= MIN_RECORDS_FOR_STOPPING
+            && !matches!(self.target, Target::Event { .. })
     }
 
     fn model(&self) -> String {
@@ -255,7 +278,8 @@ mod tests {
             person: None,
             epsilon: Some(1.0),
             delta: usual_delta(5_000_000),
-            family: usual_family(Some(1.0), 1e-6, 5_000_000, &Target::of_two("a", "b")).into(),
+            family: DEFAULT_FAMILY.into(),
+            records: 5_000_000,
         }
     }
 

@@ -129,6 +129,12 @@ fn default_noise() -> f64 {
 }
 
 impl EvaluationSpec {
+    /// Whether evaluations decide which model is released: by early stopping, or by keeping the best.
+    #[must_use]
+    pub fn selects_model(&self) -> bool {
+        self.stopping.is_some() || self.keep == Some(Keep::Best)
+    }
+
     /// Coordinates of the vector: two counts a bin, and the loss; of a language model [`TOKENS_LEN`], of labels that are
     /// numbers or counts [`AMOUNTS_LEN`].
     pub fn vector_len(&self, spec: &JobSpec, version: Version) -> usize {

@@ -4,6 +4,8 @@
 //!
 //! Nothing here knows sockets, clocks, files or databases.
 
+mod arithmetic;
+pub mod calibration;
 pub mod card;
 pub mod catalogue;
 mod chosen_version;

@@ -16,6 +16,7 @@ pub use operation::OperationPlan;
 pub use crate::layout::MAX_PARAMETERS;
 pub use crate::operation::Operation;
 
+use crate::calibration::Calibration;
 use crate::evaluation::Rules;
 use crate::fairness::Gate;
 use crate::family::trees::Growth;
@@ -56,6 +57,8 @@ pub struct Plan {
     pub numeric_features: usize,
     /// How the model grows, if it is made of trees.
     pub(crate) growth: Option<Growth>,
+    /// The last training rounds, if they recalibrate the model.
+    pub(crate) calibration: Option<Calibration>,
     /// Releases besides those that the job is for, in the order of [`Operation::ALL`].
     pub(crate) others: Vec<OperationPlan>,
     pub(crate) main: OperationPlan,

@@ -256,6 +256,7 @@ impl JobSpec {
         }
         if fits {
             found.check(fairness::check(self));
+            found.check(crate::calibration::check(self));
         }
         if let Some(trees) = self.model.family().forest().filter(|_| fits) {
             found.check(family::trees::check(self, trees));

@@ -181,8 +181,8 @@ fn measures_apart(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
 fn shape(model: &ModelSpec) -> Option<Value> {
     let mut section = serde_json::to_value(model).ok()?;
     let fields = section.as_object_mut()?;
-    // How much a node computes at a time, and how many trees there is room for.
-    for field in ["microbatch", "trees"] {
+    // How much a node computes at a time, how many trees there is room for, and the bins of a first round that is not repeated.
+    for field in ["microbatch", "trees", "histogram_bins"] {
         fields.remove(field);
     }
     Some(section)

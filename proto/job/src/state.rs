@@ -19,7 +19,7 @@ pub struct ModelState {
     pub completed: u32,
     /// Flat parameters, see [`ParameterLayout`].
     pub parameters: Vec<f32>,
-    /// Momentum buffer (with Adam the first moment), same length.
+    /// Momentum buffer (with Adam the first moment), same length. During calibration rounds it holds their running fit.
     pub momentum: Vec<f32>,
     /// Adam's second moment, same length; absent with SGD.
     pub second_moment: Option<Vec<f32>>,
@@ -401,6 +401,7 @@ mod tests {
             server: None,
             local: None,
             personal: Vec::new(),
+            calibration_rounds: 0,
         };
         let mut s = state();
         let before = s.parameters[0];
@@ -427,6 +428,7 @@ mod tests {
             server: Some(rule),
             local: None,
             personal: Vec::new(),
+            calibration_rounds: 0,
         };
         let mut s = state();
         let d = s.parameters.len();
@@ -456,6 +458,7 @@ mod tests {
             server: None,
             local: None,
             personal: Vec::new(),
+            calibration_rounds: 0,
         };
         let mut s = state().with_optimiser(OptimiserKind::Adam);
         let d = s.parameters.len();

@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 
 use tributary_job::draft::{
-    Ask, Decision, Draft, FAMILIES, Kind, Target, Topic, between_events, usual_delta, usual_family,
+    Ask, DEFAULT_FAMILY, Decision, Draft, FAMILIES, Kind, Target, Topic, between_events,
+    usual_delta,
 };
 use tributary_job::spec::{BoundsFrom, FeatureSpec};
 
@@ -62,8 +63,7 @@ impl Drafting<'_> {
         person.into_iter().for_each(|person| self.plan.require_value(person));
         let person = person.map(|person| person.name.clone());
         let delta = usual_delta(rows);
-        let usual = usual_family(options.epsilon.0, delta, rows, &target);
-        let family = options.family.clone().unwrap_or_else(|| usual.to_owned());
+        let family = options.family.clone().unwrap_or_else(|| DEFAULT_FAMILY.to_owned());
         let mut threshold = self.threshold();
         if options.keep_all && rows < TINY_TABLE && roles.person.is_none() {
             threshold.min_persons = 1;
@@ -93,6 +93,7 @@ impl Drafting<'_> {
             person,
             epsilon: options.epsilon.0,
             delta,
+            records: rows,
             family,
         })
     }

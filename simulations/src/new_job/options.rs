@@ -58,7 +58,7 @@ pub struct Options {
     /// Epsilon of the differential privacy, or `none` for a model without.
     #[arg(long, value_name = "E", default_value_t)]
     pub epsilon: Promise,
-    /// The model family [default: trees, or mlp (cox with --duration) where records are few for the promise].
+    /// The model family [default: trees].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
     /// Folder for job.toml, scenario.toml and decisions.json [default: called after the table].

@@ -90,6 +90,15 @@ impl Group {
         self.lengths.as_ref().map_or(self.rows.len(), Vec::len)
     }
 
+    /// The records of each unit.
+    pub(super) fn unit_rows(&self) -> impl Iterator<Item = &[u32]> {
+        let mut rest = &self.rows[..];
+        (0..self.units()).map_while(move |unit| {
+            let length = self.lengths.as_ref().map_or(1, |lengths| lengths[unit] as usize);
+            rest.split_off(..length)
+        })
+    }
+
     /// Leaves out the records that `keeps` does not want; a unit without any is none.
     pub(super) fn retain(&mut self, mut keeps: impl FnMut(u32) -> bool) {
         let Some(lengths) = &mut self.lengths else { return self.rows.retain(|row| keeps(*row)) };

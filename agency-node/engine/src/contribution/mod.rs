@@ -4,6 +4,7 @@
 //! ever sent, and only masked. Each kind of release has a file that says what records become in it.
 
 mod attribution;
+mod calibration;
 mod comparing;
 mod direction;
 mod evaluation;

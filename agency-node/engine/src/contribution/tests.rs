@@ -1,5 +1,7 @@
 //! Sampling, grouping and clipping of records and persons.
 
+mod learning;
+
 use super::*;
 use crate::fixtures::{Federation, JOB};
 use tributary_dp::{DiscreteGaussian, Encoding, Mechanism, NoiseScope, Release, ReleaseParameters};

@@ -9,7 +9,7 @@ use tributary_training::{MICROBATCH, TrainerError};
 
 use super::gradients::{balance, groups, of_groups};
 use super::repair::Repair;
-use super::{Contribution, RoundInput, Sum, personal, scaffold};
+use super::{Contribution, RoundInput, Sum, calibration, personal, scaffold};
 
 /// Standard deviations of the sample's size above its mean: once in three million rounds more are drawn.
 const DEVIATIONS: f64 = 5.0;
@@ -32,14 +32,25 @@ impl Contribution for Training {
                     let mut keeps = |row| repair.keeps(data, row, at.rng);
                     groups.iter_mut().for_each(|group| group.retain(&mut keeps));
                 }
-                of_groups(operation, data, at.trainer, state, groups)
+                let calibrates = job.and_then(|(job, _)| {
+                    let calibration = job.plan().calibration()?;
+                    Some((job, calibration, calibration.statistic(at.round)?))
+                });
+                match calibrates {
+                    Some(round) => calibration::sum(at, round, &groups),
+                    None => of_groups(operation, data, at.trainer, state, groups),
+                }
             }
         }
     }
 
-    fn leaves(&self, _: &Plan, operation: &OperationPlan) -> String {
+    fn leaves(&self, plan: &Plan, operation: &OperationPlan) -> String {
+        let calibration = match plan.calibration() {
+            Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
+            None => "",
+        };
         format!(
-            "one masked vector of {} numbers a round of training, {} at most in all",
+            "one masked vector of {} numbers a round of training, {} at most in all{calibration}",
             operation.vector_len, operation.attempts
         )
     }

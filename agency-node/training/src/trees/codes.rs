@@ -83,6 +83,25 @@ impl Codes {
         }
     }
 
+    /// Calls `visit` with the position in `records` and the bin of each of these records' cells in a column.
+    #[inline]
+    pub(super) fn for_each_bin(
+        &self,
+        column: usize,
+        records: &[u32],
+        mut visit: impl FnMut(usize, usize),
+    ) {
+        let records = records.iter().map(|record| *record as usize).enumerate();
+        match &self.columns[column] {
+            Column::Narrow(codes) => {
+                records.for_each(|(at, record)| visit(at, codes[record].into()))
+            }
+            Column::Wide(codes) => {
+                records.for_each(|(at, record)| visit(at, codes[record] as usize))
+            }
+        }
+    }
+
     /// Replaces `leaves` with the leaf of each of these records in a tree.
     pub(super) fn leaves(&self, splits: &[Split], records: &[u32], leaves: &mut Vec<u16>) {
         leaves.clear();

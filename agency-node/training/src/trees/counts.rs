@@ -25,6 +25,8 @@ pub(super) fn of_table(
     let (outcomes, counted) = (kind.number(), trees.counted(kind));
     let mut total = vec![0i64; counted + kind.moments()];
     let (mut own, mut touched) = (vec![0.0; total.len()], Vec::new());
+    let (weight, number_counts) = (trees.column_weight(kind), trees.counts_of_number());
+    let bins_per_count = trees.bins_per_count();
     for unit in 0..units.len() {
         for row in units.rows(unit) {
             let label = table.label(*row);
@@ -42,11 +44,15 @@ pub(super) fn of_table(
             for (column, values) in trees.columns.iter().enumerate() {
                 let bin = codes.bin(*row, column);
                 if *values == 0 {
-                    add(start + bin, 1.0);
-                    start += bins(0);
+                    let is_missing = bin == bins(0) - 1;
+                    add(
+                        start + if is_missing { number_counts - 1 } else { bin / bins_per_count },
+                        weight,
+                    );
+                    start += number_counts;
                 } else {
                     let at = start + bin * outcomes;
-                    shares.iter().for_each(|(outcome, share)| add(at + outcome, *share));
+                    shares.iter().for_each(|(outcome, share)| add(at + outcome, weight * share));
                     start += bins(*values) * outcomes;
                 }
             }

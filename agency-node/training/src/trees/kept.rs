@@ -9,11 +9,9 @@ use tributary_job::family::Trees;
 use tributary_job::family::trees::{Forest, Split};
 
 use super::codes::Codes;
+use super::parallel::BLOCK;
 use crate::batch::Rows;
 use crate::trainer::KEPT_BYTES;
-
-/// Records that are computed together.
-const BLOCK: usize = 1 << 12;
 
 /// Bytes of splits that are in memory together.
 const TOGETHER: usize = 1 << 24;
@@ -108,6 +106,15 @@ impl Records {
         Self { key, codes, trees, start, outputs, steps }
     }
 
+    /// The raw outputs of some records, `[rows, outputs]`.
+    pub(super) fn outputs_of(&self, rows: &[u32]) -> Vec<f32> {
+        let width = self.start.len();
+        rows.iter()
+            .flat_map(|row| &self.outputs[*row as usize * width..][..width])
+            .copied()
+            .collect()
+    }
+
     fn bytes(&self) -> usize {
         let floats = self.trees.len() + self.outputs.len() + self.steps.len();
         self.codes.bytes() + size_of::<f32>() * floats
@@ -116,7 +123,7 @@ impl Records {
     /// Brings the outputs to those of a forest.
     fn follow(&mut self, forest: &Forest<'_>, threads: NonZeroUsize) {
         let (all, width) = (forest.grown_parameters(), forest.shape().outputs());
-        let goes_on = all.starts_with(&self.trees) && self.start == forest.start();
+        let goes_on = begins_with(all, &self.trees) && self.start == forest.start();
         if !goes_on || self.outputs.len() != self.codes.len() * width {
             self.trees.clear();
             self.start = forest.start().to_vec();
@@ -143,31 +150,34 @@ impl Records {
         threads: NonZeroUsize,
     ) {
         let width = forest.shape().outputs();
-        let part = self.codes.len().div_ceil(threads.get()).next_multiple_of(BLOCK);
+        let part = self.codes.len().div_ceil(threads.get()).max(1).next_multiple_of(BLOCK);
         let parts = self.outputs.chunks_mut(part * width).zip(self.steps.chunks_mut(part * width));
         let (codes, momentum) = (&self.codes, forest.momentum());
         let rounds: Vec<&[(Vec<Split>, &[f32])]> = new.chunks(forest.shape().each()).collect();
-        std::thread::scope(|scope| {
-            for (number, (outputs, steps)) in parts.enumerate() {
-                let rounds = &rounds;
-                scope.spawn(move || {
-                    let blocks = outputs.chunks_mut(BLOCK * width);
-                    for (block, (outputs, steps)) in
-                        blocks.zip(steps.chunks_mut(BLOCK * width)).enumerate()
-                    {
-                        let first = (number * part + block * BLOCK) as u32;
-                        let records: Vec<u32> =
-                            (first..first + (outputs.len() / width) as u32).collect();
-                        for round in rounds {
-                            steps.iter_mut().for_each(|step| *step *= momentum);
-                            add(codes, round, &records, steps, width);
-                            outputs.iter_mut().zip(&*steps).for_each(|(out, step)| *out += *step);
-                        }
-                    }
-                });
+        let compute = |(number, (outputs, steps)): (usize, (&mut [f32], &mut [f32]))| {
+            let blocks = outputs.chunks_mut(BLOCK * width).zip(steps.chunks_mut(BLOCK * width));
+            for (block, (outputs, steps)) in blocks.enumerate() {
+                let first = (number * part + block * BLOCK) as u32;
+                let records: Vec<u32> = (first..first + (outputs.len() / width) as u32).collect();
+                for round in &rounds {
+                    steps.iter_mut().for_each(|step| *step *= momentum);
+                    add(codes, round, &records, steps, width);
+                    outputs.iter_mut().zip(&*steps).for_each(|(out, step)| *out += *step);
+                }
             }
+        };
+        std::thread::scope(|scope| {
+            let (mut parts, compute) = (parts.enumerate(), &compute);
+            let own = parts.next();
+            parts.for_each(|part| _ = scope.spawn(move || compute(part)));
+            own.into_iter().for_each(compute);
         });
     }
+}
+
+/// Whether the bits are the same. Comparing bytes is several times as fast as comparing floats.
+fn begins_with(all: &[f32], prefix: &[f32]) -> bool {
+    bytemuck::cast_slice::<f32, u8>(all).starts_with(bytemuck::cast_slice(prefix))
 }
 
 /// Adds what trees say of these records.

@@ -7,7 +7,9 @@
 mod codes;
 mod counts;
 mod explained;
+mod histograms;
 mod kept;
+mod parallel;
 mod probe;
 mod sums;
 
@@ -26,7 +28,8 @@ use crate::target::Target;
 use crate::times::Times;
 use crate::trainer::{ClippedSum, EventLosses, Trainer, TrainerError, check_call};
 pub(crate) use explained::last_splits;
-use kept::Kept;
+use histograms::HistogramSum;
+use kept::{Kept, Records};
 pub use probe::ForestProbe;
 use sums::Summing;
 
@@ -58,7 +61,7 @@ impl TreesTrainer {
         let dimension = trees.total(outputs);
         let (trees, outcomes) = (trees.clone(), Outcomes::of(trees, data));
         // Without noise nothing is lost by a long gradient.
-        let target = if trees.way() == Way::Leaves { target } else { target.bounded() };
+        let target = if trees.way().is_newton() { target } else { target.bounded() };
         Self { trees, target, times, outcomes, outputs, dimension, threads, kept }
     }
 
@@ -86,7 +89,6 @@ impl TreesTrainer {
     ) -> Result<ClippedSum, TrainerError> {
         check_call(self.dimension, self.trees.inputs(), parameters, batch.rows())?;
         let forest = forest(&self.trees, self.outputs, parameters)?;
-        let summing = Summing::new(&self.trees, &self.target, &forest, weighting);
         let records = self.kept.of_rows(&self.trees, &forest, batch.rows(), self.threads);
         let mut units = ChosenUnits::default();
         units.add(&(0..batch.len() as u32).collect::<Vec<_>>(), batch.units());
@@ -99,7 +101,24 @@ impl TreesTrainer {
                 None => (labels, width),
             }
         };
-        Ok(summing.sum(records, &units, labels, self.threads))
+        let round = (&self.trees, &self.target, &forest, weighting);
+        Ok(sum_round(round, records, &units, labels, self.threads))
+    }
+}
+
+/// The sum of a round of training, by the method of these trees.
+fn sum_round(
+    (trees, target, forest, weighting): (&Trees, &Target, &Forest<'_>, Weighting),
+    records: &Records,
+    units: &ChosenUnits,
+    labels: impl Fn(&[u32]) -> (Vec<f32>, usize) + Sync,
+    threads: NonZeroUsize,
+) -> ClippedSum {
+    match trees.way() {
+        Way::Histograms => {
+            HistogramSum::new(trees, target, forest, weighting).sum(records, units, labels, threads)
+        }
+        _ => Summing::new(trees, target, forest, weighting).sum(records, units, labels, threads),
     }
 }
 
@@ -168,7 +187,6 @@ impl Trainer for TreesTrainer {
     ) -> Result<Option<ClippedSum>, TrainerError> {
         let weighting = Weighting::Clip(ClipNorm::new(clip_norm)?);
         let forest = forest(&self.trees, self.outputs, parameters)?;
-        let summing = Summing::new(&self.trees, &self.target, &forest, weighting);
         let records = self.kept.of_table(&self.trees, &forest, table, self.threads);
         let (width, times) = (self.target.label_width(), &self.times);
         let labels = |rows: &[u32]| {
@@ -176,7 +194,8 @@ impl Trainer for TreesTrainer {
             let learned = |times: &Times| times.learned(forest.baseline(), &labels);
             (times.as_ref().map(learned).unwrap_or(labels), width)
         };
-        Ok(Some(summing.sum(records, units, labels, self.threads)))
+        let round = (&self.trees, &self.target, &forest, weighting);
+        Ok(Some(sum_round(round, records, units, labels, self.threads)))
     }
 
     /// How many records there are in each bin of each column, by outcome.
@@ -209,12 +228,24 @@ impl Trainer for TreesTrainer {
         table: &Dataset,
         rows: &[u32],
     ) -> Result<Option<Vec<f32>>, TrainerError> {
-        let (forest, width) = (forest(&self.trees, self.outputs, parameters)?, self.outputs);
-        let records = self.kept.of_table(&self.trees, &forest, table, self.threads);
-        let outputs =
-            rows.iter().flat_map(|row| &records.outputs[*row as usize * width..][..width]);
-        let outputs = outputs.copied().collect();
-        Ok(Some(self.to_predictions(&forest, outputs)))
+        let forest = forest(&self.trees, self.outputs, parameters)?;
+        let scores = self.kept.of_table(&self.trees, &forest, table, self.threads).outputs_of(rows);
+        Ok(Some(self.to_predictions(&forest, scores)))
+    }
+
+    fn table_scores(
+        &mut self,
+        parameters: &[f32],
+        (table, _): (&Dataset, &Normalisation),
+        rows: &[u32],
+    ) -> Result<Option<Vec<f32>>, TrainerError> {
+        let forest = forest(&self.trees, self.outputs, parameters)?;
+        Ok(Some(self.kept.of_table(&self.trees, &forest, table, self.threads).outputs_of(rows)))
+    }
+
+    fn baseline_hazards(&self, parameters: &[f32]) -> Vec<f32> {
+        let forest = Forest::new(&self.trees, self.outputs, parameters);
+        forest.map(|forest| forest.baseline().to_vec()).unwrap_or_default()
     }
 
     fn event_losses(

@@ -4,9 +4,10 @@
 use std::num::NonZeroUsize;
 
 use tributary_job::family::Trees;
-use tributary_job::family::trees::{Contrast, Forest, Split, Way};
+use tributary_job::family::trees::{CentredContrasts, Contrast, Forest, Split, Way};
 
 use super::kept::Records;
+use super::parallel::{blocks, in_parts};
 use crate::chosen::ChosenUnits;
 use crate::clipping::Weighting;
 use crate::target::Target;
@@ -18,20 +19,30 @@ pub(super) const STEPS: f64 = (1u64 << 28) as f64;
 /// Most that a unit adds to a value: as many records as one may have, each with one.
 const MOST: f64 = 256.0;
 
-/// Units that are computed together.
-const BLOCK: usize = 1 << 12;
-
 /// What a sum is made by.
 pub(super) struct Summing<'a> {
     trees: &'a Trees,
     target: &'a Target,
     weighting: Weighting,
     candidates: Vec<Vec<Split>>,
-    /// None where whole leaves are summed.
-    contrasts: Option<Vec<Contrast>>,
+    projection: Projection,
     leaves: usize,
     /// Numbers that a record adds to its leaf: gradients, and with whole leaves second derivatives.
     told: usize,
+}
+
+/// How sums by leaf become the round's sum.
+enum Projection {
+    /// They are the round's sum.
+    Leaves,
+    Contrasts(Vec<Contrast>),
+    Centred {
+        contrasts: CentredContrasts,
+        /// The squared norm of each leaf's features, `[tree][leaf]`.
+        squares: Vec<f64>,
+        /// What gradients are multiplied by.
+        gain: f32,
+    },
 }
 
 /// A sum that is being made, in steps.
@@ -59,12 +70,28 @@ impl<'a> Summing<'a> {
     ) -> Self {
         let shape = forest.shape();
         let way = trees.way();
+        let projection = match way {
+            Way::Leaves | Way::Histograms => Projection::Leaves,
+            Way::Contrasts => Projection::Contrasts(Contrast::of(shape.depth())),
+            Way::Centred => {
+                let (contrasts, leaves) = (CentredContrasts::new(forest), shape.leaves());
+                let square = |at: usize| {
+                    contrasts.features(at / leaves, at % leaves).iter().map(|f| f * f).sum()
+                };
+                let squares = (0..shape.drawn() * leaves).map(square).collect();
+                Projection::Centred {
+                    contrasts,
+                    squares,
+                    gain: 1.0 / forest.gradient_scale() as f32,
+                }
+            }
+        };
         Self {
             trees,
             target,
             weighting,
             candidates: (0..shape.drawn()).map(|number| forest.candidate(number)).collect(),
-            contrasts: (way == Way::Contrasts).then(|| Contrast::of(shape.depth())),
+            projection,
             leaves: shape.leaves(),
             told: shape.outputs() * if way == Way::Leaves { 2 } else { 1 },
         }
@@ -78,14 +105,12 @@ impl<'a> Summing<'a> {
         labels: impl Fn(&[u32]) -> (Vec<f32>, usize) + Sync,
         threads: NonZeroUsize,
     ) -> ClippedSum {
-        let part = units.len().div_ceil(threads.get()).max(1).next_multiple_of(BLOCK);
-        let compute = |from: usize| {
+        let compute = |range| {
             let mut total = self.nothing();
-            for start in (from..(from + part).min(units.len())).step_by(BLOCK) {
-                let end = (start + BLOCK).min(units.len());
+            for block in blocks(range) {
                 // How a unit is added depends on that unit alone.
                 let (alone, several): (Vec<&[u32]>, Vec<&[u32]>) =
-                    (start..end).map(|unit| units.rows(unit)).partition(|rows| rows.len() == 1);
+                    block.map(|unit| units.rows(unit)).partition(|rows| rows.len() == 1);
                 let told = |rows: &[u32]| {
                     let (values, width) = labels(rows);
                     self.told(records, rows, &Labels { values: &values, width })
@@ -99,17 +124,7 @@ impl<'a> Summing<'a> {
             total
         };
         let mut total = self.nothing();
-        std::thread::scope(|scope| {
-            let compute = &compute;
-            let starts = (0..units.len()).step_by(part);
-            let parts: Vec<_> = starts.map(|from| scope.spawn(move || compute(from))).collect();
-            for part in parts {
-                match part.join() {
-                    Ok(more) => total.add(&more),
-                    Err(panic) => std::panic::resume_unwind(panic),
-                }
-            }
-        });
+        in_parts(units.len(), threads, compute).iter().for_each(|part| total.add(part));
         let alone = self.of_leaves(total.alone.iter().map(|steps| *steps as f64 / STEPS).collect());
         let several = total.several.iter().map(|steps| *steps as f64 / STEPS);
         let sum = alone.iter().zip(several).map(|(a, b)| a + b).collect();
@@ -118,7 +133,7 @@ impl<'a> Summing<'a> {
 
     fn nothing(&self) -> Total {
         let alone = vec![0; self.candidates.len() * self.leaves * self.told];
-        let several = vec![0; self.of_leaves(vec![0.0; alone.len()]).len()];
+        let several = vec![0; self.trees.sum_len(self.target.outputs())];
         Total { alone, several, non_finite: 0, within: 0 }
     }
 
@@ -130,8 +145,13 @@ impl<'a> Summing<'a> {
             let own = &records.outputs[*row as usize * outputs..(*row as usize + 1) * outputs];
             let start = told.len();
             told.extend_from_slice(own);
-            self.target.gradient(&mut told[start..], label);
-            if self.contrasts.is_none() {
+            if let Projection::Centred { gain, .. } = self.projection {
+                self.target.normalised_gradient(&mut told[start..], label);
+                told[start..].iter_mut().for_each(|gradient| *gradient *= gain);
+            } else {
+                self.target.gradient(&mut told[start..], label);
+            }
+            if let Projection::Leaves = self.projection {
                 let start = told.len();
                 told.extend_from_slice(own);
                 self.target.curvature(&mut told[start..], label);
@@ -140,24 +160,49 @@ impl<'a> Summing<'a> {
         told
     }
 
-    /// Adds records that are units of their own. Whatever the leaf, one of them has the same size in every tree.
+    /// Adds records that are units of their own. A record's vector is its gradient times the features of its leaves, so its
+    /// norm is the product of their norms.
     fn add_records(&self, records: &Records, rows: &[u32], told: &[f32], total: &mut Total) {
-        let weight = self.trees.weight();
+        let leaves_of = |splits: &Vec<Split>| {
+            let mut leaves = Vec::new();
+            records.codes.leaves(splits, rows, &mut leaves);
+            leaves
+        };
+        let leaves: Vec<Vec<u16>> = self.candidates.iter().map(leaves_of).collect();
         let mut parts = Vec::with_capacity(told.len());
-        for own in told.chunks_exact(self.told) {
+        for (own, weight) in
+            told.chunks_exact(self.told).zip(self.feature_squares(&leaves, rows.len()))
+        {
             let squared: f64 = own.iter().map(|v| f64::from(*v) * f64::from(*v)).sum();
             let factor = total.factor(self.weighting, squared * weight);
             parts.extend(own.iter().map(|v| factor.map_or(0, |f| steps(f * f64::from(*v)))));
         }
-        let mut leaves = Vec::new();
-        let sums = total.alone.chunks_exact_mut(self.leaves * self.told);
-        for (splits, sums) in self.candidates.iter().zip(sums) {
-            records.codes.leaves(splits, rows, &mut leaves);
+        for (leaves, sums) in
+            leaves.iter().zip(total.alone.chunks_exact_mut(self.leaves * self.told))
+        {
+            if self.told == 1 {
+                leaves.iter().zip(&parts).for_each(|(leaf, own)| sums[usize::from(*leaf)] += own);
+                continue;
+            }
             for (leaf, own) in leaves.iter().zip(parts.chunks_exact(self.told)) {
-                let sums = &mut sums[usize::from(*leaf) * self.told..];
-                sums.iter_mut().zip(own).for_each(|(sum, v)| *sum += v);
+                let sums = &mut sums[usize::from(*leaf) * self.told..][..self.told];
+                sums.iter_mut().zip(own).for_each(|(sum, v)| *sum = sum.wrapping_add(*v));
             }
         }
+    }
+
+    /// The squared norm of the features of each of so many records, whose leaves are `[tree][record]`.
+    fn feature_squares(&self, leaves: &[Vec<u16>], records: usize) -> Vec<f64> {
+        let Projection::Centred { squares, .. } = &self.projection else {
+            // Whatever the leaf, a record has the same size in every tree.
+            return vec![self.trees.weight(); records];
+        };
+        let intercept = CentredContrasts::intercept();
+        let mut sums = vec![intercept * intercept; records];
+        for (leaves, squares) in leaves.iter().zip(squares.chunks_exact(self.leaves)) {
+            sums.iter_mut().zip(leaves).for_each(|(sum, leaf)| *sum += squares[usize::from(*leaf)]);
+        }
+        sums
     }
 
     /// Adds units of several records, each clipped as one vector.
@@ -193,7 +238,11 @@ impl<'a> Summing<'a> {
 
     /// From sums by tree, leaf and number to those of the round.
     fn of_leaves(&self, sums: Vec<f64>) -> Vec<f64> {
-        let Some(contrasts) = &self.contrasts else { return sums };
+        let contrasts = match &self.projection {
+            Projection::Leaves => return sums,
+            Projection::Centred { contrasts, .. } => return contrasts.project(&sums, self.told),
+            Projection::Contrasts(contrasts) => contrasts,
+        };
         let mut out = Vec::with_capacity(self.candidates.len() * contrasts.len() * self.told);
         for tree in sums.chunks_exact(self.leaves * self.told) {
             for contrast in contrasts {

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Family, Memory, TrainedBy};
+use crate::calibration::OutputLayer;
 use crate::layout::{Initial, ParameterLayout};
 use crate::spec::{DataSpec, SpecError, require};
 
@@ -64,6 +65,12 @@ impl Family for Cox {
         layout.push("coefficients.weight".into(), vec![1, inputs], inputs, Initial::All(0.0));
         layout.push("baseline.log_hazard".into(), intervals, 1, Initial::All(-2.0));
         layout
+    }
+
+    fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
+        let inputs = data.input_width();
+        let baseline = inputs..inputs + self.intervals.len();
+        Some(OutputLayer::Hazards { coefficients: 0..inputs, baseline })
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Family, LastLayer, Memory, TrainedBy};
+use crate::calibration::OutputLayer;
 use crate::layout::{Initial, ParameterLayout};
 use crate::spec::{DataSpec, LabelValues, SpecError, require};
 
@@ -62,6 +63,10 @@ impl Family for Mlp {
     fn last_layer(&self, inputs: usize) -> Option<LastLayer> {
         let last = self.hidden.last().map(|width| *width as usize);
         Some(LastLayer { inputs: last.unwrap_or(inputs), is_whole: last.is_none() })
+    }
+
+    fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
+        OutputLayer::from_last_tensors(&self.layout(data.input_width(), data.output_width()))
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {

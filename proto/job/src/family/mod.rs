@@ -17,6 +17,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::calibration::OutputLayer;
 use crate::layout::ParameterLayout;
 use crate::spec::{DataSpec, Mistakes, SpecError, require};
 
@@ -191,6 +192,12 @@ pub trait Family {
     /// The layer that gives the logit, of a model over so many inputs; `None` where trainers do not give out what it is fed
     /// with.
     fn last_layer(&self, _: usize) -> Option<LastLayer> {
+        None
+    }
+
+    /// The parameters that its scores are linear in, for a job whose data fit it; `None` if it has none that a recalibration
+    /// could change.
+    fn output_layer(&self, _: &DataSpec) -> Option<OutputLayer> {
         None
     }
 

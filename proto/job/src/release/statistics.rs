@@ -23,9 +23,9 @@ impl Kind for Statistics {
     fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let moments = job.spec.data.numeric_count() * 3;
         let counts = job.growth.map(|growth| growth.counts());
-        let (dimension, norm) = counts.unwrap_or((moments, moments));
+        let (dimension, norm) = counts.unwrap_or((moments, moments as f64));
         let noise = job.spec.privacy.statistics_noise_multiplier;
-        let wide = job.wide(dimension, (norm as f64).sqrt(), noise);
+        let wide = job.wide(dimension, norm.sqrt(), noise);
         // What trees learn here goes into the model, so that held-out records are left out.
         let holdout = job.growth.and(job.spec.evaluation).map_or(0.0, |e| e.holdout);
         job.schedule.statistics.then(|| {

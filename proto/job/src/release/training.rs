@@ -1,6 +1,6 @@
 //! A round of training: a sum of clipped gradients, or of what training at the agencies changed.
 
-use tributary_dp::{ReleaseParameters, Unit};
+use tributary_dp::{ReleaseParameters, Unit, sampled_at_most};
 
 use super::outline::{Derived, Outline};
 use super::{Kind, Reach, Round};
@@ -18,19 +18,32 @@ impl Kind for Training {
     }
 
     fn reach(&self, plan: &Plan) -> Reach {
-        if plan.growth.is_some() { Reach::Whole } else { Reach::Coordinates }
+        if plan.growth.is_some() || plan.calibration.is_some() {
+            Reach::Whole
+        } else {
+            Reach::Coordinates
+        }
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         let Round { plan, spec, operation, state, sum, survivors } = *round;
+        let number = plan.schedule.trained_in(state.completed);
+        if let Some(calibration) = plan.calibration().filter(|c| c.statistic(number).is_some()) {
+            let (clip_norm, used) = (operation.clip_norm(), calibration.response().coordinates());
+            let unit = operation.scale() * clip_norm;
+            let sums: Vec<f64> = sum.iter().take(used).map(|v| *v as f64 / unit).collect();
+            calibration.apply(number, &sums, operation.noise_in_units(survivors) / clip_norm, next);
+            next.completed += 1;
+            return;
+        }
         if let Some(growth) = &plan.growth {
-            let number = plan.schedule.trained_in(state.completed);
             let scale = operation.scale_at(state);
             let sums: Vec<f64> = sum.iter().map(|v| *v as f64 / scale).collect();
             let step = Step {
                 learning_rate: spec.training.learning_rate_at(number),
                 records: plan.batch,
                 noise: operation.noise_in_units(survivors),
+                rounding: 0.5 * (survivors as f64).sqrt() / scale,
             };
             growth.add(&mut next.parameters, &sums, &step);
             next.completed += 1;
@@ -51,6 +64,11 @@ fn plan(job: &Outline<'_>) -> Derived {
         sampling_rate: privacy.sampling_rate,
         count_noise: privacy.adaptive_clip.map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
         compact: privacy.compact,
+        // In a calibration round all sampled records may add the clip norm to one coordinate.
+        room: (training.calibration_rounds > 0).then(|| {
+            let records = job.max_records as f64;
+            privacy.clip_norm * sampled_at_most(privacy.sampling_rate * records).min(records)
+        }),
         // Compact lanes go by the sample of the whole table.
         max_units_per_node: match (privacy.compact, job.spec.unit()) {
             (Some(_), Unit::Record | Unit::Person) => job.max_records,

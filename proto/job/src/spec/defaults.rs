@@ -6,8 +6,7 @@
 use toml::de::DeTable;
 
 use super::settle::{CLIP_NORM, OpenSettings, SAMPLING_RATE, STAND_IN_RECORDS, UsualSettings};
-use super::{JobSpec, SecureAggregationSpec};
-use crate::family;
+use super::{JobSpec, ModelSpec, SecureAggregationSpec};
 
 /// Delta in mode `none`, which has no use for it.
 const DELTA: f64 = 1e-6;
@@ -26,8 +25,8 @@ impl<'a> Given<'a> {
     }
 
     /// What follows from the model and the records of the agencies.
-    pub(super) fn open(&self) -> OpenSettings {
-        OpenSettings::of(|section, key| self.lacks(section, key))
+    pub(super) fn open(&self, model: &ModelSpec) -> OpenSettings {
+        OpenSettings::of(model, |section, key| self.lacks(section, key))
     }
 }
 
@@ -46,12 +45,9 @@ pub(super) fn fill(spec: &mut JobSpec, given: &Given<'_>) {
     if spec.query.is_some() {
         let (clip_norm, sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
         let usual = UsualSettings { clip_norm, sampling_rate, ..UsualSettings::STAND_IN };
-        return given.open().fill_privacy(privacy, &usual);
+        return given.open(&spec.model).fill_privacy(privacy, &usual);
     }
-    if spec.model.family().forest().is_some() && lacks("statistics_noise_multiplier") {
-        privacy.statistics_noise_multiplier = family::trees::noise_of_counts(privacy);
-    }
-    spec.open = given.open();
+    spec.open = given.open(&spec.model);
     spec.fill_open(STAND_IN_RECORDS.saturating_mul(agencies as u64));
 }
 

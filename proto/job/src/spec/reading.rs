@@ -51,12 +51,14 @@ fn further_mistakes(unread: settings::SettingsError) -> SpecError {
                 .filter(|model: &ModelSpec| model.family().forest().is_none())
                 .map(|model| model.validate()),
             part(&rest, "training").map(|mut training: TrainingSpec| {
-                given.open().fill_training(&mut training, &UsualSettings::STAND_IN);
+                given.open(&ModelSpec::None).fill_training(&mut training, &UsualSettings::STAND_IN);
                 training.validate()
             }),
             part(&rest, "privacy").filter(|privacy: &PrivacySpec| privacy.mode.is_private()).map(
                 |mut privacy| {
-                    given.open().fill_privacy(&mut privacy, &UsualSettings::STAND_IN);
+                    given
+                        .open(&ModelSpec::None)
+                        .fill_privacy(&mut privacy, &UsualSettings::STAND_IN);
                     privacy.validate()
                 },
             ),

@@ -9,7 +9,10 @@ mod networks;
 mod trees;
 
 use super::{JobSpec, ModelSpec, OptimiserKind, PrivacySpec, TrainingSpec};
-use crate::family::{self, trees::Trees};
+use crate::calibration;
+use crate::family::trees::Method;
+use crate::version::Version;
+use trees::OpenTreeSettings;
 
 /// Records of an agency while nobody has declared any.
 pub const STAND_IN_RECORDS: u64 = 10_000;
@@ -54,6 +57,11 @@ pub struct OpenSettings {
     step: bool,
     clip_norm: bool,
     sampling_rate: bool,
+    /// A file that sets the clip norm has been tuned, and trains for all of its rounds unless it says otherwise.
+    calibration_rounds: bool,
+    trees: OpenTreeSettings,
+    /// Whether the defaults must do without what manifest version 13 introduced.
+    before_thirteen: bool,
 }
 
 /// Jobs with the same numbers are the same, whoever chose these.
@@ -64,9 +72,10 @@ impl PartialEq for OpenSettings {
 }
 
 impl OpenSettings {
-    /// Of a file that `lacks` some keys of its sections.
-    pub(super) fn of(lacks: impl Fn(&str, &str) -> bool) -> Self {
+    /// Of a file with this model that `lacks` some keys of its sections.
+    pub(super) fn of(model: &ModelSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let said = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
+        let forest = model.family().forest();
         let rule = ["learning_rate", "server", "local"];
         Self {
             rounds: lacks("training", "rounds"),
@@ -74,14 +83,18 @@ impl OpenSettings {
             step: said.into_iter().chain(rule).all(|key| lacks("training", key)),
             clip_norm: lacks("privacy", "clip_norm"),
             sampling_rate: lacks("privacy", "sampling_rate"),
+            calibration_rounds: lacks("training", "calibration_rounds")
+                && lacks("privacy", "clip_norm"),
+            trees: forest.map(|trees| OpenTreeSettings::new(trees, &lacks)).unwrap_or_default(),
+            before_thirteen: false,
         }
     }
 
     /// Whether anything is still open.
     #[must_use]
     pub fn any(self) -> bool {
-        let Self { rounds, learning_rate, step, clip_norm, sampling_rate } = self;
-        rounds || learning_rate || step || clip_norm || sampling_rate
+        let Self { rounds, learning_rate, step, clip_norm, sampling_rate, trees, .. } = self;
+        rounds || learning_rate || step || clip_norm || sampling_rate || trees.histogram_bins
     }
 
     /// Whether the learning rate is.
@@ -95,6 +108,7 @@ impl OpenSettings {
     pub fn names(self) -> Vec<(&'static str, &'static str)> {
         let names = [
             (self.rounds, "training", "rounds"),
+            (self.calibration_rounds, "training", "calibration_rounds"),
             (self.learning_rate, "training", "learning_rate"),
             (self.step, "training", "final_learning_rate"),
             (self.step, "training", "momentum"),
@@ -152,31 +166,23 @@ impl JobSpec {
     pub fn to_toml(&self) -> Result<String, toml::ser::Error> {
         let text = self.to_full_toml()?;
         let Ok(mut file) = toml::from_str::<toml::Table>(&text) else { return Ok(text) };
-        let trees = self.follows().into_iter().map(|name| ("model", name));
-        for (section, name) in self.open.names().into_iter().chain(trees) {
-            if let Some(section) = file.get_mut(section).and_then(toml::Value::as_table_mut) {
-                section.remove(name);
-            }
+        for (name, key) in self.open.names() {
+            section(&mut file, name).map(|section| section.remove(key));
+        }
+        self.open.trees.leave_out(self, &mut file);
+        // A 0 is not serialised, and would be open again.
+        let was_named = self.open.clip_norm && !self.open.calibration_rounds;
+        if let Some(training) = section(&mut file, "training").filter(|_| was_named) {
+            training.entry("calibration_rounds").or_insert(0.into());
         }
         toml::to_string(&file)
     }
 
-    /// Settings of trees that nobody has asked for: they are what they would be without them.
-    fn follows(&self) -> Vec<&'static str> {
-        let Some(trees) = self.model.family().forest() else { return Vec::new() };
-        let mut bare = self.clone();
-        let none = Trees { depth: 0, trees_per_round: 0, candidates: 0, trees: 0, ..trees.clone() };
-        bare.model = ModelSpec::Trees(none);
-        family::trees::fill(&mut bare);
-        match bare.model.family().forest() == Some(trees) {
-            true => vec!["depth", "trees_per_round", "candidates", "trees", "columns"],
-            false
-                if self.training.rounds.checked_mul(trees.trees_per_round) == Some(trees.trees) =>
-            {
-                vec!["trees"]
-            }
-            false => Vec::new(),
-        }
+    /// Makes [`Self::settle`] choose only settings that software with this manifest version knows. What the job's file
+    /// says itself stays, even if it needs a newer version.
+    pub fn limit_defaults_to(&mut self, version: u32) {
+        self.open.before_thirteen = version < Version::THIRTEEN.number();
+        self.fill_open(STAND_IN_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
 
     /// The job as a file with every setting, also those that are open. Not generic, so that other crates do not compile it again.
@@ -202,6 +208,7 @@ impl JobSpec {
         if let ModelSpec::Trees(model) = &mut self.model {
             model.trees = model.trees.max(rounds.saturating_mul(model.trees_per_round));
         }
+        self.fill_calibration();
     }
 
     /// Takes what this job's file has left open from the job that it became.
@@ -217,6 +224,10 @@ impl JobSpec {
             sampling_rate: privacy.sampling_rate,
         };
         self.fill(&chosen);
+        if self.open.calibration_rounds {
+            self.training.calibration_rounds = training.calibration_rounds;
+        }
+        self.open.trees.take_from(self, ran);
         self.open = OpenSettings::default();
     }
 
@@ -225,6 +236,8 @@ impl JobSpec {
         let (training, privacy) = (&self.training, &self.privacy);
         let value = |(_, name): (&str, &str)| match name {
             "rounds" => Some(format!("rounds = {}", training.rounds)),
+            "calibration_rounds" => (training.calibration_rounds > 0)
+                .then(|| format!("calibration_rounds = {}", training.calibration_rounds)),
             "learning_rate" => Some(format!("learning_rate = {:?}", training.learning_rate)),
             "final_learning_rate" => {
                 training.final_learning_rate.map(|rate| format!("final_learning_rate = {rate:?}"))
@@ -248,24 +261,26 @@ impl JobSpec {
 
     /// Fills in what is open, for so many records, and leaves it open.
     pub(super) fn fill_open(&mut self, records: u64) {
-        if self.open.rounds && self.model.family().forest().is_some() {
-            let rounds = trees::rounds(self, records);
-            if let ModelSpec::Trees(model) = &mut self.model {
-                // Room for as many trees as the rounds add follows from these.
-                if self.training.rounds.checked_mul(model.trees_per_round) == Some(model.trees) {
-                    model.trees = 0;
-                }
-            }
-            self.training.rounds = rounds;
-        }
-        family::trees::fill(self);
+        trees::fill_model(self, records);
         if self.open.any() {
             let usual = match &self.model {
                 ModelSpec::None => return,
-                ModelSpec::Trees(model) => trees::usual(self, model, records),
+                ModelSpec::Trees(model) => trees::usual(self, model),
                 _ => networks::usual(self, records),
             };
             self.fill(&usual);
+            self.fill_calibration();
+            networks::widen_clip_norm(self);
+        }
+    }
+
+    fn fill_calibration(&mut self) {
+        if self.open.calibration_rounds {
+            let is_random =
+                self.model.family().forest().is_some_and(|t| t.method == Method::Random);
+            let is_wanted = !self.open.before_thirteen && !is_random;
+            self.training.calibration_rounds =
+                if is_wanted { calibration::default_rounds(self) } else { 0 };
         }
     }
 
@@ -273,6 +288,10 @@ impl JobSpec {
         self.open.fill_training(&mut self.training, usual);
         self.open.fill_privacy(&mut self.privacy, usual);
     }
+}
+
+fn section<'a>(file: &'a mut toml::Table, name: &str) -> Option<&'a mut toml::Table> {
+    file.get_mut(name).and_then(toml::Value::as_table_mut)
 }
 
 #[cfg(test)]

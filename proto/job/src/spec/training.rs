@@ -17,6 +17,12 @@ pub struct TrainingSpec {
     /// agencies declare.
     #[schemars(default = "follows")]
     pub rounds: u32,
+    /// How many of the last `rounds` fit a scale and a shift of the model's scores instead of training, so that its
+    /// probabilities or amounts are right on average. They cost what any round costs. Left out, it is a tenth of the rounds
+    /// (3 to 12) in a private job with a label that leaves `privacy.clip_norm` out, and otherwise 0. Needs manifest version 13.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(default = "follows")]
+    pub calibration_rounds: u32,
     /// Learning rate of the first round. Left out, it follows likewise, and so does the optimiser where nothing is said
     /// of the step.
     #[schemars(default = "follows")]
@@ -109,13 +115,19 @@ impl TrainingSpec {
         self.server.is_some() || self.optimiser == OptimiserKind::Adam
     }
 
+    /// Rounds that train: all but those that calibrate.
+    pub fn fitting_rounds(&self) -> u32 {
+        self.rounds.saturating_sub(self.calibration_rounds)
+    }
+
     /// Learning rate of a 0-based training round; linear from first to last, `+ - * /` only.
     pub fn learning_rate_at(&self, round: u32) -> f32 {
         let last = self.final_learning_rate.unwrap_or(self.learning_rate);
-        if self.rounds <= 1 {
+        let rounds = self.fitting_rounds();
+        if rounds <= 1 {
             return self.learning_rate;
         }
-        let progress = round.min(self.rounds - 1) as f32 / (self.rounds - 1) as f32;
+        let progress = round.min(rounds - 1) as f32 / (rounds - 1) as f32;
         self.learning_rate + (last - self.learning_rate) * progress
     }
 

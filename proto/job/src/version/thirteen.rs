@@ -3,12 +3,29 @@
 use crate::spec::BoundsFrom;
 
 use super::feature::Feature;
+use crate::family::trees::Method;
 
 /// Every feature that version 13 introduced.
-pub(super) static ALL: &[Feature] = &[Feature {
-    is_in: |spec| spec.data.bounds_from == BoundsFrom::Table,
-    field: "data.bounds_from",
-    what: "bounds that were read from a table",
-    lacks: "the one there cannot warn of bounds that were read from a table; put in public bounds and values, and delete \
+pub(super) static ALL: &[Feature] = &[
+    Feature {
+        is_in: |spec| {
+            spec.model.family().forest().is_some_and(|trees| trees.method != Method::Random)
+        },
+        field: "model.method",
+        what: "greedy or centred trees",
+        lacks: "the one there knows only trees with random splits; set model.method = \"random\" to go on without an update",
+    },
+    Feature {
+        is_in: |spec| spec.training.calibration_rounds > 0,
+        field: "training.calibration_rounds",
+        what: "calibration rounds",
+        lacks: "the one there cannot recalibrate a model; set training.calibration_rounds = 0 to go on without an update",
+    },
+    Feature {
+        is_in: |spec| spec.data.bounds_from == BoundsFrom::Table,
+        field: "data.bounds_from",
+        what: "bounds that were read from a table",
+        lacks: "the one there cannot warn of bounds that were read from a table; put in public bounds and values, and delete \
             data.bounds_from, to go on without an update",
-}];
+    },
+];

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Family, Memory, TrainedBy};
+use crate::calibration::OutputLayer;
 use crate::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_number, number};
 use crate::spec::{DataSpec, FeatureSpec, SpecError, require};
@@ -97,6 +98,10 @@ impl Family for Cnn {
         }
         layout.push_linear("fc", shape.head_inputs as usize, outputs, Initial::Uniform);
         layout
+    }
+
+    fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
+        OutputLayer::from_last_tensors(&self.layout(data.input_width(), data.output_width()))
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::pretrained::shown;
 use super::transformer::{MICROBATCH, check_memory, microbatch_bytes};
 use super::{AdapterExport, Export, Family, Memory, TrainedBy, all_bounded};
+use crate::calibration::OutputLayer;
 use crate::layout::ParameterLayout;
 use crate::serde_defaults::{is_number, number};
 use crate::spec::{DataSpec, MAX_CONTEXT, MAX_VOCABULARY, SpecError, require};
@@ -155,6 +156,10 @@ impl Family for Encoder {
             Some(lora) => adapters::layout(self, lora, outputs),
             None => whole::layout(self, self.masking.is_none().then_some(outputs)),
         }
+    }
+
+    fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
+        OutputLayer::from_last_tensors(&self.layout(data.input_width(), data.output_width()))
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {

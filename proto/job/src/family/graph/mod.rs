@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cox::check_intervals;
 use super::{Family, Memory, TrainedBy, bounded};
+use crate::calibration::OutputLayer;
 use crate::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_default, is_number, number};
 use crate::spec::{DataSpec, SpecError, require};
@@ -173,6 +174,18 @@ impl Family for Graph {
             layout.push(tensor.name.clone(), shape, 1, initial);
         }
         layout
+    }
+
+    /// The last step, if it is a linear map whose tensors are trained from scratch and used nowhere else.
+    fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
+        let (Step::Linear(last), earlier) = self.steps.split_last()? else { return None };
+        let layout = self.layout(data.input_width(), data.output_width());
+        let tensor = |name: &str| {
+            let at = self.tensors.iter().position(|t| t.name == name && t.base.is_none())?;
+            let is_shared = earlier.iter().any(|step| step.tensors().contains(&name));
+            layout.tensors().get(at).filter(|_| !is_shared && self.intervals.is_empty())
+        };
+        Some(OutputLayer::from_tensors(tensor(&last.weight)?, tensor(last.bias.as_ref()?)?))
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {

@@ -1,6 +1,6 @@
 //! What trees ask of the other sections of a job.
 
-use super::{MAX_DEPTH, Trees, Way};
+use super::{MAX_DEPTH, Method, Shape, Trees, Way};
 use crate::spec::{JobSpec, Mistakes, OptimiserKind, PrivacyMode, SpecError};
 
 /// Most leaves that a round is about, times the outputs of each: what a node keeps for every person whose records it adds up.
@@ -13,7 +13,8 @@ const MAX_LEAVES: u64 = 1 << 18;
 pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     let (training, privacy) = (&spec.training, &spec.privacy);
     let mut found = Mistakes::default();
-    let leaves = u64::from(trees.candidates) << trees.depth.min(MAX_DEPTH);
+    let summed = if trees.method == Method::Greedy { 1 } else { Shape::of(trees, 1).drawn() };
+    let leaves = (summed as u64) << trees.depth.min(MAX_DEPTH);
     let few = leaves.saturating_mul(spec.data.output_width().max(1) as u64) <= MAX_LEAVES;
     let too_many =
         "too many leaves a round for so many classes: fewer trees or levels, or family \"mlp\"";
@@ -23,7 +24,33 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         let (rounds, trees) = (training.rounds, trees.trees);
         found.say("model.trees", format!("{trees}: {rounds} rounds add {grown}"));
     }
-    let few = !privacy.mode.is_private() || trees.way() == Way::Contrasts;
+    let is_private = privacy.mode.is_private();
+    let (field, drawn_are_added) = ("model.method", trees.candidates == trees.trees_per_round);
+    match trees.method {
+        Method::Random => {}
+        Method::Centred => {
+            found.unless(
+                is_private,
+                field,
+                "\"centred\" is for private modes: use \"greedy\" in mode \"none\"",
+            );
+        }
+        Method::Greedy => {
+            found.unless(
+                !is_private,
+                field,
+                "\"greedy\" needs exact sums: use \"centred\" in private modes",
+            );
+            found.unless(
+                trees.trees_per_round == 1,
+                "model.trees_per_round",
+                "must be 1 with method \"greedy\"",
+            );
+            let fits = trees.candidates as usize <= trees.columns.len();
+            found.unless(fits, "model.candidates", "is more than the columns that the job reads");
+        }
+    }
+    let few = !is_private || trees.way() == Way::Histograms || drawn_are_added;
     let chosen = "all trees that are drawn are added where noise is shared by them: leave it out, or use mode \"none\"";
     found.unless(few, "model.candidates", chosen);
     let plain = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;

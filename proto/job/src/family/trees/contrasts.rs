@@ -40,6 +40,11 @@ impl Contrast {
         if (self.levels & leaf).count_ones() % 2 == 1 { -1.0 } else { 1.0 }
     }
 
+    /// The bits of a leaf's number that stand for its levels.
+    pub(super) fn bits(self) -> impl Iterator<Item = usize> {
+        (0..MAX_DEPTH as usize).filter(move |bit| self.levels >> bit & 1 == 1)
+    }
+
     /// The level, counted from the last one, of a contrast that is about one alone.
     pub(super) fn level(self) -> Option<usize> {
         self.levels.is_power_of_two().then(|| self.levels.trailing_zeros() as usize)

@@ -59,7 +59,8 @@ impl Growth {
         }
         let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
         let contrasts = Contrast::of(depth);
-        for (number, tree) in sums.chunks_exact(contrasts.len() * outputs).enumerate() {
+        let trees = sums.chunks_exact(contrasts.len() * outputs).take(self.shape.drawn());
+        for (number, tree) in trees.enumerate() {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
                 let Some(level) = contrast.level() else { continue };
                 let split = self.shape.candidate(number).start + 3 * (depth - 1 - level);

@@ -41,14 +41,19 @@ impl Draws {
     }
 
     /// A number below a limit.
-    fn below(&mut self, limit: usize) -> usize {
+    pub(super) fn below(&mut self, limit: usize) -> usize {
         ((u64::from(self.word()) * limit as u64) >> 32) as usize
+    }
+
+    /// A number in `[0, 1)`.
+    pub(super) fn unit(&mut self) -> f64 {
+        f64::from(self.word()) / 4_294_967_296.0
     }
 
     /// A split as a forest's parameters have it. A column comes with its chance.
     pub(super) fn split(&mut self, chances: &[f64], trees: &Trees, cuts: &[f32]) -> [f32; 3] {
         let columns = &trees.columns;
-        let mut left = f64::from(self.word()) / 4_294_967_296.0;
+        let mut left = self.unit();
         let chosen = chances.iter().position(|chance| {
             left -= chance;
             left < 0.0
@@ -66,20 +71,26 @@ impl Draws {
 /// The chance of each column. `found` has for each the number of looks at it, and the sum of what they found in squared
 /// standard deviations of the noise, less the one that noise alone gives.
 pub(super) fn chances(found: &[f32]) -> Vec<f64> {
-    let columns = found.len() / FOUND;
-    let root = |column: &[f32]| {
-        let (looks, sum) = (f64::from(column[0]), f64::from(column[1]));
-        let beyond = if looks > 0.0 { sum / looks - 2.0 * (2.0 / looks).sqrt() } else { 0.0 };
-        beyond.max(0.0).sqrt()
-    };
-    let roots: Vec<f64> = found.chunks_exact(FOUND).map(root).collect();
-    let (all, even) = (roots.iter().sum::<f64>(), 1.0 / columns.max(1) as f64);
-    let enough =
-        found.chunks_exact(FOUND).map(|column| column[0]).sum::<f32>() >= LOOKS * columns as f32;
-    if all > 0.0 && enough {
+    let (columns, looks) = (found.chunks_exact(FOUND), found.iter().step_by(FOUND).sum::<f32>());
+    let is_known = looks >= LOOKS * columns.len() as f32;
+    chances_by_evidence(columns.map(|column| excess_per_look(column, 1)), is_known)
+}
+
+/// The mean of what the looks at a column found, less two standard deviations of that mean under noise alone, where each
+/// look is the mean of so many squares.
+pub(super) fn excess_per_look(column: &[f32], squares: usize) -> f64 {
+    let (looks, sum) = (f64::from(column[0]), f64::from(column[1]));
+    if looks > 0.0 { sum / looks - 2.0 * (2.0 / (looks * squares as f64)).sqrt() } else { 0.0 }
+}
+
+/// Chances that grow with the root of each column's evidence; even ones until enough `is_known`.
+pub(super) fn chances_by_evidence(evidence: impl Iterator<Item = f64>, is_known: bool) -> Vec<f64> {
+    let roots: Vec<f64> = evidence.map(|excess| excess.max(0.0).sqrt()).collect();
+    let (all, even) = (roots.iter().sum::<f64>(), 1.0 / roots.len().max(1) as f64);
+    if all > 0.0 && is_known {
         roots.iter().map(|root| BY_FINDS * root / all + (1.0 - BY_FINDS) * even).collect()
     } else {
-        vec![even; columns]
+        vec![even; roots.len()]
     }
 }
 
@@ -112,9 +123,7 @@ mod tests {
         assert!(chances[0] > 0.7 && (chances[1] - 0.4 / 3.0).abs() < 1e-12, "{chances:?}");
         let mut draws = Draws::new(1, 0);
         let cuts = vec![4.0; 3 * CUTS];
-        let (depth, trees, columns) = (4, 20, vec![0; 3]);
-        let (trees_per_round, candidates, intervals) = (trees, trees, Vec::new());
-        let trees = Trees { depth, trees_per_round, candidates, trees, intervals, columns };
+        let trees = Trees { columns: vec![0; 3], ..Trees::default() };
         let drawn = (0..1000).map(|_| draws.split(&chances, &trees, &cuts)[0]);
         let first = drawn.filter(|column| *column == 0.0).count();
         assert!((680..780).contains(&first), "{first}");

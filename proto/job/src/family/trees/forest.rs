@@ -7,19 +7,34 @@
 //! value of each category in the order of its outcome; `candidates`, the splits of the trees that the next round sums over;
 //! `trees`, a row for each with its splits and then the values of its leaves. The last part alone is longer in a job that
 //! goes on from another's model.
+//!
+//! Centred and greedy trees have more parts before `candidates`. Both have `marginals`, the share of records in each bin of each
+//! column. Centred trees add `trends`, for each column its threshold splits so far and their total by output, and `tuning`, the
+//! gradient scale and the weight of pairs. Greedy trees add `queries`, the columns and quantile offsets that each stage
+//! examines next.
 
 use std::ops::Range;
 
 use super::Trees;
 use super::bins::{bins, edges};
 use super::draw::by_chance;
+use super::way::Method;
 
 /// Cuts that are kept of each column.
 pub const CUTS: usize = 127;
 
 /// Numbers that say what a split is: column; the edge of a number's bins, or the rank from which on values go right, or below
 /// 0 the draw that says which do; the side of missing cells.
-const SPLIT: usize = 3;
+pub(super) const SPLIT: usize = 3;
+
+/// In place of the side of missing cells, in greedy trees: only the value whose rank is the cut goes right.
+pub(super) const ONE_VALUE: f32 = 2.0;
+
+/// Numbers of a query of greedy trees: the column, and the offset of its quantiles.
+pub(super) const QUERY: usize = 2;
+
+/// Numbers of the part `tuning`.
+const TUNING: usize = 2;
 
 /// Numbers that say how much a column has told: looks at it, and what they found.
 pub(super) const FOUND: usize = 2;
@@ -38,6 +53,11 @@ pub struct Shape {
     trees: usize,
     outputs: usize,
     intervals: usize,
+    method: Method,
+    /// Bins of all columns together.
+    bins: usize,
+    /// Columns that each stage of greedy trees examines.
+    queried: usize,
 }
 
 /// What a level of a tree asks of a record.
@@ -61,12 +81,16 @@ impl Shape {
     /// Of a model with so many outputs.
     #[must_use]
     pub fn of(trees: &Trees, outputs: usize) -> Self {
+        let is_greedy = trees.method == Method::Greedy;
         Self {
+            method: trees.method,
+            bins: trees.columns.iter().map(|values| bins(*values)).sum(),
+            queried: if is_greedy { trees.candidates as usize } else { 0 },
             columns: trees.columns.len(),
             values: trees.columns.iter().map(|values| *values as usize).sum(),
             depth: trees.depth as usize,
             each: trees.trees_per_round as usize,
-            drawn: trees.candidates as usize,
+            drawn: if is_greedy { trees.depth as usize + 1 } else { trees.candidates as usize },
             trees: trees.trees as usize,
             outputs: outputs.max(1),
             intervals: trees.intervals.len(),
@@ -104,8 +128,8 @@ impl Shape {
     }
 
     /// Names and shapes of the parts, in order.
-    pub(super) fn tensors(&self) -> [(&'static str, Vec<usize>); 9] {
-        [
+    pub(super) fn tensors(&self) -> Vec<(&'static str, Vec<usize>)> {
+        let mut tensors = vec![
             ("grown", vec![1]),
             ("start", vec![self.outputs]),
             ("spread", vec![1]),
@@ -113,22 +137,31 @@ impl Shape {
             ("baseline", vec![self.intervals]),
             ("cuts", vec![self.columns, CUTS]),
             ("ranks", vec![self.values]),
-            ("candidates", vec![self.drawn, self.depth, SPLIT]),
-            ("trees", vec![self.trees, self.tree_len()]),
-        ]
+        ];
+        match self.method {
+            Method::Random => {}
+            Method::Centred => tensors.extend([
+                ("marginals", vec![self.bins]),
+                ("trends", vec![self.columns, self.outputs + 1]),
+                ("tuning", vec![TUNING]),
+            ]),
+            Method::Greedy => tensors.extend([
+                ("marginals", vec![self.bins]),
+                ("queries", vec![self.depth, self.queried, QUERY]),
+            ]),
+        }
+        tensors.push(("candidates", vec![self.drawn, self.depth, SPLIT]));
+        tensors.push(("trees", vec![self.trees, self.tree_len()]));
+        tensors
     }
 
     /// Number of parameters, computed without laying anything out.
     pub(super) fn parameters(trees: &Trees, outputs: u64) -> Option<u64> {
-        let (columns, depth) = (trees.columns.len() as u64, u64::from(trees.depth));
-        let values: u64 = trees.columns.iter().map(|values| u64::from(*values)).sum();
-        let leaves = 1u64.checked_shl(trees.depth)?;
-        let tree = leaves.checked_mul(outputs.max(1))?.checked_add(depth * SPLIT as u64)?;
-        let known = columns.checked_mul((CUTS + FOUND) as u64)?.checked_add(values)?;
-        let drawn = u64::from(trees.candidates).checked_mul(depth * SPLIT as u64)?;
-        let all = tree.checked_mul(trees.trees.into())?.checked_add(drawn)?;
-        let all = all.checked_add(known)?.checked_add(trees.intervals.len() as u64)?;
-        all.checked_add(outputs.max(1))?.checked_add(2)
+        // Within these limits no position overflows.
+        let is_small = trees.depth <= 16 && outputs <= 1 << 24 && trees.candidates <= 1 << 24;
+        let shape = is_small.then(|| Self::of(trees, outputs as usize))?;
+        let grown = (shape.tree_len() as u64).checked_mul(trees.trees.into())?;
+        grown.checked_add(shape.tree(0).0.start as u64)
     }
 
     /// Number of parameters.
@@ -143,7 +176,7 @@ impl Shape {
         self.depth * SPLIT + self.leaves() * self.outputs
     }
 
-    pub(super) fn start(&self) -> Range<usize> {
+    pub(crate) fn start(&self) -> Range<usize> {
         1..1 + self.outputs
     }
 
@@ -171,9 +204,38 @@ impl Shape {
         start..start + self.values
     }
 
+    pub(super) fn marginals(&self) -> Range<usize> {
+        let start = self.ranks().end;
+        start..start + if self.method == Method::Random { 0 } else { self.bins }
+    }
+
+    pub(super) fn trends(&self) -> Range<usize> {
+        self.centred_part(self.marginals().end, self.columns * (self.outputs + 1))
+    }
+
+    pub(super) fn tuning(&self) -> Range<usize> {
+        self.centred_part(self.trends().end, TUNING)
+    }
+
+    /// A part that is empty unless the trees are centred.
+    fn centred_part(&self, start: usize, length: usize) -> Range<usize> {
+        start..start + if self.method == Method::Centred { length } else { 0 }
+    }
+
+    /// The queries of one stage of greedy trees; empty for other methods.
+    pub(super) fn queries(&self, stage: usize) -> Range<usize> {
+        let (start, length) = (self.tuning().end, self.queried * QUERY);
+        start + stage * length..start + (stage + 1) * length
+    }
+
+    /// The leaves of every tree that there is room for.
+    pub(crate) fn all_leaves(&self) -> impl Iterator<Item = Range<usize>> {
+        (0..self.trees).map(|number| self.tree(number).1)
+    }
+
     /// The splits of a tree that the next round is about.
     pub(super) fn candidate(&self, number: usize) -> Range<usize> {
-        let (start, length) = (self.ranks().end, self.depth * SPLIT);
+        let (start, length) = (self.queries(self.depth).start, self.depth * SPLIT);
         start + number * length..start + (number + 1) * length
     }
 
@@ -279,10 +341,12 @@ impl<'a> Forest<'a> {
     }
 
     fn split(&self, numbers: &[f32]) -> Split {
-        // Parameters may come from another job's state.
-        let last = self.trees.columns.len().saturating_sub(1);
-        let (column, cut) = ((numbers[0] as usize).min(last), numbers[1]);
-        let values = self.trees.columns.get(column).copied().unwrap_or(0);
+        let (column, cut) = (self.column(numbers[0]), numbers[1]);
+        let values = self.values(column);
+        if values > 1 && self.trees.method == Method::Greedy && numbers[2] == ONE_VALUE {
+            let right = self.ranks(column).iter().map(|rank| *rank == cut).chain([false]);
+            return Split { column, right: right.collect() };
+        }
         let mut right: Vec<bool> = match values {
             0 => (0..=edges().len()).map(|bin| bin > cut as usize).collect(),
             _ if cut < 0.0 => by_chance(-cut, values),
@@ -294,8 +358,50 @@ impl<'a> Forest<'a> {
         Split { column, right }
     }
 
+    /// The gradient of a record that fills the clip norm, of centred trees.
+    #[must_use]
+    pub fn gradient_scale(&self) -> f64 {
+        self.tuning(0)
+    }
+
+    /// The weight of a pair of levels relative to a single level, of centred trees.
+    pub(super) fn pair_weight(&self) -> f64 {
+        self.tuning(1)
+    }
+
+    /// A setting in `[0.01, 1]`, whatever the parameters hold.
+    fn tuning(&self, at: usize) -> f64 {
+        let stored = self.parameters[self.shape.tuning()].get(at);
+        stored.filter(|value| (0.01..=1.0).contains(*value)).map_or(1.0, |value| f64::from(*value))
+    }
+
+    /// The estimated share of records in each bin of a column; empty with method `random`.
+    pub(super) fn marginal(&self, column: usize) -> &'a [f32] {
+        let before: usize = self.trees.columns[..column].iter().map(|values| bins(*values)).sum();
+        let all = &self.parameters[self.shape.marginals()];
+        all.get(before..before + bins(self.values(column))).unwrap_or_default()
+    }
+
+    pub(super) fn parameters(&self) -> &'a [f32] {
+        self.parameters
+    }
+
+    /// The column that a stored number stands for. Parameters may come from another job's state, so it may be any number.
+    pub(super) fn column(&self, stored: f32) -> usize {
+        (stored as usize).min(self.trees.columns.len().saturating_sub(1))
+    }
+
+    /// The number of values of a category; 0 for a numeric column.
+    pub(super) fn values(&self, column: usize) -> u32 {
+        self.trees.columns.get(column).copied().unwrap_or(0)
+    }
+
+    pub(super) fn column_cuts(&self, column: usize) -> &'a [f32] {
+        &self.parameters[self.shape.cuts()][column * CUTS..][..CUTS]
+    }
+
     /// The ranks of a category's values.
-    fn ranks(&self, column: usize) -> &'a [f32] {
+    pub(super) fn ranks(&self, column: usize) -> &'a [f32] {
         let before: usize = self.trees.columns[..column].iter().map(|v| *v as usize).sum();
         let start = self.shape.ranks().start + before;
         &self.parameters[start..start + self.trees.columns[column] as usize]

@@ -8,6 +8,7 @@ use super::bins::bins;
 use super::draw::{Draws, chances};
 use super::forest::{CUTS, Shape};
 use super::learn::{self, Outcomes, evenly};
+use super::marginals;
 use super::way::Way;
 use crate::spec::{DataSpec, TrainingSpec};
 
@@ -16,10 +17,12 @@ use crate::spec::{DataSpec, TrainingSpec};
 pub(crate) struct Growth {
     pub(super) trees: Trees,
     pub(super) shape: Shape,
-    outcomes: Outcomes,
-    seed: u64,
-    /// Rounds of the job.
+    pub(super) outcomes: Outcomes,
+    pub(super) seed: u64,
+    /// Rounds of the job that add trees.
     pub(super) rounds: u32,
+    /// Whether calibration rounds follow them.
+    pub(super) is_recalibrated: bool,
 }
 
 /// What is public of a round.
@@ -29,6 +32,8 @@ pub(crate) struct Step {
     pub(crate) records: f64,
     /// Standard deviation of the noise in each value.
     pub(crate) noise: f64,
+    /// Upper bound on the standard deviation of the rounding error in each value.
+    pub(crate) rounding: f64,
 }
 
 impl Growth {
@@ -36,7 +41,9 @@ impl Growth {
     pub(crate) fn new(trees: &Trees, data: &DataSpec, training: &TrainingSpec) -> Self {
         let shape = Shape::of(trees, data.output_width());
         let outcomes = Outcomes::of(trees, data);
-        Self { trees: trees.clone(), shape, outcomes, seed: training.seed, rounds: training.rounds }
+        let (rounds, is_recalibrated) =
+            (training.fitting_rounds(), training.calibration_rounds > 0);
+        Self { trees: trees.clone(), shape, outcomes, seed: training.seed, rounds, is_recalibrated }
     }
 
     /// What is known before anything is asked: bounds alone, and nothing of any category.
@@ -47,6 +54,12 @@ impl Growth {
         }
         parameters[self.shape.spread()] = 0.25;
         parameters[self.shape.baseline()].fill(baseline::UNKNOWN);
+        if self.trees.way() == Way::Centred {
+            let even = |values: &u32| vec![1.0 / bins(*values) as f32; bins(*values)];
+            let even: Vec<f32> = self.trees.columns.iter().flat_map(even).collect();
+            parameters[self.shape.marginals()].copy_from_slice(&even);
+            self.write_tuning(parameters, 0.0);
+        }
         self.draw(parameters);
     }
 
@@ -70,15 +83,20 @@ impl Growth {
         let used = self.shape.tree(grown as usize).0.start;
         let trees = from.get(..used).ok_or_else(|| "its model has another shape".to_owned())?;
         parameters[..used].copy_from_slice(trees);
+        if self.trees.way() == Way::Centred {
+            self.write_tuning(parameters, 0.0);
+        }
         self.draw(parameters);
         Ok(())
     }
 
     /// Numbers of the first round's sum, and the square of the most that a record adds to it in L2.
-    pub(crate) fn counts(&self) -> (usize, usize) {
+    pub(crate) fn counts(&self) -> (usize, f64) {
         let moments = self.outcomes.moments();
         // A record is in one bin of each column, and has one outcome.
-        let norm = self.trees.columns.len() + 1 + self.outcomes.most_of_moments();
+        let weight = self.trees.column_weight(self.outcomes);
+        let columns = self.trees.columns.len() as f64 * weight * weight;
+        let norm = columns + (1 + self.outcomes.most_of_moments()) as f64;
         (self.trees.counted(self.outcomes) + moments, norm)
     }
 
@@ -90,7 +108,14 @@ impl Growth {
         noise: f64,
     ) -> &'a [f64] {
         let (counts, moments) = sums.split_at(sums.len() - self.outcomes.moments());
-        learn::learn(&self.trees, self.shape, self.outcomes, parameters, counts, noise);
+        if self.trees.way() == Way::Centred {
+            marginals::learn((&self.trees, self.shape), self.outcomes, parameters, counts, noise);
+            if let Outcomes::Count(_) = self.outcomes {
+                parameters[self.shape.spread()] = marginals::curvature_of_count(moments, noise);
+            }
+        } else {
+            learn::learn(&self.trees, self.shape, self.outcomes, parameters, counts, noise);
+        }
         self.draw(parameters);
         let Outcomes::Times(_) = self.outcomes else { return moments };
         let spread = baseline::learn(moments, noise, &mut parameters[self.shape.baseline()]);
@@ -109,6 +134,8 @@ impl Growth {
         let information = (step.records * spread).max(1.0);
         let grown = parameters[0] as usize;
         let trees = match self.trees.way() {
+            Way::Histograms => return self.add_greedy(parameters, sums, step),
+            Way::Centred => self.step_centred(parameters, sums, step),
             Way::Leaves => self.best(sums, information, step),
             Way::Contrasts => {
                 self.note(parameters, sums, step.noise);
@@ -126,11 +153,19 @@ impl Growth {
         self.draw(parameters);
     }
 
-    /// Draws the trees of the next round.
+    /// Draws the trees of the next round. Greedy trees begin with these in their pipeline, so that the first rounds add
+    /// trees, too.
     fn draw(&self, parameters: &mut [f32]) {
         let mut draws = Draws::new(self.seed, parameters[0] as usize);
+        let chances = match self.trees.way() {
+            Way::Centred => self.centred_chances(parameters),
+            _ => chances(&parameters[self.shape.found()]),
+        };
+        if self.trees.way() == Way::Histograms {
+            self.draw_queries(parameters, &mut draws);
+        }
         let (known, next) = parameters.split_at_mut(self.shape.ranks().end);
-        let (chances, cuts) = (chances(&known[self.shape.found()]), &known[self.shape.cuts()]);
+        let cuts = &known[self.shape.cuts()];
         for number in 0..self.shape.drawn() {
             let at = self.shape.candidate(number);
             for split in next[at.start - known.len()..at.end - known.len()].chunks_exact_mut(3) {

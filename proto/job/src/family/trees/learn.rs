@@ -6,6 +6,8 @@
 use super::Trees;
 use super::bins::bins;
 use super::forest::{CUTS, Shape};
+use super::way::Method;
+use crate::arithmetic::ln;
 use crate::spec::{DataSpec, LabelValues};
 
 /// Shares are at least this and at most one minus this: what lies beyond is for the trees to find.
@@ -73,7 +75,10 @@ impl Trees {
     /// outcome.
     #[must_use]
     pub fn counted(&self, outcomes: Outcomes) -> usize {
-        let own = |values: &u32| bins(*values) * if *values == 0 { 1 } else { outcomes.number() };
+        let own = |values: &u32| match values {
+            0 => self.counts_of_number(),
+            _ => bins(*values) * outcomes.number(),
+        };
         outcomes.number() + self.columns.iter().map(own).sum::<usize>()
     }
 }
@@ -103,7 +108,7 @@ pub(super) fn learn(
         Outcomes::Count(_) | Outcomes::Times(_) => 1.0,
     };
     parameters[shape.spread()] = spread as f32;
-    let mut rank = shape.ranks().start;
+    let (mut rank, mut marginal) = (shape.ranks().start, shape.marginals().start);
     for (column, values) in trees.columns.iter().enumerate() {
         let each = if *values == 0 { 1 } else { outcomes };
         let (own, rest) = counts.split_at(bins(*values) * each);
@@ -113,7 +118,10 @@ pub(super) fn learn(
         let cuts = if *values == 0 {
             between(listed.iter().map(|count| (count - noise).max(0.0)))
         } else {
-            let order = order(listed, outcomes, shares[outcomes - 1], noise);
+            let order = match trees.method {
+                Method::Random => order(listed, outcomes, shares[outcomes - 1], noise),
+                _ => order_by_main_direction(listed, &shares, noise),
+            };
             let ranks = &mut parameters[rank..rank + order.len()];
             order.iter().enumerate().for_each(|(place, value)| ranks[*value] = place as f32);
             let count = |value: &usize| listed[value * each..(value + 1) * each].iter().sum();
@@ -125,6 +133,12 @@ pub(super) fn learn(
         };
         parameters[at..at + CUTS].copy_from_slice(&cuts);
         rank += *values as usize;
+        if trees.method != Method::Random {
+            let sizes = own.chunks_exact(each).map(|bin| bin.iter().sum::<f64>().max(0.0));
+            let (total, slots) = (sizes.clone().sum::<f64>().max(1.0), &mut parameters[marginal..]);
+            slots.iter_mut().zip(sizes).for_each(|(share, size)| *share = (size / total) as f32);
+            marginal += bins(*values);
+        }
     }
 }
 
@@ -148,6 +162,38 @@ fn order(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> 
     let excesses: Vec<f64> = counts.chunks_exact(outcomes).map(excess).collect();
     let mut order: Vec<usize> = (0..excesses.len()).collect();
     order.sort_by(|a, b| excesses[*a].total_cmp(&excesses[*b]));
+    order
+}
+
+/// The values of a category along the direction in which their outcomes differ most: the first principal component of their
+/// class shares (Coppersmith, Hong and Hosking 1999, "Partitioning nominal attributes in decision trees"). `counts` is
+/// `[value][outcome]`, and `shares` are those of the outcomes among all records.
+pub(super) fn order_by_main_direction(counts: &[f64], shares: &[f64], noise: f64) -> Vec<usize> {
+    let outcomes = shares.len();
+    if let [_, last] = shares {
+        return order(counts, outcomes, *last, noise);
+    }
+    let excess = |bin: &[f64]| {
+        let all: f64 = bin.iter().sum();
+        let size = all.max(0.0) + PRIOR.0 + PRIOR.1 * noise;
+        (size, bin.iter().zip(shares).map(|(count, share)| (count - share * all) / size).collect())
+    };
+    let values: Vec<(f64, Vec<f64>)> = counts.chunks_exact(outcomes).map(excess).collect();
+    let dot = |a: &[f64], b: &[f64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<f64>();
+    // Power iteration, from a direction that is not constant: excesses add up to 0.
+    let mut direction: Vec<f64> = (1..=outcomes).map(|at| 1.0 / at as f64).collect();
+    for _ in 0..20 {
+        let mut next = vec![0.0; outcomes];
+        for (size, excess) in &values {
+            let weight = size * dot(excess, &direction);
+            next.iter_mut().zip(excess).for_each(|(sum, value)| *sum += weight * value);
+        }
+        let largest = next.iter().fold(f64::MIN_POSITIVE, |largest, v| v.abs().max(largest));
+        direction = next.into_iter().map(|value| value / largest).collect();
+    }
+    let positions: Vec<f64> = values.iter().map(|(_, excess)| dot(excess, &direction)).collect();
+    let mut order: Vec<usize> = (0..values.len()).collect();
+    order.sort_by(|a, b| positions[*a].total_cmp(&positions[*b]));
     order
 }
 
@@ -181,40 +227,22 @@ pub(super) fn evenly(bins: usize) -> [f32; CUTS] {
     std::array::from_fn(|at| ((at + 1) * bins / (CUTS + 1)).min(bins.saturating_sub(2)) as f32)
 }
 
-/// The natural logarithm, by `+ - * /` alone: halvings, and then `2 artanh((x - 1) / (x + 1))` as a series.
-fn ln(mut number: f64) -> f64 {
-    let mut halvings = 0.0;
-    while number > 1.5 {
-        (number, halvings) = (number / 2.0, halvings + 1.0);
-    }
-    while number < 0.75 {
-        (number, halvings) = (number * 2.0, halvings - 1.0);
-    }
-    let ratio = (number - 1.0) / (number + 1.0);
-    let (mut power, mut sum) = (ratio, 0.0);
-    for odd in (1..40).step_by(2) {
-        sum += power / f64::from(odd);
-        power *= ratio * ratio;
-    }
-    2.0 * sum + halvings * std::f64::consts::LN_2
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_logarithm_is_right() {
-        for number in [1e-3, 0.2, 0.74, 0.75, 1.0, 1.4, 1.6, 3.0, 199.0] {
-            assert!((ln(number) - number.ln()).abs() < 1e-12, "{number}");
-        }
-    }
 
     #[test]
     fn categories_stand_in_the_order_of_their_outcomes() {
         // Negative and positive records of four values.
         let counts = [500.0, 500.0, 900.0, 100.0, 10.0, 990.0, 700.0, 300.0];
         assert_eq!(order(&counts, 2, 0.47, 0.0), [1, 3, 0, 2]);
+    }
+
+    #[test]
+    fn with_several_classes_similar_values_stand_together() {
+        // The last class is equally common everywhere; values 0 and 2 favour the first class.
+        let counts = [80.0, 10.0, 10.0, 10.0, 80.0, 10.0, 70.0, 20.0, 10.0, 20.0, 70.0, 10.0];
+        assert_eq!(order_by_main_direction(&counts, &[0.45, 0.45, 0.1], 0.0), [1, 3, 2, 0]);
     }
 
     #[test]

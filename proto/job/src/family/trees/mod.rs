@@ -1,18 +1,23 @@
-//! Boosted trees with random splits, for columns.
+//! Boosted trees for tables.
 //!
-//! Which cells go left or right is drawn in the open, so that a round of training needs nothing but sums over records. Must
-//! not know records.
+//! Splits are drawn from the job's seed or chosen from published sums, so a round of training needs nothing but sums over
+//! records. Must not know records.
 
 mod baseline;
 mod bins;
+mod centred;
+mod centred_step;
 mod check;
 mod choice;
 mod contrasts;
 mod descent;
 mod draw;
 mod forest;
+mod greedy;
 mod grow;
+mod histograms;
 mod learn;
+mod marginals;
 mod settings;
 mod shares;
 mod way;
@@ -22,18 +27,22 @@ use serde::{Deserialize, Serialize};
 
 use super::cox::check_intervals;
 use super::{Export, Family, LastLayer, Memory, TrainedBy};
+use crate::calibration::OutputLayer;
 use crate::layout::{Initial, ParameterLayout};
+use crate::serde_defaults::is_default;
 use crate::spec::{DataSpec, FeatureSpec, SpecError, require};
 
 pub use bins::{bin, bins, edges};
+pub use centred::CentredContrasts;
 pub(crate) use check::check;
 pub use contrasts::Contrast;
 pub use forest::{Forest, Shape, Split};
 pub(crate) use grow::{Growth, Step};
+pub use histograms::{BUCKETS, Histograms, Query};
 pub use learn::Outcomes;
 pub(crate) use settings::{fill, noise_of_counts};
 pub use shares::bin_shares;
-pub use way::Way;
+pub use way::{Method, Way};
 
 /// Most levels of a tree.
 const MAX_DEPTH: u32 = 8;
@@ -47,23 +56,34 @@ const MAX_EACH: u32 = 256;
 /// Splits by which a model's gap between groups is explained: as many as stand out of the noise of their products.
 const EXPLAINED: usize = 80;
 
-/// Boosted trees, for columns. Splits are drawn at random from the job's seed, the same for all records of a level, so that
-/// a round needs nothing but sums of gradients (gradient boosting: Friedman 2001, "Greedy function approximation"). A first
-/// round counts records by column, value and outcome: splits then go between equally many records, and between good
-/// and bad categories. Needs no scaling; a missing cell goes its own way. Everything may be left out: it follows from the job.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+/// Largest gradient of a record that greedy trees take unclipped: of a number, an error of 16 standard deviations.
+const MAX_GREEDY_GRADIENT: f64 = 4.0;
+
+/// Gradient-boosted trees for tables (Friedman 2001, "Greedy function approximation"). Each level of a tree has one split.
+/// A first round counts records by column, value and outcome, which gives quantiles and an order of each category's
+/// values. Needs no scaling; a missing cell goes its own way. Everything may be left out: it follows from the job.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Trees {
+    /// How splits and leaves are found. Left out, it is `greedy` in mode `none` and `centred` in private modes. It is `random`
+    /// if the job sets `trees_per_round`, `candidates` or `privacy.clip_norm`, or if an agency's software is too old for
+    /// the others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub method: Method,
     /// Levels of a tree, 1 to 8.
     #[serde(default)]
     pub depth: u32,
-    /// Trees that are added in each round of training. All of them answer the same gradients.
+    /// Trees that are added in each round of training. All of them answer the same gradients. With method `greedy` it is 1.
     #[serde(default)]
     pub trees_per_round: u32,
-    /// Trees that are drawn in each round. Those that explain most are added; in private modes all of them are, since noise is
-    /// shared by what is asked.
+    /// With method `greedy`, the columns that are examined for each split. Otherwise the trees that are drawn in each round:
+    /// in mode `none` those that explain most are added, and in private modes all are, since they share the noise.
     #[serde(default)]
     pub candidates: u32,
+    /// With method `centred`, the most bins in which the first round counts a numeric column, 2 to 156. Left out, it follows
+    /// from the records and the noise.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub histogram_bins: u32,
     /// Trees that the model has room for: as many as its rounds add. A job that goes on from another's model needs room for
     /// both.
     #[serde(default)]
@@ -88,17 +108,22 @@ impl Trees {
     /// Numbers of the sum of a round of training, of a model with so many outputs.
     #[must_use]
     pub fn sum_len(&self, outputs: usize) -> usize {
-        let numbers = match self.way() {
-            Way::Leaves => 2 << self.depth.min(MAX_DEPTH),
-            Way::Contrasts => Contrast::of(self.depth as usize).len(),
-        };
-        self.candidates as usize * numbers * outputs.max(1)
+        let (drawn, outputs) = (self.candidates as usize, outputs.max(1));
+        let contrasts = || drawn * Contrast::of(self.depth as usize).len();
+        match self.way() {
+            Way::Leaves => drawn * (2 << self.depth.min(MAX_DEPTH)) * outputs,
+            Way::Contrasts => contrasts() * outputs,
+            Way::Centred => (contrasts() + 1) * outputs,
+            Way::Histograms => Histograms::new(self, outputs).leaves().end,
+        }
     }
 
-    /// What the square of a record's gradient is multiplied by in such a sum.
+    /// What the square of a record's gradient is multiplied by in such a sum; of centred trees on average.
     #[must_use]
     pub fn weight(&self) -> f64 {
         let each: f64 = match self.way() {
+            Way::Centred => return 1.0,
+            Way::Histograms => return (Histograms::new(self, 1).per_record() + 1) as f64,
             Way::Leaves => 1.0,
             Way::Contrasts => {
                 Contrast::of(self.depth as usize).iter().map(|c| c.weight * c.weight).sum()
@@ -107,12 +132,16 @@ impl Trees {
         f64::from(self.candidates) * each
     }
 
-    /// Most that a record adds to such a sum, in L2. The gradient of its loss is within 1 of one output, and within the root
-    /// of 2 over all classes; second derivatives are within 1.
+    /// The default clip norm. With method `random` no record exceeds it: the gradient of its loss is within 1 of one output,
+    /// and within the root of 2 over all classes; second derivatives are within 1.
     #[must_use]
     pub fn norm(&self, outputs: usize) -> f64 {
-        let gradient = if outputs > 1 { 2.0 } else { 1.0 };
-        let curvature = if self.way() == Way::Leaves { 1.0 } else { 0.0 };
+        let gradient = match self.method {
+            Method::Greedy => MAX_GREEDY_GRADIENT * MAX_GREEDY_GRADIENT,
+            Method::Random if outputs > 1 => 2.0,
+            Method::Random | Method::Centred => 1.0,
+        };
+        let curvature = if self.way().is_newton() { 1.0 } else { 0.0 };
         ((gradient + curvature) * self.weight()).sqrt()
     }
 
@@ -154,6 +183,12 @@ impl Family for Trees {
             ("model.trees_per_round", self.trees_per_round, self.candidates),
             ("model.trees", self.trees, MAX_TREES),
         ]);
+        let bins = match self.method {
+            Method::Centred => 2..=bins(0) as u32 - 1,
+            Method::Random | Method::Greedy => 0..=0,
+        };
+        let problem = "must be 2 to 156 with method \"centred\", and left out with the others";
+        found.unless(bins.contains(&self.histogram_bins), "model.histogram_bins", problem);
         if !self.intervals.is_empty() {
             found.check(check_intervals(&self.intervals));
         }
@@ -212,6 +247,10 @@ impl Family for Trees {
         Some(LastLayer { inputs: self.explained(), is_whole: false })
     }
 
+    fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
+        Some(OutputLayer::Forest(Shape::of(self, data.output_width())))
+    }
+
     fn trained_by(&self) -> TrainedBy<'_> {
         TrainedBy::Trees(self)
     }
@@ -221,7 +260,11 @@ impl Family for Trees {
         let kept_per_record = 8 * data.output_width().max(1) as u64 + self.columns.len() as u64;
         let leaves = (u64::from(self.candidates) << self.depth.min(MAX_DEPTH)) * 2;
         // Sums by leaf: of a thread's units, of one unit, and of all.
-        let microbatch = leaves.saturating_mul(4 * 8 * data.output_width().max(1) as u64);
+        let sums = match self.way() {
+            Way::Histograms => self.sum_len(data.output_width()) as u64,
+            _ => leaves.saturating_mul(data.output_width().max(1) as u64),
+        };
+        let microbatch = sums.saturating_mul(4 * 8);
         Memory { microbatch: Some(microbatch), frozen: 0, kept_per_record }
     }
 

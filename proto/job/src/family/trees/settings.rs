@@ -1,43 +1,55 @@
 //! What a job with trees may leave out.
 
-use super::Trees;
+use super::bins::bins;
+use super::{Method, Trees};
 use crate::spec::{JobSpec, ModelSpec, PrivacySpec};
 
-/// Levels of a tree, and trees that a round adds and draws: with noise, and without.
-const USUAL: [(u32, u32, u32); 2] = [(4, 20, 20), (6, 8, 40)];
+/// Fewest bins in which the first round counts a number.
+const MIN_HISTOGRAM_BINS: f64 = 6.0;
 
-/// The first round's noise multiplier: it takes about a twentieth of what the job may reveal, three attempts included. A
-/// Gaussian mechanism reveals about `epsilon / sqrt(2 ln(1 / delta))` standard deviations.
-pub(crate) fn noise_of_counts(privacy: &PrivacySpec) -> f64 {
+/// The first round's noise multiplier. With all three attempts the round takes about a tenth of what the job may reveal, and
+/// a thirtieth with method `random`. A Gaussian mechanism reveals about `epsilon / sqrt(2 ln(1 / delta))` standard deviations.
+pub(crate) fn noise_of_counts(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
     let all = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
-    if all.is_finite() && all > 0.0 { (60.0f64.sqrt() / all).clamp(1.0, 1000.0) } else { 20.0 }
+    let squared: f64 = if method == Method::Centred { 22.0 } else { 60.0 };
+    if all.is_finite() && all > 0.0 { (squared.sqrt() / all).clamp(1.0, 1000.0) } else { 20.0 }
 }
 
-/// Fills in the model's section from the rest of the job.
-pub(crate) fn fill(spec: &mut JobSpec) {
+/// Fills in the settings of the model's section that are 0, for a job over so many records.
+pub(crate) fn fill(spec: &mut JobSpec, records: u64) {
     let ModelSpec::Trees(trees) = &mut spec.model else { return };
-    let rounds = spec.training.rounds;
-    let (depth, each, drawn) = USUAL[usize::from(!spec.privacy.mode.is_private())];
-    // Who chooses how many are added gets no more drawn where noise counts.
-    let drawn = if spec.privacy.mode.is_private() && trees.trees_per_round > 0 {
-        trees.trees_per_round
-    } else {
-        drawn.max(trees.trees_per_round)
-    };
-    for (value, usual) in [
-        (&mut trees.depth, depth),
-        (&mut trees.trees_per_round, each),
-        (&mut trees.candidates, drawn),
-    ] {
-        if *value == 0 {
-            *value = usual;
-        }
-    }
     if trees.columns.is_empty() {
         trees.columns = Trees::columns_of(&spec.data);
     }
-    if trees.trees == 0 {
-        trees.trees = rounds.saturating_mul(trees.trees_per_round);
+    let is_private = spec.privacy.mode.is_private();
+    let columns = u32::try_from(trees.columns.len()).unwrap_or(u32::MAX);
+    let (depth, trees_per_round) = match trees.method {
+        Method::Random if is_private => (4, 20),
+        Method::Random => (6, 8),
+        // Every column and every category value needs enough random splits to be represented.
+        Method::Centred => {
+            let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
+            let most = (1 << 14) / spec.data.output_width().max(1) as u32;
+            (4, (columns / 4).max(inputs / 200).clamp(12, 48).min(most.max(1)))
+        }
+        Method::Greedy => (6, 1),
+    };
+    let or = |value: &mut u32, default: u32| *value = if *value == 0 { default } else { *value };
+    or(&mut trees.depth, depth);
+    or(&mut trees.trees_per_round, trees_per_round);
+    let candidates = match trees.method {
+        Method::Greedy => (columns / 32).clamp(16, 64).min(columns),
+        // All trees that are drawn share the noise, so none is drawn in vain.
+        _ if is_private => trees.trees_per_round,
+        _ => trees.trees_per_round.max(40),
+    };
+    or(&mut trees.candidates, candidates);
+    or(&mut trees.trees, spec.training.rounds.saturating_mul(trees.trees_per_round));
+    if trees.method == Method::Centred {
+        // As many bins as leave an average bin as many records as its count has noise.
+        let noise = 1.5 * spec.privacy.statistics_noise_multiplier * f64::from(columns).sqrt();
+        let wanted = (records as f64 / noise).clamp(MIN_HISTOGRAM_BINS, (bins(0) - 1) as f64);
+        or(&mut trees.histogram_bins, wanted as u32);
     }
 }

@@ -110,6 +110,26 @@ pub(super) fn usual(job: &JobSpec, records: u64) -> UsualSettings {
     usual
 }
 
+/// Gives a private classifier on a table a wider clip norm, and a learning rate that is as much smaller. A gradient of the
+/// rare class is several times as long as 1, so clipping there makes that class several times too improbable. Calibration
+/// rounds correct what is left, and allow a narrower norm, which takes less noise.
+pub(super) fn widen_clip_norm(job: &mut JobSpec) {
+    let is_open = job.open.clip_norm && job.open.learning_rate && job.training.local.is_none();
+    let is_clipped = job.privacy.mode.is_private() && job.privacy.adaptive_clip.is_none();
+    let is_classifier = matches!(job.model, ModelSpec::Mlp(_)) && !job.data.label.is_number();
+    if !(is_open && is_clipped && is_classifier) {
+        return;
+    }
+    let factor = if job.training.calibration_rounds > 0 { 2.0 } else { 4.0 };
+    job.privacy.clip_norm *= f64::from(factor);
+    // Adaptive steps scale the gradient themselves.
+    if !job.training.has_second_moment() {
+        let last = job.training.final_learning_rate.as_mut().filter(|_| job.open.step);
+        last.into_iter().for_each(|rate| *rate /= factor);
+        job.training.learning_rate /= factor;
+    }
+}
+
 fn of_tables(job: &JobSpec, records: f64) -> UsualSettings {
     let training = &job.training;
     let walk = NOISE * records * mu(job) * classes(job).sqrt();

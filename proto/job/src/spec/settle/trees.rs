@@ -1,26 +1,148 @@
-//! The usual settings of boosted trees.
+//! The default settings of boosted trees.
 
 use super::networks::mu;
-use super::{JobSpec, UsualSettings};
-use crate::family::trees::Trees;
-
-/// Rounds of training with noise, and without: of small tables and of large ones.
-const ROUNDS: [[u32; 2]; 2] = [[100, 200], [300, 300]];
+use super::{JobSpec, ModelSpec, UsualSettings};
+use crate::family::trees::{self, Method, Trees};
 
 /// Information in a record: the second derivative of the loss, where one of four has a rarer outcome.
 const INFORMATION: f64 = 0.2;
 
-/// Rounds of a job over so many records. Those of large tables have more to tell, in standard deviations of the noise.
-pub(super) fn rounds(job: &JobSpec, records: u64) -> u32 {
-    let information = INFORMATION * records as f64;
-    match job.privacy.mode.is_private() {
-        true => ROUNDS[0][usize::from(mu(job) * information >= 2000.0)],
-        false => ROUNDS[1][usize::from(information >= 20_000.0)],
+/// Most rounds of greedy trees that stop early.
+const MAX_GREEDY_ROUNDS: u32 = 400;
+
+/// The settings of trees that a job's file has left out.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct OpenTreeSettings {
+    method: bool,
+    depth: bool,
+    trees_per_round: bool,
+    candidates: bool,
+    trees: bool,
+    pub(super) histogram_bins: bool,
+    /// `privacy.statistics_noise_multiplier`.
+    noise_of_counts: bool,
+}
+
+impl OpenTreeSettings {
+    /// For a job with these trees, as its file has them. The file `lacks` some keys of its sections.
+    pub(super) fn new(model: &Trees, lacks: impl Fn(&str, &str) -> bool) -> Self {
+        let (trees_per_round, candidates) = (model.trees_per_round == 0, model.candidates == 0);
+        // These settings mean something else to the newer methods, so a file that has them keeps the first.
+        let is_untuned = trees_per_round && candidates && lacks("privacy", "clip_norm");
+        let method = lacks("model", "method") && is_untuned;
+        Self {
+            method,
+            depth: model.depth == 0,
+            trees_per_round,
+            candidates,
+            trees: model.trees == 0,
+            histogram_bins: model.histogram_bins == 0
+                && (method || model.method == Method::Centred),
+            noise_of_counts: lacks("privacy", "statistics_noise_multiplier"),
+        }
+    }
+
+    /// Removes from a job's file what these settings leave open, and what follows from the rest.
+    pub(super) fn leave_out(self, job: &JobSpec, file: &mut toml::Table) {
+        let Some(trees) = job.model.family().forest() else { return };
+        let room_follows =
+            job.training.rounds.checked_mul(trees.trees_per_round) == Some(trees.trees);
+        for (is_open, section, key) in [
+            (self.method, "model", "method"),
+            (self.depth, "model", "depth"),
+            (self.trees_per_round, "model", "trees_per_round"),
+            (self.candidates, "model", "candidates"),
+            (self.trees || room_follows, "model", "trees"),
+            (self.histogram_bins, "model", "histogram_bins"),
+            (true, "model", "columns"),
+            (self.noise_of_counts, "privacy", "statistics_noise_multiplier"),
+        ] {
+            if let Some(section) = super::section(file, section).filter(|_| is_open) {
+                section.remove(key);
+            }
+        }
+        // The first method is not serialised, and would be open again.
+        let was_named =
+            !self.method && self.trees_per_round && self.candidates && job.open.clip_norm;
+        if let Some(model) = super::section(file, "model").filter(|_| was_named) {
+            model.entry("method").or_insert("random".into());
+        }
+    }
+
+    /// Takes the open settings from the job that this one became.
+    pub(super) fn take_from(self, job: &mut JobSpec, ran: &JobSpec) {
+        let (ModelSpec::Trees(trees), ModelSpec::Trees(chosen)) = (&mut job.model, &ran.model)
+        else {
+            return;
+        };
+        self.copy(chosen, trees);
+        if self.noise_of_counts {
+            job.privacy.statistics_noise_multiplier = ran.privacy.statistics_noise_multiplier;
+        }
+    }
+
+    fn copy(self, from: &Trees, to: &mut Trees) {
+        if self.method {
+            to.method = from.method;
+        }
+        for (is_open, from, to) in [
+            (self.depth, from.depth, &mut to.depth),
+            (self.trees_per_round, from.trees_per_round, &mut to.trees_per_round),
+            (self.candidates, from.candidates, &mut to.candidates),
+            (self.trees, from.trees, &mut to.trees),
+            (self.histogram_bins, from.histogram_bins, &mut to.histogram_bins),
+        ] {
+            *to = if is_open { from } else { *to };
+        }
     }
 }
 
-/// For a job with these trees, over so many records. No record adds more than their norm, and every record is in every round.
-pub(super) fn usual(job: &JobSpec, trees: &Trees, records: u64) -> UsualSettings {
+/// Chooses what a job with trees leaves open in its model's section, and its rounds, for so many records.
+pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
+    let open = job.open.trees;
+    let method = match job.privacy.mode.is_private() {
+        _ if job.open.before_thirteen => Method::Random,
+        true => Method::Centred,
+        false => Method::Greedy,
+    };
+    let ModelSpec::Trees(model) = &mut job.model else { return };
+    open.copy(&Trees { method, ..Trees::default() }, model);
+    let method = model.method;
+    if open.noise_of_counts {
+        job.privacy.statistics_noise_multiplier = trees::noise_of_counts(&job.privacy, method);
+    }
+    if job.open.rounds {
+        job.training.rounds = rounds(job, method, records);
+    }
+    trees::fill(job, records);
+}
+
+/// For a job whose model's section is filled in. Every record is in every round.
+pub(super) fn usual(job: &JobSpec, trees: &Trees) -> UsualSettings {
+    let rounds = job.training.rounds;
+    let learning_rate = match trees.method {
+        // Few rounds need longer steps. Without early stopping, shorter ones overfit less.
+        Method::Greedy => {
+            (40.0 / rounds.max(1) as f32).clamp(if selects(job) { 1.0 } else { 0.5 }, 2.5)
+        }
+        Method::Random | Method::Centred => 1.0,
+    };
     let clip_norm = trees.norm(job.data.output_width());
-    UsualSettings { rounds: rounds(job, records), clip_norm, ..UsualSettings::STAND_IN }
+    UsualSettings { rounds, learning_rate, clip_norm, ..UsualSettings::STAND_IN }
+}
+
+/// Rounds of a job over so many records. Those of large tables have more to tell, in standard deviations of the noise.
+fn rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
+    let information = INFORMATION * records as f64;
+    match method {
+        Method::Greedy if selects(job) => MAX_GREEDY_ROUNDS,
+        Method::Greedy => (1.5 * (records as f64).sqrt()).clamp(50.0, 400.0) as u32,
+        _ if !job.privacy.mode.is_private() => 300,
+        _ if mu(job) * information >= 2000.0 => 200,
+        _ => 100,
+    }
+}
+
+fn selects(job: &JobSpec) -> bool {
+    job.evaluation.is_some_and(|evaluation| evaluation.selects_model())
 }

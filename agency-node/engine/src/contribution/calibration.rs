@@ -1,0 +1,39 @@
+//! A calibration round: a round of training whose vector holds label totals or residuals in place of gradients.
+//!
+//! Units are sampled as in every round of training, and each adds a vector within the clip norm, so the round's noise and
+//! cost are those of training.
+
+use tributary_job::Job;
+use tributary_job::calibration::{Calibration, Statistic};
+use tributary_training::calibration::CalibrationRound;
+
+use super::gradients::Group;
+use super::training::Training;
+use super::{Contribution as _, RoundInput, Sum};
+
+/// The sum over a sample's units, padded with zeros to the length of a training vector.
+pub(super) fn sum(
+    at: &mut RoundInput<'_>,
+    (job, calibration, statistic): (&Job, &Calibration, Statistic),
+    groups: &[Group],
+) -> Result<Sum, String> {
+    let RoundInput { operation, data, state, round, .. } = *at;
+    let (spec, response) = (job.spec(), calibration.response());
+    let adjustment = calibration.adjustment(round, state);
+    let round = CalibrationRound { spec, response, statistic, adjustment };
+    let mut sum = |units: &[&[u32]]| {
+        let table = (data, &state.normalisation);
+        round.sum(at.trainer, &state.parameters, table, units).map_err(|e| e.to_string())
+    };
+    let units: Vec<&[u32]> = groups.iter().flat_map(Group::unit_rows).collect();
+    let clip_norm = operation.clip_norm();
+    let mut values: Vec<f64> = sum(&units)?.into_iter().map(|value| value * clip_norm).collect();
+    values.resize(operation.vector_len as usize, 0.0);
+    // The round's duration must not show the size of the sample. Predictions are faster than the gradients that pad other
+    // rounds, so this one is padded with predictions.
+    let sampled: usize = groups.iter().map(|group| group.rows.len()).sum();
+    let rows = Training.constant_time_rows(spec, operation, data.len() as u64).max(sampled);
+    let padding: Vec<u32> = (0..data.len() as u32).cycle().take(rows - sampled).collect();
+    std::hint::black_box(sum(&padding.chunks(1).collect::<Vec<_>>())?);
+    Ok(Sum { values, rows, ..Sum::default() })
+}

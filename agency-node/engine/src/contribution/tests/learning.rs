@@ -1,0 +1,221 @@
+//! Whole jobs with default settings, from records to a model: what the models predict, and what one unit can do to any round.
+
+use rand_core::RngCore as _;
+use tributary_job::{LabelScale, Manifest, RosterEntry, Version};
+use tributary_training::evaluation::predict;
+use tributary_training::{Assets, Compute, TrainerKind, evaluate, trainers};
+
+use super::*;
+use crate::engine::unmasked::{Agency, UnmaskedJob};
+
+const AGENCIES: usize = 3;
+const PRIVATE: &str = "mode = \"record\", epsilon = 2.0, delta = 1e-6";
+const EXACT: &str = "mode = \"none\"";
+const TREES: &str = "family = \"trees\"";
+const NETWORK: &str = "family = \"mlp\", hidden = [8]";
+const BINARY: &str = "column = \"rare\", positive = \"1\", negative = \"0\"";
+const CLASSES: &str = "column = \"grade\", classes = [\"0\", \"1\", \"2\", \"3\"]";
+const NUMBER: &str = "column = \"cost\", min = 0, max = 40";
+const COUNT: &str = "column = \"visits\", counts = true, max = 30";
+const TIME: &str = "column = \"event\", positive = \"1\", negative = \"0\", duration = \"days\"";
+const INTERVALS: &str = "intervals = [1, 2, 3, 4, 5]";
+
+/// Every label has its own column; each depends on `a`, `b` and `ward`, and `xor` on `a` and `b` together.
+const HEADER: &str = "who,a,b,c,ward,rare,grade,cost,visits,event,days,xor\n";
+
+fn rows(count: usize, seed: u8) -> String {
+    let mut rng = SecretRng::danger_deterministic([seed; 32]);
+    let mut unit = move || (f64::from(rng.next_u32()) + 0.5) / 4_294_967_296.0;
+    let row = |at: usize| {
+        let (a, b, c, ward) = (unit(), unit(), unit(), (unit() * 5.0) as usize);
+        let score = 3.0 * (a - 0.5) + 2.0 * (b - 0.5) + f64::from(ward == 2);
+        let logistic = score + (1.0 / unit() - 1.0).ln();
+        let grade = [0.0, 2.0, 3.2].iter().filter(|edge| logistic > **edge).count();
+        let (cost, visits) =
+            (-unit().ln() * (score / 2.0).exp(), -unit().ln() * (score / 2.0 - 0.5).exp());
+        let days = -unit().ln() / (0.02 * score.exp());
+        let (rare, event, xor) =
+            (u8::from(logistic > 3.0), u8::from(days < 5.0), u8::from((a > 0.4) != (b > 0.7)));
+        format!(
+            "{},{a},{b},{c},w{ward},{rare},{grade},{cost},{},{event},{},{xor}\n",
+            at / 3,
+            visits.floor(),
+            days.min(5.0)
+        )
+    };
+    (0..count).map(row).collect()
+}
+
+fn job(model: &str, label: &str, privacy: &str, rest: &str, records: usize) -> Job {
+    let number = |name| format!("{{ kind = \"numeric\", column = \"{name}\", min = 0, max = 1 }}");
+    let text = format!(
+        "name = \"j\"\ndescription = \"d\"\nagencies = [\"x\", \"y\", \"z\"]\ndataset = \"d\"\nmodel = {{ {model} }}\n\
+         privacy = {{ {privacy} }}\n[data]\nlabel = {{ {label} }}\nfeatures = [{}, {{ kind = \"category\", column = \"ward\", \
+         values = [\"w0\", \"w1\", \"w2\", \"w3\", \"w4\"] }}]\n{rest}",
+        ["a", "b", "c"].map(number).join(", ")
+    );
+    let spec = JobSpec::from_toml(&text).unwrap().settled(&[records as u64; AGENCIES]);
+    let entry = |(at, agency): (usize, &String)| RosterEntry {
+        agency: agency.clone(),
+        signing_key: format!("{:02x}", at + 1).repeat(32),
+        declared_records: records as u64,
+    };
+    let roster = spec.agencies.iter().enumerate().map(entry).collect();
+    let (version, aggregator_key, nonce) = (Version::NEWEST.number(), "63".repeat(32), "00".into());
+    Job::new(Manifest { version, spec, roster, aggregator_key, nonce, start: None }).unwrap()
+}
+
+fn table(job: &Job, rows: &str) -> Dataset {
+    Dataset::read_csv(format!("{HEADER}{rows}").as_bytes(), &job.spec().data).unwrap()
+}
+
+fn trainer(job: &Job) -> Box<dyn Trainer> {
+    let (model, program) = ((&job.spec().model, &job.spec().data), || panic!("needs no program"));
+    trainers::make(TrainerKind::Reference, model, &Compute::default(), &Assets::none(), program)
+        .unwrap()
+}
+
+/// Runs a job on tables of so many records each; `watch` sees the state before every round.
+fn run(job: &Job, records: usize, mut watch: impl FnMut(&ModelState)) -> ModelState {
+    let tables: Vec<Dataset> =
+        (0..AGENCIES).map(|at| table(job, &rows(records, at as u8))).collect();
+    let (unmasked, identity) =
+        (UnmaskedJob::new(job.clone()).unwrap(), crate::fixtures::identity(0));
+    let (mut trainer, mut state, mut seeds) =
+        (trainer(job), job.initial_state(), SecretRng::danger_deterministic([9; 32]));
+    let mut rng =
+        || SecretRng::danger_deterministic(std::array::from_fn(|_| seeds.next_u32() as u8));
+    while let Some(operation) = job.plan().next(&state) {
+        watch(&state);
+        let (mut sum, hash) = (vec![0; operation.vector_len as usize], state.hash(&job.hash()));
+        for (place, data) in tables.iter().enumerate() {
+            let agency = Agency { place, identity: &identity, data, client_state: None };
+            let addend =
+                unmasked.addend((&state, &hash), &agency, trainer.as_mut(), (rng(), Some(rng())));
+            sum.iter_mut().zip(addend.unwrap().values).for_each(|(sum, value)| *sum += value);
+        }
+        state = job.apply(&state, &sum, AGENCIES).unwrap();
+    }
+    state
+}
+
+/// The mean prediction over the mean outcome on new records: for the last class, and for the event by the last interval.
+fn mean_ratio(job: &Job, state: &ModelState) -> f64 {
+    let (text, data) = (rows(20_000, 77), &job.spec().data);
+    let all: Vec<u32> = (0..20_000).collect();
+    let found = predict(
+        trainer(job).as_mut(),
+        state.released(),
+        &table(job, &text),
+        &all,
+        &state.normalisation,
+    )
+    .unwrap();
+    let scale = LabelScale::of(data, &state.normalisation);
+    let last = found.chunks(data.output_width()).map(|row| row[row.len() - 1]);
+    let predicted: f64 = last
+        .map(|output| scale.map_or(f64::from(output), |scale| scale.answer(output, None)))
+        .sum();
+    let column = HEADER.split(',').position(|name| name == data.label.column).unwrap();
+    let cells =
+        text.lines().map(|line| line.split(',').nth(column).unwrap().parse::<f64>().unwrap());
+    predicted
+        / cells
+            .map(|cell| if data.output_width() > 1 { f64::from(cell == 3.0) } else { cell })
+            .sum::<f64>()
+}
+
+fn tasks() -> Vec<(String, &'static str)> {
+    let labels = [BINARY, CLASSES, NUMBER, COUNT].into_iter();
+    let tables = labels.flat_map(|label| [TREES, NETWORK].map(|model| (model.to_owned(), label)));
+    tables
+        .chain([TREES, "family = \"cox\""].map(|model| (format!("{model}, {INTERVALS}"), TIME)))
+        .collect()
+}
+
+#[test]
+fn private_models_predict_the_right_mean() {
+    for (model, label) in tasks() {
+        let job = job(&model, label, PRIVATE, "", 3000);
+        let ratio = mean_ratio(&job, &run(&job, 3000, |_| {}));
+        assert!((0.88..1.12).contains(&ratio), "{model}, {label}: {ratio}");
+    }
+}
+
+#[test]
+fn calibration_rounds_remove_the_bias_of_a_narrow_clip_norm() {
+    let privacy = format!("{PRIVATE}, clip_norm = 0.5");
+    let [(biased, ranking), (calibrated, same)] = [0, 10].map(|rounds| {
+        let job = job(
+            NETWORK,
+            BINARY,
+            &privacy,
+            &format!("[training]\ncalibration_rounds = {rounds}"),
+            3000,
+        );
+        let (state, all) = (run(&job, 3000, |_| {}), (0..5000).collect::<Vec<u32>>());
+        let test = table(&job, &rows(5000, 78));
+        let quality =
+            evaluate(trainer(&job).as_mut(), &state.parameters, &test, &all, &state.normalisation);
+        (mean_ratio(&job, &state), quality.unwrap().auc.unwrap())
+    });
+    assert!(biased < 0.5 && (0.88..1.12).contains(&calibrated), "{biased} became {calibrated}");
+    assert!(ranking > 0.7 && (ranking - same).abs() < 0.02, "{ranking} became {same}");
+}
+
+#[test]
+fn greedy_trees_predict_the_right_mean_and_find_an_interaction() {
+    for (model, label) in tasks().into_iter().filter(|(model, _)| model.starts_with(TREES)) {
+        let job = job(&model, label, EXACT, "[training]\nrounds = 30", 2000);
+        let ratio = mean_ratio(&job, &run(&job, 2000, |_| {}));
+        assert!((0.88..1.12).contains(&ratio), "{model}, {label}: {ratio}");
+    }
+    let job = job(TREES, &BINARY.replace("rare", "xor"), EXACT, "[training]\nrounds = 30", 500);
+    let (state, all) = (run(&job, 500, |_| {}), (0..2000).collect::<Vec<u32>>());
+    let test = table(&job, &rows(2000, 78));
+    let quality =
+        evaluate(trainer(&job).as_mut(), &state.parameters, &test, &all, &state.normalisation);
+    assert!(quality.as_ref().unwrap().accuracy.unwrap() > 0.98, "{quality:?}");
+}
+
+/// Neighbouring tables in every round of a job: the first, those that train and those that calibrate.
+#[test]
+fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
+    let outliers = ["p,1,1,0,w2,0,0,0,0,0,5,0\n", "p,0,0,,other,1,3,40,30,1,0,1\n"];
+    let persons = (PRIVATE.replace("record", "person"), "person_column = \"who\"\n", 4);
+    for (privacy, person_column, copies) in [(PRIVATE.to_owned(), "", 1), persons] {
+        for (model, label) in tasks() {
+            let training =
+                format!("{person_column}[training]\nrounds = 12\ncalibration_rounds = 6");
+            let job = job(&model, label, &format!("{privacy}, sampling_rate = 1.0"), &training, 60);
+            let neighbours = ["", outliers[0], outliers[1]]
+                .map(|row| table(&job, &(rows(60, 5) + &row.repeat(copies))));
+            let (mut trainer, mut largest) = (trainer(&job), 0.0f64);
+            run(&job, 60, |state| {
+                let planned = job.plan().next(state).unwrap();
+                let operation = &OperationPlan { max_records: 100, ..planned.without_noise() };
+                let [base, neighbours @ ..] = neighbours.each_ref().map(|data| {
+                    let training_rounds_before = job.plan().schedule.trained_in(state.completed);
+                    let attempt =
+                        Attempt { operation, training_rounds_before, job: Some((&job, 0)) };
+                    let mut rng = SecretRng::danger_deterministic([1; 32]);
+                    vector(attempt, data, trainer.as_mut(), state, None, None, &mut rng)
+                        .unwrap()
+                        .values
+                });
+                for other in neighbours {
+                    let squares = base.iter().zip(other).map(|(a, b)| ((a - b) as f64).powi(2));
+                    let moved =
+                        squares.sum::<f64>().sqrt() / (operation.scale() * operation.clip_norm());
+                    // Rounding to integers adds a thousandth, which the accountant counts.
+                    assert!(moved <= 1.002, "{model}, {label}, round {}: {moved}", state.completed);
+                    largest = largest.max(moved);
+                }
+            });
+            assert!(
+                largest > 0.9,
+                "{model}, {label}: no outlier came near the bound, only {largest}"
+            );
+        }
+    }
+}

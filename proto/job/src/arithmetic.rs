@@ -1,0 +1,45 @@
+//! Elementary functions that give the same bits on every processor, for state that all parties compute alike.
+
+/// The natural logarithm of a positive, finite number, by `+ - * /` alone: halvings, and then `2 artanh((x - 1) / (x + 1))`
+/// as a series.
+pub(crate) fn ln(mut number: f64) -> f64 {
+    let mut halvings = 0.0;
+    while number > 1.5 {
+        (number, halvings) = (number / 2.0, halvings + 1.0);
+    }
+    while number < 0.75 {
+        (number, halvings) = (number * 2.0, halvings - 1.0);
+    }
+    let ratio = (number - 1.0) / (number + 1.0);
+    let (mut power, mut sum) = (ratio, 0.0);
+    for odd in (1..40).step_by(2) {
+        sum += power / f64::from(odd);
+        power *= ratio * ratio;
+    }
+    2.0 * sum + halvings * std::f64::consts::LN_2
+}
+
+/// The logarithm of a ratio of noisy sums. The ratio is limited to `[1e-9, 1e9]`, and counts as 1 if it is not a number.
+pub(crate) fn ln_ratio(numerator: f64, denominator: f64) -> f64 {
+    let ratio = numerator / denominator;
+    if ratio.is_nan() { 0.0 } else { ln(ratio.clamp(1e-9, 1e9)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_logarithm_is_right() {
+        for number in [1e-3, 0.2, 0.74, 0.75, 1.0, 1.4, 1.6, 3.0, 199.0] {
+            assert!((ln(number) - number.ln()).abs() < 1e-12, "{number}");
+        }
+    }
+
+    #[test]
+    fn every_ratio_has_a_finite_logarithm() {
+        for (a, b) in [(0.0, 0.0), (1.0, 0.0), (-1.0, 2.0), (f64::NAN, 1.0), (f64::INFINITY, 1.0)] {
+            assert!(ln_ratio(a, b).abs() < 21.0, "{a} / {b}");
+        }
+    }
+}

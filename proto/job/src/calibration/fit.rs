@@ -1,0 +1,173 @@
+//! The running estimate of a recalibration: Newton steps on noisy sums, each damped as in a Kalman filter.
+//!
+//! Every coefficient has a variance. A step is weighted by that variance against the variance that noise gives the step,
+//! so exact sums are followed fully and sums that drown in noise leave the model nearly as it is. Only `+ - * /` on f64
+//! in a fixed order, so that every party has the same bits.
+
+use super::{DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic};
+use crate::arithmetic::ln_ratio;
+
+/// Standard deviation of a shift before the first round, in logits. Trees learn their intercept with little bias, whereas
+/// a clipped network is often off by a factor of three.
+const FOREST_SHIFT_PRIOR: f64 = 0.35;
+const NETWORK_SHIFT_PRIOR: f64 = 1.0;
+
+/// The same for a numeric label, in its standard deviations.
+const NUMBER_SHIFT_PRIOR: f64 = 0.15;
+
+/// Standard deviation of the relative error of the scale before the first round.
+const SCALE_PRIOR: f64 = 0.4;
+
+/// Relative error of a Newton step, whose curvature is approximate. It is added to the coefficient's uncertainty.
+const STEP_ERROR: f64 = 0.5;
+
+/// Largest shift in one round.
+const MAX_SHIFT_STEP: f64 = 2.0;
+
+/// The correction of a model's scores: `scale * score + shifts[output]`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Adjustment {
+    /// Positive, so the ranking of records stays as it is.
+    pub scale: f64,
+    /// One for each output.
+    pub shifts: Vec<f64>,
+    /// The scores of the best constant model, one for each output. The scale stretches scores away from them.
+    pub centres: Vec<f64>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Fit {
+    response: Response,
+    scale: f64,
+    scale_variance: f64,
+    /// Noisy sums of the labels, all positive; [`Response::coordinates`] of them.
+    totals: Vec<f64>,
+    shifts: Vec<f64>,
+    shift_variances: Vec<f64>,
+}
+
+impl Fit {
+    /// The fit before the first round: no correction.
+    pub(super) fn new(response: Response, is_forest: bool) -> Self {
+        let prior = match (response, is_forest) {
+            (Response::Number, _) => NUMBER_SHIFT_PRIOR,
+            (Response::Rate, _) | (_, false) => NETWORK_SHIFT_PRIOR,
+            (_, true) => FOREST_SHIFT_PRIOR,
+        };
+        Self {
+            response,
+            scale: 1.0,
+            scale_variance: SCALE_PRIOR * SCALE_PRIOR,
+            totals: vec![1.0; response.coordinates()],
+            shifts: vec![0.0; response.outputs()],
+            shift_variances: vec![prior * prior; response.outputs()],
+        }
+    }
+
+    /// Numbers that [`Fit::store`] writes.
+    pub(super) fn len(response: Response) -> usize {
+        2 + response.coordinates() + 2 * response.outputs()
+    }
+
+    pub(super) fn store(&self, buffer: &mut [f32]) {
+        let scalars = [self.scale, self.scale_variance];
+        let values = [&scalars[..], &self.totals, &self.shifts, &self.shift_variances].concat();
+        buffer.iter_mut().zip(values).for_each(|(slot, value)| *slot = value as f32);
+    }
+
+    pub(super) fn load(response: Response, buffer: &[f32]) -> Self {
+        let mut values = buffer.iter().map(|value| f64::from(*value));
+        let mut next = || values.next().unwrap_or(0.0);
+        let (scale, scale_variance) = (next(), next());
+        let mut take = |count: usize| (0..count).map(|_| next()).collect();
+        let totals = take(response.coordinates());
+        let (shifts, shift_variances) = (take(response.outputs()), take(response.outputs()));
+        Self { response, scale, scale_variance, totals, shifts, shift_variances }
+    }
+
+    pub(super) fn adjustment(&self) -> Adjustment {
+        Adjustment { scale: self.scale, shifts: self.shifts.clone(), centres: self.centres() }
+    }
+
+    /// Takes in one round. `sums` has at least [`Response::coordinates`] values, each with noise of this standard deviation.
+    pub(super) fn update(&mut self, statistic: Statistic, sums: &[f64], noise: f64) {
+        match (statistic, sums) {
+            (Statistic::Totals, _) => {
+                let totals = self.totals.iter_mut().zip(sums);
+                totals.for_each(|(total, sum)| *total = sum.max(noise).max(1.0));
+            }
+            (Statistic::Residuals, _) => {
+                let bound = self.response.residual_bound();
+                for (output, sum) in sums.iter().take(self.shifts.len()).enumerate() {
+                    self.update_shift(output, sum * bound, noise * bound);
+                }
+            }
+            (Statistic::Slope, [residual, derivative, ..]) => {
+                // A derivative within the noise is taken at the noise's size, which makes the step small.
+                let derivative = derivative.max(noise).max(1e-3);
+                let derivative = derivative / (DERIVATIVE_WEIGHT * DERIVATIVE_GAIN);
+                self.update_scale(residual / SLOPE_WEIGHT, derivative, noise / SLOPE_WEIGHT);
+            }
+            (Statistic::Slope, _) => {}
+        }
+    }
+
+    /// For classes and rates the step is the logarithm of observed over predicted (iterative scaling: Darroch and Ratcliff
+    /// 1972), which stays accurate when predictions are several times too low.
+    fn update_shift(&mut self, output: usize, residual: f64, noise: f64) {
+        let scaling = |observed: f64, residual: f64| {
+            ln_ratio(observed, (observed + residual).max(observed / 8.0))
+        };
+        let (step, curvature) = match self.response {
+            Response::Binary => {
+                let (negative, positive) = (self.totals[0], self.totals[1]);
+                let step = scaling(positive, residual) - scaling(negative, -residual);
+                (step, positive * negative / (positive + negative))
+            }
+            Response::Number => {
+                let curvature = self.totals[0] / NUMBER_RANGE;
+                (-residual / curvature, curvature)
+            }
+            Response::Classes(_) | Response::Rate => {
+                (scaling(self.totals[output], residual), self.totals[output])
+            }
+        };
+        let step = step.clamp(-MAX_SHIFT_STEP, MAX_SHIFT_STEP);
+        self.shifts[output] += damp(step, noise / curvature, &mut self.shift_variances[output]);
+    }
+
+    fn update_scale(&mut self, residual: f64, derivative: f64, noise: f64) {
+        let step = (-residual / derivative).clamp(-1.0, 2.0);
+        let step = damp(step, noise / derivative, &mut self.scale_variance).clamp(-0.6, 1.0);
+        self.scale *= 1.0 + step;
+        let centres = self.centres();
+        for (shift, centre) in self.shifts.iter_mut().zip(centres) {
+            *shift += step * (*shift - centre);
+        }
+        // Stretching moves the mean prediction, except that of a number, whose scores are centred on it.
+        if self.response != Response::Number {
+            let moved = STEP_ERROR * step;
+            self.shift_variances.iter_mut().for_each(|variance| *variance += moved * moved);
+        }
+    }
+
+    fn centres(&self) -> Vec<f64> {
+        match self.response {
+            Response::Binary => vec![ln_ratio(self.totals[1], self.totals[0])],
+            Response::Classes(_) => {
+                let records: f64 = self.totals.iter().sum();
+                self.totals.iter().map(|total| ln_ratio(*total, records)).collect()
+            }
+            Response::Number | Response::Rate => vec![0.0],
+        }
+    }
+}
+
+/// The part of a step to take, given the standard deviation of its noise. Updates the coefficient's variance.
+fn damp(step: f64, deviation: f64, variance: &mut f64) -> f64 {
+    let total = *variance + deviation * deviation;
+    let gain = if total > 0.0 { *variance / total } else { 1.0 };
+    let (taken, error) = (gain * step, STEP_ERROR * gain * step);
+    *variance = (1.0 - gain) * *variance + error * error;
+    taken
+}

@@ -1,0 +1,236 @@
+//! Recalibration: the last training rounds of a private job fit a scale and a shift of the model's scores.
+//!
+//! Gradient clipping shortens the gradients of the rare class more than those of the common class, so a trained model
+//! underestimates the rare class. Noise and short training make it too bold or too timid. The correction is
+//! `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs for support vector machines"), and
+//! with several classes temperature scaling with a bias per class.
+//!
+//! A calibration round is a training round to the accountant, the budget ledger and the protocol: it has the same
+//! sampling rate, clip norm, vector length and noise. Only the function of a record that is summed differs ([`Statistic`]).
+//! The parameters stay fixed until the last round folds the correction into the output layer, so a released model needs
+//! no extra step. This module knows no records.
+
+mod fit;
+mod output_layer;
+
+use crate::plan::Plan;
+use crate::spec::{JobSpec, LabelValues, Mistakes, SpecError};
+use crate::state::ModelState;
+
+pub use fit::Adjustment;
+use fit::Fit;
+pub use output_layer::OutputLayer;
+
+/// Fewest calibration rounds: one counts the labels, and one measures the residuals.
+const MIN_ROUNDS: u32 = 2;
+
+/// Most calibration rounds that a job gets by default.
+const MAX_DEFAULT_ROUNDS: u32 = 12;
+
+/// Weight of the residual in a [`Statistic::Slope`] round.
+pub const SLOPE_WEIGHT: f64 = 0.9;
+
+/// Weight of that residual's derivative. The squares of both weights add up to less than 1.
+pub const DERIVATIVE_WEIGHT: f64 = 0.43;
+
+/// The derivative is multiplied by this and then limited to 1. It is below 0.3 for nearly all records.
+pub const DERIVATIVE_GAIN: f64 = 3.0;
+
+/// Standard deviations of a numeric label that make a residual of 1. Larger residuals are cut off.
+pub const NUMBER_RANGE: f64 = 4.0;
+
+/// What a model's scores mean.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Response {
+    /// One score: the log-odds of the positive class.
+    Binary,
+    /// One logit for each of this many classes.
+    Classes(usize),
+    /// One score: the label, in standard deviations from its mean.
+    Number,
+    /// One score: the logarithm of a count's rate or of a hazard, relative to the baseline.
+    Rate,
+}
+
+/// What one record adds in a calibration round, in units of the clip norm. Each vector has an L2 norm of at most 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Statistic {
+    /// The label: 1 for its class, 1 for a number, and a count or an event limited to 1.
+    Totals,
+    /// Prediction minus label for each output, divided by [`Response::residual_bound`].
+    Residuals,
+    /// Two numbers: the residual of the output that is furthest above its centre, and the derivative of that residual by
+    /// the logarithm of the scale. With one output the residual has the sign of the score's distance from the centre.
+    Slope,
+}
+
+/// The calibration rounds of a job.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Calibration {
+    response: Response,
+    /// Training rounds before the first calibration round.
+    first_round: u32,
+    rounds: u32,
+    output_layer: OutputLayer,
+}
+
+impl Response {
+    fn from_job(spec: &JobSpec) -> Option<Self> {
+        let data = &spec.data;
+        if !data.has_label() {
+            return None;
+        }
+        match &data.label.values {
+            _ if data.label.duration.is_some() => Some(Self::Rate),
+            LabelValues::Binary { .. } => Some(Self::Binary),
+            LabelValues::Classes(classes) => Some(Self::Classes(classes.len())),
+            LabelValues::Number { .. } => Some(Self::Number),
+            LabelValues::Count { .. } => Some(Self::Rate),
+            LabelValues::NextToken => None,
+        }
+    }
+
+    /// Scores of one record.
+    #[must_use]
+    pub fn outputs(self) -> usize {
+        if let Self::Classes(classes) = self { classes } else { 1 }
+    }
+
+    /// Coordinates that a calibration round uses at the start of the training vector. The others are zero.
+    #[must_use]
+    pub fn coordinates(self) -> usize {
+        self.outputs().max(2)
+    }
+
+    /// The largest L2 norm of one record's residuals.
+    #[must_use]
+    pub fn residual_bound(self) -> f64 {
+        if matches!(self, Self::Classes(_)) { std::f64::consts::SQRT_2 } else { 1.0 }
+    }
+}
+
+impl Calibration {
+    /// The calibration of a valid job; `None` if it has no such rounds.
+    pub(crate) fn from_job(spec: &JobSpec) -> Option<Self> {
+        let rounds = Some(spec.training.calibration_rounds).filter(|rounds| *rounds > 0)?;
+        let (response, output_layer) = supported(spec).ok()?;
+        Some(Self { response, first_round: spec.training.fitting_rounds(), rounds, output_layer })
+    }
+
+    /// What the model's scores mean.
+    #[must_use]
+    pub fn response(&self) -> Response {
+        self.response
+    }
+
+    /// What a training round (counted from 0) sums; `None` if it is an ordinary one.
+    ///
+    /// Scale and shift are correlated, so they are fitted in alternate rounds (Gauss-Seidel). The shift comes first because
+    /// it may be far off, and last because the mean prediction matters most.
+    #[must_use]
+    pub fn statistic(&self, training_round: u32) -> Option<Statistic> {
+        Some(match training_round.checked_sub(self.first_round)? {
+            0 => Statistic::Totals,
+            round if round >= 3 && round % 2 == 1 && round + 3 <= self.rounds => Statistic::Slope,
+            _ => Statistic::Residuals,
+        })
+    }
+
+    /// The correction that the rounds before this training round have found.
+    #[must_use]
+    pub fn adjustment(&self, training_round: u32, state: &ModelState) -> Adjustment {
+        self.fit(training_round, state).adjustment()
+    }
+
+    /// Applies the sum of a calibration round. `sums` and `noise`, its standard deviation, are in units of the clip norm.
+    /// Between rounds the fit is kept in the optimiser's momentum buffer, which training no longer needs.
+    pub(crate) fn apply(
+        &self,
+        training_round: u32,
+        sums: &[f64],
+        noise: f64,
+        state: &mut ModelState,
+    ) {
+        let Some(statistic) = self.statistic(training_round) else { return };
+        let mut fit = self.fit(training_round, state);
+        fit.update(statistic, sums, noise);
+        state.momentum.fill(0.0);
+        if training_round + 1 == self.first_round + self.rounds {
+            self.output_layer.adjust(&fit.adjustment(), &mut state.parameters);
+        } else {
+            fit.store(&mut state.momentum);
+        }
+    }
+
+    fn fit(&self, training_round: u32, state: &ModelState) -> Fit {
+        match training_round > self.first_round {
+            true => Fit::load(self.response, &state.momentum),
+            false => Fit::new(self.response, self.output_layer.is_forest()),
+        }
+    }
+}
+
+impl Plan {
+    /// The calibration rounds at the end of training, if the job has any.
+    #[must_use]
+    pub fn calibration(&self) -> Option<&Calibration> {
+        self.calibration.as_ref()
+    }
+}
+
+/// The default of `training.calibration_rounds`: a tenth of the rounds, where the job allows any.
+pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
+    // Attribution linearises training around its last state, which a correction would move.
+    let attributes = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);
+    match spec.training.rounds {
+        _ if attributes || supported(spec).is_err() => 0,
+        ..12 => 0,
+        rounds => (rounds / 10).clamp(3, MAX_DEFAULT_ROUNDS),
+    }
+}
+
+/// Checks `training.calibration_rounds` against the rest of a job whose data and model are valid.
+pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
+    let (field, rounds) = ("training.calibration_rounds", spec.training.calibration_rounds);
+    let mut found = Mistakes::default();
+    if rounds > 0 {
+        let in_range = (MIN_ROUNDS..spec.training.rounds).contains(&rounds);
+        found.unless(in_range, field, "must be 0, or at least 2 and fewer than training.rounds");
+        if let Err(reason) = supported(spec) {
+            found.say(field, format!("{reason}: set it to 0"));
+        }
+    }
+    found.end()
+}
+
+/// What a job's calibration would correct, or why it cannot have one.
+fn supported(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str> {
+    let (privacy, training) = (&spec.privacy, &spec.training);
+    if !privacy.mode.is_private() {
+        return Err("mode \"none\" does not clip gradients enough to need a recalibration");
+    }
+    if training.local.is_some() || privacy.adaptive_clip.is_some() || privacy.compact.is_some() {
+        return Err(
+            "is not possible with training.local, privacy.adaptive_clip or privacy.compact",
+        );
+    }
+    if spec.evaluation.is_some_and(|evaluation| evaluation.selects_model()) {
+        return Err(
+            "early stopping and keep = \"best\" release a model from before the last round",
+        );
+    }
+    let response = Response::from_job(spec).ok_or("the model predicts no label")?;
+    let no_layer = "the model does not end in a linear layer with a bias of its own";
+    let output_layer = spec.model.family().output_layer(&spec.data).ok_or(no_layer)?;
+    let parameters = spec.model.parameters(spec.data.input_width(), spec.data.output_width());
+    let sum_len = spec.model.family().forest().map(|trees| trees.sum_len(response.outputs()));
+    let is_large_enough = parameters.is_some_and(|count| count >= Fit::len(response) as u64)
+        && sum_len.is_none_or(|length| length >= response.coordinates());
+    if !is_large_enough {
+        return Err("the model has too few parameters to carry the calibration's sums");
+    }
+    Ok((response, output_layer))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,128 @@
+//! Which jobs get calibration rounds, and what the rounds do to a state. What they do to predictions is tested with records in
+//! the engine's `contribution/tests/learning.rs`.
+
+use super::*;
+use crate::family::trees::Method;
+use crate::family::trees::tests::text;
+use crate::version::Version;
+
+fn trees(more: &str) -> JobSpec {
+    JobSpec::from_toml(&format!("{}\n{more}", text())).unwrap().settled(&[1000; 5])
+}
+
+fn network(more: &str) -> String {
+    format!("{}\n{more}", text().replace("\"trees\"", "\"mlp\"\nhidden = [4]"))
+}
+
+#[test]
+fn a_private_job_with_defaults_ends_with_calibration_rounds() {
+    for spec in [trees(""), JobSpec::from_toml(&network("")).unwrap().settled(&[1000; 5])] {
+        assert_eq!((spec.training.rounds, spec.training.calibration_rounds), (100, 10));
+        assert_eq!(Version::least_for(&spec), Version::THIRTEEN);
+        let calibration = Calibration::from_job(&spec).unwrap();
+        let letter = |round| match calibration.statistic(round) {
+            None => '-',
+            Some(Statistic::Totals) => 'T',
+            Some(Statistic::Residuals) => 'R',
+            Some(Statistic::Slope) => 'S',
+        };
+        assert_eq!((88..100).map(letter).collect::<String>(), "--TRRSRSRSRR");
+    }
+}
+
+#[test]
+fn calibration_rounds_cost_what_training_rounds_cost() {
+    let privacy = |rounds: u32| {
+        let training = format!("[training]\nrounds = 50\ncalibration_rounds = {rounds}");
+        let text = network(&training).replace("delta =", "clip_norm = 1.0\ndelta =");
+        let plan = Plan::expected(&JobSpec::from_toml(&text).unwrap(), &[1000; 5], false).unwrap();
+        (plan.rounds, plan.main().attempts, plan.main().noise_in_units(5), plan.kinds())
+    };
+    assert_eq!(privacy(8), privacy(0));
+}
+
+#[test]
+fn lanes_hold_the_totals_of_a_large_table() {
+    let plan = Plan::expected(&trees(""), &[5_000_000; 5], false).unwrap();
+    assert!(plan.main().release().unwrap().holds(5e6));
+}
+
+#[test]
+fn tuned_jobs_and_older_agencies_get_none() {
+    let tuned = network("").replace("delta =", "clip_norm = 1.0\ndelta =");
+    assert_eq!(JobSpec::from_toml(&tuned).unwrap().training.calibration_rounds, 0);
+    for text in [text(), network("")] {
+        let mut spec = JobSpec::from_toml(&text).unwrap();
+        spec.limit_defaults_to(12);
+        let spec = spec.settled(&[1000; 5]);
+        assert!(Version::newest_for(&spec, &[1000; 5], false) <= Version::TWELVE);
+        let file = spec.to_full_toml().unwrap();
+        assert!(
+            ["method", "calibration_rounds", "histogram_bins"]
+                .iter()
+                .all(|key| !file.contains(key))
+        );
+        assert_eq!(JobSpec::from_toml(&file).unwrap(), spec);
+    }
+}
+
+#[test]
+fn a_network_without_them_gets_a_wider_clip_norm() {
+    let stopping = network("[evaluation]\nevery = 10\nkeep = \"best\"");
+    let spec = JobSpec::from_toml(&stopping).unwrap().settled(&[1000; 5]);
+    assert_eq!((spec.training.calibration_rounds, spec.privacy.clip_norm), (0, 4.0));
+}
+
+#[test]
+fn an_explicit_zero_and_an_explicit_method_survive_rewriting_the_file() {
+    let text = text().replace("\"trees\"", "\"trees\"\nmethod = \"random\"");
+    let again = |text: &str| {
+        JobSpec::from_toml(&JobSpec::from_toml(text).unwrap().to_toml().unwrap()).unwrap()
+    };
+    assert_eq!(again(&text).model.family().forest().unwrap().method, Method::Random);
+    assert_eq!(
+        again(&network("[training]\ncalibration_rounds = 0")).training.calibration_rounds,
+        0
+    );
+}
+
+#[test]
+fn impossible_calibration_rounds_are_refused_with_the_reason() {
+    for (more, reason) in [
+        ("[training]\ncalibration_rounds = 1", "at least 2"),
+        ("[training]\nrounds = 5\ncalibration_rounds = 5", "fewer than training.rounds"),
+        (
+            "[training]\ncalibration_rounds = 5\n[evaluation]\nevery = 10\nkeep = \"best\"",
+            "early stopping",
+        ),
+    ] {
+        let error = JobSpec::from_toml(&network(more)).unwrap_err().to_string();
+        assert!(error.contains("training.calibration_rounds") && error.contains(reason), "{error}");
+    }
+}
+
+/// Sums come from other agencies, and noise has no bound.
+#[test]
+fn no_sum_makes_the_scale_negative_or_a_parameter_infinite() {
+    for response in [Response::Binary, Response::Classes(3), Response::Number, Response::Rate] {
+        for (value, noise) in [(0.0, 0.0), (2e9, 0.0), (-2e9, 1.0), (1e-9, 1e9), (-1.0, 1e-9)] {
+            let (mut fit, mut buffer) = (Fit::new(response, false), vec![0.0; Fit::len(response)]);
+            let steps = [Statistic::Residuals, Statistic::Slope].repeat(6);
+            for statistic in [Statistic::Totals].into_iter().chain(steps) {
+                fit.update(statistic, &[value, -value, value], noise);
+                fit.store(&mut buffer);
+                fit = Fit::load(response, &buffer);
+            }
+            let Adjustment { scale, shifts, .. } = fit.adjustment();
+            assert!(scale > 0.0 && shifts.iter().chain([&scale]).all(|v| v.abs() < 1e4), "{fit:?}");
+        }
+    }
+}
+
+#[test]
+fn sums_that_drown_in_noise_leave_the_model_nearly_unchanged() {
+    let mut fit = Fit::new(Response::Binary, true);
+    fit.update(Statistic::Totals, &[90.0, 10.0], 1000.0);
+    fit.update(Statistic::Residuals, &[1000.0, 0.0], 1000.0);
+    assert!(fit.adjustment().shifts[0].abs() < 0.1, "{fit:?}");
+}

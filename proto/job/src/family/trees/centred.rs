@@ -1,0 +1,111 @@
+//! What a round of centred trees sums: each record's gradient times the features of the leaves that it falls in.
+//!
+//! A level's feature is `2 (right - share)`, where `right` is 1 or 0 and `share` is the estimated share of records on the
+//! right. Pairs of levels have the product. Without centring, most of a lopsided split's sum would repeat the mean gradient
+//! and use up the clip norm; here one intercept per output carries the mean. Features are scaled so that their expected
+//! squared norm over all trees is 1.
+//!
+//! The sum is `[tree][feature][output]`, followed by the intercepts `[output]`. Only `+ - * / sqrt` on f64 in a fixed order.
+
+use super::contrasts::Contrast;
+use super::forest::{Forest, Split};
+
+/// Share of the squared norm that the intercept takes.
+const INTERCEPT_SHARE: f64 = 0.03;
+
+/// Estimated shares are noisy, so they are pulled towards one half. This also bounds a feature by 1.9.
+const CENTRING: f64 = 0.9;
+
+/// The features of the trees that the next round is about.
+#[derive(Debug, Clone)]
+pub struct CentredContrasts {
+    /// The splits of each tree.
+    pub splits: Vec<Vec<Split>>,
+    /// `[tree][leaf][feature]`.
+    features: Vec<f64>,
+    leaves: usize,
+    per_leaf: usize,
+}
+
+impl CentredContrasts {
+    /// The features of a forest's candidate trees.
+    #[must_use]
+    pub fn new(forest: &Forest<'_>) -> Self {
+        let shape = forest.shape();
+        let (contrasts, leaves) = (Contrast::of(shape.depth()), shape.leaves());
+        let splits: Vec<_> = (0..shape.drawn()).map(|tree| forest.candidate(tree)).collect();
+        let mut features = Vec::with_capacity(splits.len() * leaves * contrasts.len());
+        let mut expected_square = 0.0;
+        let weight = |c: &Contrast| if c.level().is_some() { 1.0 } else { forest.pair_weight() };
+        for tree in &splits {
+            // Indexed by the bits of a leaf's number: the root is the highest.
+            let shares: Vec<f64> = tree.iter().rev().map(|s| right_share(forest, s)).collect();
+            for contrast in &contrasts {
+                let variances = contrast.bits().map(|bit| 4.0 * shares[bit] * (1.0 - shares[bit]));
+                expected_square += weight(contrast) * weight(contrast) * variances.product::<f64>();
+            }
+            for leaf in 0..leaves {
+                let level = |bit: usize| 2.0 * ((leaf >> bit & 1) as f64 - shares[bit]);
+                let feature = |c: &Contrast| weight(c) * c.bits().map(level).product::<f64>();
+                features.extend(contrasts.iter().map(feature));
+            }
+        }
+        let scale = ((1.0 - INTERCEPT_SHARE) / expected_square).sqrt();
+        features.iter_mut().for_each(|feature| *feature *= scale);
+        Self { splits, features, leaves, per_leaf: contrasts.len() }
+    }
+
+    /// The feature that every record has.
+    #[must_use]
+    pub fn intercept() -> f64 {
+        INTERCEPT_SHARE.sqrt()
+    }
+
+    /// The features of one leaf.
+    #[must_use]
+    pub fn features(&self, tree: usize, leaf: usize) -> &[f64] {
+        &self.features[(tree * self.leaves + leaf) * self.per_leaf..][..self.per_leaf]
+    }
+
+    /// Turns sums of gradients `[tree][leaf][output]` into the round's sum.
+    #[must_use]
+    pub fn project(&self, by_leaf: &[f64], outputs: usize) -> Vec<f64> {
+        let per_tree = self.per_leaf * outputs;
+        let mut sums = vec![0.0; self.splits.len() * per_tree + outputs];
+        let (trees, intercepts) = sums.split_at_mut(self.splits.len() * per_tree);
+        for (at, gradients) in by_leaf.chunks_exact(outputs).enumerate() {
+            let (tree, leaf) = (at / self.leaves, at % self.leaves);
+            let add = |sums: &mut [f64], feature: f64| {
+                sums.iter_mut().zip(gradients).for_each(|(sum, g)| *sum += feature * g);
+            };
+            let own = trees[tree * per_tree..].chunks_exact_mut(outputs);
+            own.zip(self.features(tree, leaf)).for_each(|(sums, feature)| add(sums, *feature));
+            // Every record is in exactly one leaf of the first tree.
+            if tree == 0 {
+                add(intercepts, Self::intercept());
+            }
+        }
+        sums
+    }
+
+    /// The transpose of [`Self::project`] for one tree: a step on the round's sum as leaf values, `[leaf][output]`.
+    pub(super) fn leaf_values(&self, tree: usize, sums: &[f64], outputs: usize) -> Vec<f64> {
+        let (own, intercepts) = (&sums[tree * self.per_leaf * outputs..], sums.len() - outputs);
+        let value = |at: usize| {
+            let (leaf, output) = (at / outputs, at % outputs);
+            let parts =
+                self.features(tree, leaf).iter().zip(own.iter().skip(output).step_by(outputs));
+            let intercept =
+                if tree == 0 { Self::intercept() * sums[intercepts + output] } else { 0.0 };
+            parts.map(|(feature, sum)| feature * sum).sum::<f64>() + intercept
+        };
+        (0..self.leaves * outputs).map(value).collect()
+    }
+}
+
+/// The estimated share of records that a split sends right, in `[0.05, 0.95]` whatever the parameters hold.
+fn right_share(forest: &Forest<'_>, split: &Split) -> f64 {
+    let bins = forest.marginal(split.column).iter().zip(&split.right);
+    let share: f64 = bins.filter(|(_, right)| **right).map(|(share, _)| f64::from(*share)).sum();
+    0.5 + CENTRING * (if share.is_nan() { 0.5 } else { share.clamp(0.0, 1.0) } - 0.5)
+}

@@ -1,0 +1,126 @@
+//! A step of centred trees: gradient descent with momentum, whose step size follows from the noise, and the evidence by
+//! which informative columns are drawn more often.
+//!
+//! The constants were chosen on the tuning tables of `deploy/bench/default_tables.py`. Only `+ - * / sqrt` on f64 in a
+//! fixed order, so that every party has the same bits.
+
+use super::centred::CentredContrasts;
+use super::contrasts::Contrast;
+use super::draw::{chances_by_evidence, excess_per_look};
+use super::forest::{FOUND, Forest, MOMENTUM, SPLIT};
+use super::grow::{Growth, Step};
+use super::learn::Outcomes;
+
+/// Mean number of splits per column from which on evidence decides how often a column is drawn.
+const MIN_LOOKS: f32 = 2.0;
+
+/// Signal-to-noise ratio below which a single output learns little from pairs of columns.
+const WEAK_SIGNAL: f64 = 300.0;
+
+/// Settings that depend on the kind of label.
+struct Tuning {
+    /// Standard deviation of the noise that a score may gather over all rounds, when the signal is strong.
+    max_noise: f64,
+    /// The signal-to-noise ratio below which that allowance shrinks in proportion.
+    full_signal: f64,
+    /// Largest step times curvature. Descent with this momentum diverges from 18 on, times the inverse of the features'
+    /// largest eigenvalue, which centring keeps well below 1.
+    max_step: f64,
+    /// The gradient that fills the clip norm when calibration rounds remove the bias of clipping afterwards. Otherwise it
+    /// is 1, and only records with unusual features are clipped.
+    gradient_scale: f32,
+}
+
+impl Growth {
+    fn tuning(&self) -> Tuning {
+        let (max_noise, full_signal, max_step, gradient_scale) = match self.outcomes {
+            Outcomes::Classes(..=2) => (0.6, 200.0, 12.0, 1.0),
+            Outcomes::Classes(_) => (1.0, 300.0, 18.0, 0.6),
+            Outcomes::Number => (0.18, 150.0, 12.0, 0.5),
+            Outcomes::Count(_) => (0.4, 200.0, 12.0, 0.5),
+            Outcomes::Times(_) => (0.4, 200.0, 12.0, 1.0),
+        };
+        let gradient_scale = if self.is_recalibrated { gradient_scale } else { 1.0 };
+        Tuning { max_noise, full_signal, max_step, gradient_scale }
+    }
+
+    /// Writes the settings that the nodes read from the parameters: the gradient scale and the weight of pairs.
+    pub(super) fn write_tuning(&self, parameters: &mut [f32], signal: f64) {
+        let pair_weight = match self.outcomes {
+            Outcomes::Classes(3..) => 1.0,
+            _ if signal < WEAK_SIGNAL => 0.45,
+            _ => std::f32::consts::FRAC_1_SQRT_2,
+        };
+        parameters[self.shape.tuning()]
+            .copy_from_slice(&[self.tuning().gradient_scale, pair_weight]);
+    }
+
+    /// The leaf values of all candidates, by candidate. Also records what the sums say about the columns.
+    pub(super) fn step_centred(
+        &self,
+        parameters: &mut [f32],
+        sums: &[f64],
+        step: &Step,
+    ) -> Vec<(usize, Vec<f32>)> {
+        let outputs = self.shape.outputs();
+        let Some(forest) = Forest::new(&self.trees, outputs, parameters) else { return Vec::new() };
+        let (contrasts, tuning) = (CentredContrasts::new(&forest), self.tuning());
+        let curvature = (step.records * f64::from(parameters[self.shape.spread()])).max(1.0);
+        let information = if outputs > 1 { step.records } else { curvature };
+        // The noise of all rounds together, and the information in the records in units of the noise of their mean.
+        let rounds = f64::from(self.rounds.max(1));
+        let total_noise = (rounds.sqrt() * step.noise).max(1e-9);
+        let signal = rounds * information / total_noise;
+        let noise_limit = tuning.max_noise * (signal / tuning.full_signal).min(1.0) / total_noise;
+        let stability_limit = tuning.max_step * forest.gradient_scale() / curvature;
+        let rate =
+            f64::from(step.learning_rate * (1.0 - MOMENTUM)) * noise_limit.min(stability_limit);
+        let tree = |tree: usize| {
+            let values = contrasts.leaf_values(tree, sums, outputs).into_iter();
+            (tree, values.map(|value| (-rate * value) as f32).collect())
+        };
+        let trees = (0..self.shape.drawn()).map(tree).collect();
+        self.note(parameters, sums, step.noise);
+        self.note_trends(parameters, sums, step.noise);
+        self.write_tuning(parameters, signal);
+        trees
+    }
+
+    /// Adds up, for each column, the sums of its threshold splits in standard deviations of the noise. A monotone effect
+    /// gives them one sign, so it shows in their total much sooner than in their squares.
+    fn note_trends(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
+        let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
+        let contrasts = Contrast::of(depth);
+        let trees = sums.chunks_exact(contrasts.len() * outputs).take(self.shape.drawn());
+        for (number, tree) in trees.enumerate().filter(|_| noise > 0.0) {
+            for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
+                let Some(level) = contrast.level() else { continue };
+                let split = self.shape.candidate(number).start + SPLIT * (depth - 1 - level);
+                // A negative cut stands for a random subset of a category's values, whose sign means nothing.
+                if parameters[split + 1] >= 0.0 {
+                    let at = self.shape.trends().start + (outputs + 1) * parameters[split] as usize;
+                    parameters[at] += 1.0;
+                    let totals = parameters[at + 1..].iter_mut().zip(sums);
+                    totals.for_each(|(total, sum)| *total += (sum / noise) as f32);
+                }
+            }
+        }
+    }
+
+    /// The probability with which each column is drawn for a split.
+    pub(super) fn centred_chances(&self, parameters: &[f32]) -> Vec<f64> {
+        let outputs = self.shape.outputs();
+        let found = parameters[self.shape.found()].chunks_exact(FOUND);
+        let trends = parameters[self.shape.trends()].chunks_exact(outputs + 1);
+        // Both estimate the squared signal of one split, less a margin for the noise.
+        let evidence = |(found, trend): (&[f32], &[f32])| {
+            let looks = f64::from(trend[0]).max(1.0);
+            let square = trend[1..].iter().map(|t| f64::from(*t) * f64::from(*t)).sum::<f64>();
+            let excess = square / (looks * outputs as f64) - 1.0 - (2.0 / outputs as f64).sqrt();
+            excess_per_look(found, outputs).max(excess / looks)
+        };
+        let looks: f32 = found.clone().map(|column| column[0]).sum();
+        let is_known = looks >= MIN_LOOKS * self.trees.columns.len() as f32;
+        chances_by_evidence(found.zip(trends).map(evidence), is_known)
+    }
+}

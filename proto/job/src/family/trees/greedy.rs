@@ -1,0 +1,181 @@
+//! A step of greedy trees: the best split for each growing tree, and the leaves of the complete one, by Newton's method
+//! (Chen and Guestrin 2016, "XGBoost", equations 5 and 7). Trees are oblivious: one split serves a whole level.
+//!
+//! Only `+ - * /` on f64 in a fixed order, so that every party has the same bits.
+
+use super::bins::bins;
+use super::draw::Draws;
+use super::forest::{CUTS, FOUND, Forest, ONE_VALUE, QUERY, SPLIT};
+use super::grow::{Growth, Step};
+use super::histograms::{BUCKETS, Histograms, Query};
+
+/// Shrinkage of every tree when `training.learning_rate` is 1.
+const SHRINKAGE: f64 = 0.2;
+
+/// L2 penalty on leaf values, in units of curvature: ten records of a balanced binary label.
+const PENALTY: f64 = 2.5;
+
+/// Largest leaf value before shrinkage.
+const MAX_LEAF: f64 = 4.0;
+
+/// A column's gain is lowered by a random share up to this. The trees in the pipeline see nearly the same gradients, and
+/// would otherwise repeat each other.
+const GAIN_JITTER: f64 = 0.3;
+
+/// Weight of the newest gain in a column's running mean.
+const GAIN_UPDATE: f32 = 0.3;
+
+/// A split as the parameters store it, with the loss that it saves.
+#[derive(Debug, Clone, Copy)]
+struct Choice {
+    split: [f32; SPLIT],
+    gain: f64,
+}
+
+impl Growth {
+    /// Adds the complete tree, gives every other tree its next level and moves it one stage on.
+    pub(super) fn add_greedy(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
+        let Some(forest) = Forest::new(&self.trees, self.shape.outputs(), parameters) else {
+            return;
+        };
+        let (layout, grown) = (Histograms::new(&self.trees, self.shape.outputs()), forest.grown());
+        // Rounding to integers must not decide a leaf that has few records.
+        let (penalty, depth) = (PENALTY + 4.0 * step.rounding, self.shape.depth());
+        let choose = |stage: usize| -> Vec<Choice> {
+            let queries = forest.queries(stage).into_iter().enumerate();
+            let histogram = |at: usize| (&sums[layout.histogram(stage, at)], layout.width());
+            queries.map(|(at, query)| best_split(&forest, &query, histogram(at), penalty)).collect()
+        };
+        let choices: Vec<Vec<Choice>> = (0..depth).map(choose).collect();
+        if grown < self.trees.trees as usize {
+            let (splits, leaves) = self.shape.tree(grown);
+            let rate = SHRINKAGE * f64::from(step.learning_rate);
+            let values = leaf_values(&sums[layout.leaves()], self.shape.outputs(), penalty);
+            parameters[leaves]
+                .iter_mut()
+                .zip(values)
+                .for_each(|(leaf, v)| *leaf = (rate * v) as f32);
+            parameters.copy_within(self.shape.candidate(depth), splits.start);
+            parameters[0] = (grown + 1) as f32;
+        }
+        let mut draws = Draws::new(!self.seed, grown);
+        for (stage, choices) in choices.iter().enumerate().rev() {
+            let mut best = (f64::NEG_INFINITY, [0.0; SPLIT]);
+            for choice in choices {
+                self.note_gain(parameters, choice, stage);
+                let gain = choice.gain * (1.0 - GAIN_JITTER * draws.unit());
+                if gain > best.0 {
+                    best = (gain, choice.split);
+                }
+            }
+            let next = self.shape.candidate(stage + 1).start;
+            parameters.copy_within(self.shape.candidate(stage), next);
+            parameters[next + stage * SPLIT..][..SPLIT].copy_from_slice(&best.1);
+        }
+        self.draw_queries(parameters, &mut draws);
+    }
+
+    /// Chooses the columns that each stage examines next. On a wide table half of them have the highest gains so far, and
+    /// the others are random. Columns that were never examined come first.
+    pub(super) fn draw_queries(&self, parameters: &mut [f32], draws: &mut Draws) {
+        let found = &parameters[self.shape.found()];
+        let priority = |column: usize| match found[column * FOUND] > 0.0 {
+            true => found[column * FOUND + 1],
+            false => f32::INFINITY,
+        };
+        let mut ranked: Vec<usize> = (0..self.trees.columns.len()).collect();
+        ranked.sort_by(|a, b| priority(*b).total_cmp(&priority(*a)));
+        let unseen = ranked.iter().take_while(|column| priority(**column) == f32::INFINITY).count();
+        let wanted = (self.trees.candidates as usize).min(ranked.len());
+        for stage in 0..self.shape.depth() {
+            let (mut order, by_gain) = (ranked.clone(), wanted / 2);
+            // Each stage begins with other unseen columns.
+            order[..unseen].rotate_left(stage * by_gain % unseen.max(1));
+            for at in by_gain..wanted {
+                let other = at + draws.below(order.len() - at);
+                order.swap(at, other);
+            }
+            let queries = parameters[self.shape.queries(stage)].chunks_exact_mut(QUERY);
+            for (query, column) in queries.zip(order) {
+                query.copy_from_slice(&[column as f32, draws.below(CUTS) as f32]);
+            }
+        }
+    }
+
+    /// Updates a column's number of examinations and its running mean of the gain per leaf.
+    fn note_gain(&self, parameters: &mut [f32], choice: &Choice, stage: usize) {
+        let at = self.shape.found().start + FOUND * choice.split[0] as usize;
+        let weight = if parameters[at] > 0.0 { GAIN_UPDATE } else { 1.0 };
+        let gain = (choice.gain / f64::from(1 << stage)) as f32;
+        parameters[at] += 1.0;
+        parameters[at + 1] += weight * (gain - parameters[at + 1]);
+    }
+}
+
+/// Newton steps, `[leaf][output]`, from sums `[leaf][gradients, curvatures]`.
+fn leaf_values(sums: &[f64], outputs: usize, penalty: f64) -> impl Iterator<Item = f64> {
+    sums.chunks_exact(2 * outputs).flat_map(move |leaf| {
+        let (gradients, curvatures) = leaf.split_at(outputs);
+        let step = move |(g, h): (&f64, &f64)| -g / (h.max(0.0) + penalty);
+        gradients.iter().zip(curvatures).map(step).map(|step| step.clamp(-MAX_LEAF, MAX_LEAF))
+    })
+}
+
+/// The best split of one column. Each threshold is tried with missing cells on either side, and each value of a small
+/// category against all others.
+fn best_split(
+    forest: &Forest<'_>,
+    query: &Query,
+    (histogram, width): (&[f64], usize),
+    penalty: f64,
+) -> Choice {
+    let score = |sums: &[f64]| {
+        let (gradients, curvature) = sums.split_at(width - 1);
+        gradients.iter().map(|g| g * g).sum::<f64>() / (curvature[0].max(0.0) + penalty)
+    };
+    let (values, used) = (forest.values(query.column), query.thresholds.len() + 1);
+    let tries_single_values = values > 2 && forest.is_small_category(query.column);
+    // For each bucket the gains with missing cells left, with missing cells right, and of that bucket alone.
+    let mut gains = vec![[0.0; 3]; used];
+    let [mut total, mut left, mut side, mut other] = [(); 4].map(|()| vec![0.0; width]);
+    for leaf in histogram.chunks_exact(BUCKETS * width) {
+        total.fill(0.0);
+        leaf.chunks_exact(width).for_each(|bucket| add(&mut total, bucket));
+        let (unsplit, missing) = (score(&total), &leaf[(BUCKETS - 1) * width..]);
+        let mut gain = |side: &[f64]| {
+            other.iter_mut().zip(&total).zip(side).for_each(|((rest, all), own)| *rest = all - own);
+            score(side) + score(&other) - unsplit
+        };
+        left.fill(0.0);
+        for (gains, bucket) in gains.iter_mut().zip(leaf.chunks_exact(width)) {
+            add(&mut left, bucket);
+            side.copy_from_slice(&left);
+            add(&mut side, missing);
+            gains[0] += gain(&side);
+            gains[1] += gain(&left);
+            if tries_single_values {
+                gains[2] += gain(bucket);
+            }
+        }
+    }
+    // After the last bucket only missing cells can go right.
+    let end = bins(values) as u32 - 1;
+    let mut best = Choice { split: [query.column as f32, 0.0, 0.0], gain: f64::NEG_INFINITY };
+    for (bucket, gains) in gains.iter().enumerate() {
+        let threshold = query.thresholds.get(bucket).copied().unwrap_or(end);
+        let cut = threshold.saturating_sub(u32::from(values == 0)) as f32;
+        let splits = [(cut, 0.0), (cut, 1.0), (bucket as f32, ONE_VALUE)];
+        let tried = usize::from(bucket + 1 == used)..2 + usize::from(tries_single_values);
+        for kind in tried {
+            if gains[kind] > best.gain {
+                let split = [query.column as f32, splits[kind].0, splits[kind].1];
+                best = Choice { split, gain: gains[kind] };
+            }
+        }
+    }
+    best
+}
+
+fn add(sums: &mut [f64], more: &[f64]) {
+    sums.iter_mut().zip(more).for_each(|(sum, value)| *sum += value);
+}

@@ -1,0 +1,132 @@
+//! What a round of greedy trees sums: histograms of gradients for the trees that are growing, and the leaves of one that is
+//! complete.
+//!
+//! A split can be chosen only when the split above it is known, which takes a round. So `depth + 1` trees are in a pipeline:
+//! the tree at stage `s` has `s` levels, and the round chooses its next level. The tree at stage `depth` gets its leaf
+//! values and joins the forest. Every round thus adds one tree.
+//!
+//! The sum is `[stage][column][leaf][bucket][sketch, curvature]`, followed by `[leaf][gradients, curvatures]`.
+
+use std::ops::Range;
+
+use super::Trees;
+use super::bins::bins;
+use super::draw::Draws;
+use super::forest::{CUTS, Forest, QUERY};
+
+/// Buckets of a histogram. The last one holds missing cells. Thresholds change from tree to tree, so the forest still uses
+/// every cut of a column.
+pub const BUCKETS: usize = 16;
+
+/// With more classes than this, splits are chosen by so many random projections of the gradient (Iosipoi and Vakhrushev
+/// 2022, "SketchBoost"). Histograms then do not grow with the classes; leaves still get a value for each class.
+const MAX_SKETCH: usize = 3;
+
+/// The layout of a round's sum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Histograms {
+    depth: usize,
+    columns: usize,
+    outputs: usize,
+}
+
+/// One column of one stage, with the thresholds between its buckets.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Query {
+    /// Position of the column.
+    pub column: usize,
+    /// The first bin of a number, or the first rank of a category, in each bucket after the first; ascending.
+    pub(super) thresholds: Vec<u32>,
+}
+
+impl Histograms {
+    /// The layout for greedy trees with so many outputs.
+    #[must_use]
+    pub fn new(trees: &Trees, outputs: usize) -> Self {
+        let depth = trees.depth.min(super::MAX_DEPTH) as usize;
+        Self { depth, columns: trees.candidates as usize, outputs: outputs.max(1) }
+    }
+
+    /// Numbers in one bucket: the gradients or their sketch, then the mean curvature.
+    #[must_use]
+    pub fn width(self) -> usize {
+        self.outputs.min(MAX_SKETCH) + 1
+    }
+
+    /// Histograms that one record is counted in.
+    #[must_use]
+    pub fn per_record(self) -> usize {
+        self.depth * self.columns
+    }
+
+    /// Position of the histogram of a stage's query, `[leaf][bucket][width]`.
+    #[must_use]
+    pub fn histogram(self, stage: usize, query: usize) -> Range<usize> {
+        let per_leaf = BUCKETS * self.width();
+        let start = (self.columns * ((1 << stage) - 1) + (query << stage)) * per_leaf;
+        start..start + (per_leaf << stage)
+    }
+
+    /// Position of the complete tree's sums, `[leaf][2 * outputs]`. They end the vector.
+    #[must_use]
+    pub fn leaves(self) -> Range<usize> {
+        let start = self.histogram(self.depth, 0).start;
+        start..start + ((2 * self.outputs) << self.depth)
+    }
+
+    /// The projection of the round after `grown` trees, `[width - 1][outputs]`. It keeps a gradient's expected length.
+    #[must_use]
+    pub fn sketch(self, grown: usize) -> Vec<f32> {
+        let (rows, outputs) = (self.width() - 1, self.outputs);
+        if rows == outputs {
+            return (0..rows * rows).map(|at| f32::from(at / rows == at % rows)).collect();
+        }
+        let (mut draws, size) = (Draws::new(u64::MAX, grown), 1.0 / (rows as f32).sqrt());
+        (0..rows * outputs).map(|_| if draws.below(2) == 0 { size } else { -size }).collect()
+    }
+}
+
+impl Forest<'_> {
+    /// The columns whose histograms the next round sums for a stage of greedy trees.
+    #[must_use]
+    pub fn queries(&self, stage: usize) -> Vec<Query> {
+        let stored = self.parameters()[self.shape().queries(stage)].chunks_exact(QUERY);
+        stored.map(|query| self.query(self.column(query[0]), query[1])).collect()
+    }
+
+    /// The bucket of each bin of a query's column.
+    #[must_use]
+    pub fn buckets(&self, query: &Query) -> Vec<u8> {
+        let bucket = |position: u32| query.thresholds.partition_point(|t| *t <= position) as u8;
+        let mut buckets: Vec<u8> = match self.values(query.column) {
+            0 => (0..bins(0) as u32 - 1).map(bucket).collect(),
+            _ => self.ranks(query.column).iter().map(|rank| bucket(*rank as u32)).collect(),
+        };
+        buckets.push(BUCKETS as u8 - 1);
+        buckets
+    }
+
+    /// Whether each value of a column has a bucket of its own.
+    pub(super) fn is_small_category(&self, column: usize) -> bool {
+        (1..BUCKETS as u32).contains(&self.values(column))
+    }
+
+    /// All distinct cuts if they fit, otherwise evenly spaced quantiles that begin at `offset`, in `0..CUTS`.
+    fn query(&self, column: usize, offset: f32) -> Query {
+        let values = self.values(column);
+        if self.is_small_category(column) {
+            return Query { column, thresholds: (1..values).collect() };
+        }
+        // A number's cut is the last bin on the left, and a category's is the first rank on the right.
+        let threshold = |cut: &f32| (*cut as u32).saturating_add(u32::from(values == 0));
+        let all: Vec<u32> = self.column_cuts(column).iter().map(threshold).collect();
+        let (mut thresholds, room) = (all.clone(), BUCKETS - 2);
+        thresholds.dedup();
+        if thresholds.len() > room {
+            let offset = (offset as usize).min(CUTS - 1);
+            thresholds = (0..room).map(|at| all[(at * CUTS + offset) / room]).collect();
+            thresholds.dedup();
+        }
+        Query { column, thresholds }
+    }
+}

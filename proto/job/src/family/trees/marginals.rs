@@ -1,0 +1,123 @@
+//! What centred trees learn from the first round: the share of records in every bin, and from it cuts and category ranks.
+//!
+//! On a small table the noise of one count exceeds the records of a fine bin. So numbers are counted in fewer, wider bins
+//! (`model.histogram_bins`), and category counts are shrunk towards their mean. Only `+ - * /` on f64 in a fixed order.
+
+use super::Trees;
+use super::bins::bins;
+use super::forest::{CUTS, Shape};
+use super::learn::{Outcomes, between, order_by_main_direction};
+use super::way::Method;
+use crate::arithmetic::ln_ratio;
+
+/// Share of the first round's squared norm that goes to the label's totals and moments. Every later step depends on them,
+/// and with equal weights a wide table would leave them almost none.
+const LABEL_SHARE: f64 = 0.3;
+
+impl Trees {
+    /// Fine bins of a numeric column that the first round counts together.
+    #[must_use]
+    pub fn bins_per_count(&self) -> usize {
+        match self.histogram_bins as usize {
+            0 => 1,
+            wanted => (bins(0) - 1).div_ceil(wanted),
+        }
+    }
+
+    /// Counts of one numeric column in the first round. The last one is of missing cells.
+    #[must_use]
+    pub fn counts_of_number(&self) -> usize {
+        (bins(0) - 1).div_ceil(self.bins_per_count()) + 1
+    }
+
+    /// What a record adds to a column's count in the first round, where it adds 1 to the label's total.
+    #[must_use]
+    pub fn column_weight(&self, outcomes: Outcomes) -> f64 {
+        if self.method != Method::Centred {
+            return 1.0;
+        }
+        let label = (1 + outcomes.most_of_moments()) as f64;
+        let all_columns = label * (1.0 - LABEL_SHARE) / LABEL_SHARE;
+        (all_columns / self.columns.len().max(1) as f64).min(1.0).sqrt()
+    }
+}
+
+/// Writes what the first round's counts say into the parameters. `noise` is the standard deviation in each count.
+pub(super) fn learn(
+    (trees, shape): (&Trees, Shape),
+    kind: Outcomes,
+    parameters: &mut [f32],
+    counts: &[f64],
+    noise: f64,
+) {
+    let (outcomes, weight) = (kind.number(), trees.column_weight(kind));
+    let (totals, mut counts) = counts.split_at(outcomes);
+    let totals: Vec<f64> = totals.iter().map(|total| total.max(noise / 2.0).max(0.5)).collect();
+    let records: f64 = totals.iter().sum();
+    let shares: Vec<f64> = totals.iter().map(|total| total / records).collect();
+    let mut curvature = 1.0;
+    if let Outcomes::Classes(_) = kind {
+        let reference = if shape.outputs() == 1 { totals[0] } else { records };
+        let starts = parameters[shape.start()].iter_mut().rev().zip(totals.iter().rev());
+        starts.for_each(|(start, total)| *start = ln_ratio(*total, reference) as f32);
+        // The curvature of the normalised loss, for the class where it is largest.
+        curvature = shares.iter().map(|share| share.min(1.0 - share)).fold(0.0, f64::max);
+    }
+    parameters[shape.spread()] = curvature as f32;
+    let noise = noise / weight;
+    let (mut rank, mut marginal) = (shape.ranks().start, shape.marginals().start);
+    for (column, values) in trees.columns.iter().enumerate() {
+        let length = if *values == 0 { trees.counts_of_number() } else { bins(*values) * outcomes };
+        let own: Vec<f64> = counts[..length].iter().map(|count| count / weight).collect();
+        counts = &counts[length..];
+        let (sizes, cuts) = if *values == 0 {
+            let sizes = fine_bins(&own, trees.bins_per_count(), noise);
+            let cuts = between(sizes[..sizes.len() - 1].iter().copied());
+            (sizes, cuts)
+        } else {
+            let order = order_by_main_direction(&own[..length - outcomes], &shares, noise);
+            order.iter().enumerate().for_each(|(at, value)| parameters[rank + value] = at as f32);
+            let sizes = category_sizes(&own, outcomes, records, noise);
+            let cuts = between(order.iter().map(|value| sizes[*value])).map(|cut| cut + 1.0);
+            (sizes, cuts)
+        };
+        parameters[shape.cuts().start + column * CUTS..][..CUTS].copy_from_slice(&cuts);
+        let (total, slots) = (sizes.iter().sum::<f64>(), &mut parameters[marginal..]);
+        slots.iter_mut().zip(&sizes).for_each(|(share, size)| *share = (size / total) as f32);
+        (rank, marginal) = (rank + *values as usize, marginal + sizes.len());
+    }
+}
+
+/// The mean curvature of a count's loss: its mean in the unit of [`crate::LabelScale`], from `[count, sum, squares, ..]`.
+pub(super) fn curvature_of_count(moments: &[f64], noise: f64) -> f32 {
+    let [count, sum, squares, ..] = moments else { return 1.0 };
+    let (count, mean) = (count.max(1.0), sum.max(noise).max(1e-9) / count.max(1.0));
+    let deviation = (squares / count - mean * mean).max(0.0).sqrt();
+    (mean / (4.0 * mean.max(deviation))).max(0.05) as f32
+}
+
+/// Records in each fine bin of a number, then the missing ones; all but the last are positive.
+fn fine_bins(counts: &[f64], bins_per_count: usize, noise: f64) -> Vec<f64> {
+    let fine = bins(0) - 1;
+    let size = |bin: usize| {
+        let group = bin / bins_per_count;
+        let width = bins_per_count.min(fine - group * bins_per_count);
+        ((counts[group] - 0.5 * noise).max(0.0) + 0.1 * noise + 1e-6) / width as f64
+    };
+    let missing = counts.last().map_or(0.0, |count| (count - 2.0 * noise).max(0.0));
+    (0..fine).map(size).chain([missing]).collect()
+}
+
+/// Records of each value of a category, then the missing ones. Counts `[value][outcome]` are shrunk towards an even share
+/// by the part of their variance that is noise (James-Stein).
+fn category_sizes(counts: &[f64], outcomes: usize, records: f64, noise: f64) -> Vec<f64> {
+    let noise = noise * (outcomes as f64).sqrt();
+    let mut sizes: Vec<f64> = counts.chunks_exact(outcomes).map(|bin| bin.iter().sum()).collect();
+    let missing = sizes.pop().map_or(0.0, |count| (count - 2.0 * noise).max(0.0));
+    let values = sizes.len().max(1) as f64;
+    let (mean, even) = (sizes.iter().sum::<f64>() / values, (records - missing).max(1.0) / values);
+    let variance = sizes.iter().map(|size| (size - mean) * (size - mean)).sum::<f64>() / values;
+    let kept = if variance > noise * noise { 1.0 - noise * noise / variance } else { 0.0 };
+    let shrunk = |size: f64| (even + kept * (size - mean)).max(0.0) + 0.001 * even + 0.05 * noise;
+    sizes.into_iter().map(shrunk).chain([missing]).collect()
+}
