@@ -26,9 +26,6 @@ from sklearn.utils.estimator_checks import (
 )
 from tributary import FederatedClassifier, FederatedRegressor
 
-#: The checks that fail with noise, and why. Without noise all checks pass.
-EXPECTED_TO_FAIL = {}
-
 
 def patients(rows=1500):
     draw = numpy.random.default_rng(7)
@@ -113,10 +110,10 @@ class Estimators(unittest.TestCase):
 class Conformance(unittest.TestCase):
     maxDiff = None
 
-    def check(self, estimator, expected_to_fail=None):
+    def check(self, estimator):
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
-            results = check_estimator(estimator, expected_failed_checks=expected_to_fail, on_fail=None)
+            results = check_estimator(estimator, on_fail=None)
             check_dataframe_column_names_consistency(type(estimator).__name__, estimator)
         self.assertGreater(len(results), 40)
         self.assertEqual({each["check_name"]: each["exception"] for each in results if each["status"] == "failed"}, {})
@@ -127,10 +124,10 @@ class Conformance(unittest.TestCase):
                 self.check(estimator(epsilon=None, rounds=30))
 
     @unittest.skipUnless(os.environ.get("TRIBUTARY_ALL"), "`cargo xtask test --all` runs it")
-    def test_the_defaults_pass_except_where_noise_hides_a_small_table(self):
+    def test_with_the_default_noise_every_check_passes(self):
         for estimator in (FederatedClassifier, FederatedRegressor):
             with self.subTest(estimator):
-                self.check(estimator(), EXPECTED_TO_FAIL)
+                self.check(estimator())
 
 
 if __name__ == "__main__":

@@ -138,6 +138,19 @@ class Export(unittest.TestCase):
         self.assertLessEqual(max(len(tree["categories"]) for tree in file["learner"]["gradient_booster"]["model"]["trees"]), 5 * 200)
         numpy.testing.assert_allclose(by_the_guide(model, frame)[1], model.predict_proba(frame)[:, 1], atol=1e-5)
 
+    def test_covers_count_missing_cells(self):
+        draw = numpy.random.default_rng(4)
+        is_missing = draw.random(6000) < 0.4
+        frame = pandas.DataFrame({"lab": numpy.where(is_missing, numpy.nan, draw.normal(size=6000)), "x": draw.normal(size=6000)})
+        y = 3.0 * is_missing + draw.logistic(size=6000) > 1.5
+        for epsilon in (8, None):
+            model, _ = train(frame.assign(y=y), epsilon=epsilon, rounds=40)
+            booster, inputs = model.to_xgboost(frame)
+            contributions = booster.predict(xgboost.DMatrix(inputs), pred_contribs=True)
+            margins = contributions.sum(axis=1)
+            self.assertLess(abs(contributions[0, -1] - margins.mean()), 0.1 * margins.std())
+            self.assertGreater(model.run.model.importances()["lab"], 0.7)
+
     def test_a_network_is_refused(self):
         with tempfile.TemporaryDirectory() as out, self.assertRaisesRegex(tributary.SimulationError, "only trees"):
             train(self.frame, family="mlp", rounds=2, out=out, trainer="reference")[0].to_xgboost(self.frame)

@@ -251,6 +251,12 @@ class FederatedClassifier(ClassifierMixin, _FederatedEstimator):  # type: ignore
         )
         self.class_weight = class_weight
 
+    def __sklearn_tags__(self) -> Any:
+        tags = super().__sklearn_tags__()
+        # scikit-learn expects a minimum score on a few hundred rows, where the noise can outweigh the data.
+        tags.classifier_tags.poor_score = self.epsilon is not None
+        return tags
+
     def fit(self, X: Any, y: Any, site: Any = None, person: Any = None) -> Self:
         """Trains the model.
 
@@ -305,6 +311,12 @@ class FederatedRegressor(RegressorMixin, _FederatedEstimator):  # type: ignore[m
     Inputs, parameters and attributes are those of ``FederatedClassifier``, without the classes and their weights. The
     noise of a simulation protects nobody.
     """
+
+    def __sklearn_tags__(self) -> Any:
+        tags = super().__sklearn_tags__()
+        # scikit-learn expects an R squared of 0.5 on 200 rows. With noise that depends on the seed.
+        tags.regressor_tags.poor_score = self.epsilon is not None
+        return tags
 
     def fit(self, X: Any, y: Any, site: Any = None, person: Any = None) -> Self:
         """Trains the model. The arguments are those of ``FederatedClassifier.fit``."""

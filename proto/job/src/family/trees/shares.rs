@@ -1,6 +1,7 @@
 //! Estimates how the training records are distributed over the bins of each column.
 //!
-//! Uses only the quantiles that are part of a released forest (its `cuts`), so the estimates reveal nothing new.
+//! Uses only parts of a released forest (its `marginals`, or else the quantiles in its `cuts`), so the estimates reveal
+//! nothing new.
 
 use super::Trees;
 use super::bins::bins;
@@ -12,22 +13,29 @@ const SMOOTHING: f64 = 1.0 / (CUTS + 1) as f64;
 
 /// The estimated share of records in each [bin](super::bin) of each column. A column's shares are positive and sum to 1.
 ///
-/// The quantiles do not say how many cells are missing, so the bin of missing cells gets the smoothing alone. Nor do they
-/// say which value of a two-valued category is more frequent. `None` if `parameters` are too few for such a forest.
+/// A forest without marginals has only quantiles. They do not say how many cells are missing, so that bin gets the
+/// smoothing alone, nor which value of a two-valued category is more frequent. `None` if `parameters` are too few.
 #[must_use]
 pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<Vec<Vec<f64>>> {
     let shape = Shape::of(trees, outputs);
     let cuts = parameters.get(shape.cuts())?.chunks_exact(CUTS);
     let mut ranks = parameters.get(shape.ranks())?;
+    let mut marginals = parameters.get(shape.marginals())?.iter();
     let mut columns = Vec::with_capacity(trees.columns.len());
     for (cuts, values) in cuts.zip(&trees.columns) {
         let (own_ranks, rest) = ranks.split_at_checked(*values as usize)?;
         ranks = rest;
-        let mut shares = match values {
-            0 => number_shares(cuts, bins(0) - 1),
-            _ => category_shares(cuts, own_ranks),
-        };
-        shares.push(0.0);
+        // The parameters come from a file, so a stored share may be any number.
+        let checked =
+            |share: &f32| if (0.0..=1.0).contains(share) { f64::from(*share) } else { 0.0 };
+        let mut shares: Vec<f64> = marginals.by_ref().take(bins(*values)).map(checked).collect();
+        if shares.is_empty() {
+            shares = match values {
+                0 => number_shares(cuts, bins(0) - 1),
+                _ => category_shares(cuts, own_ranks),
+            };
+            shares.push(0.0);
+        }
         let even = SMOOTHING / shares.len() as f64;
         let total = shares.iter().sum::<f64>() + SMOOTHING;
         columns.push(shares.into_iter().map(|share| (share + even) / total).collect());
