@@ -72,6 +72,7 @@ fn a_small_clip_norm_is_warned_of_in_the_summary_and_on_the_card() {
     fs::write(&path, job + "\n[evaluation]\nnoise_multiplier = 2.0\n").unwrap();
     let said = succeed(dir.path(), RUN);
     assert!(said.contains("warning    the model is miscalibrated"), "{said}");
+    assert!(said.contains("set training.calibration_rounds = "), "{said}");
     let page = fs::read_to_string(dir.path().join("out/model-card.md")).unwrap();
     assert!(page.contains("Warning: the model is miscalibrated"), "{page}");
     succeed(dir.path(), "verify out");

@@ -38,20 +38,39 @@ pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     {
         file.get_mut(section).and_then(Value::as_table_mut)?.remove(key);
     }
+    // It has to be below the rounds, which are unknown until the job is settled.
+    file.get_mut("training").and_then(Value::as_table_mut)?.remove("calibration_rounds");
     let mut spec = JobSpec::from_toml(&file.to_string()).ok()?;
     spec.settle(&[job.declared_records()]);
     Some(spec.training)
 }
 
+/// Whether a job trains for as many rounds as the defaults, and as far: more rounds make up for a lower learning rate.
+pub(super) fn is_at_least(training: &TrainingSpec, defaults: &TrainingSpec) -> bool {
+    let distance = |spec: &TrainingSpec| spec.rounds as f32 * spec.learning_rate;
+    training.rounds >= defaults.rounds && distance(training) >= distance(defaults)
+}
+
 /// The likely cause of a warning about calibration, where the job shows one.
-fn calibration_advice(spec: &JobSpec, found: &Calibration) -> Option<&'static str> {
+fn calibration_advice(spec: &JobSpec, found: &Calibration) -> Option<String> {
     let is_classifier = matches!(found.kind, PredictionKind::Binary | PredictionKind::Classes);
     if is_classifier && !spec.data.label.weights().is_empty() {
-        return Some(
-            "Class weights shift probabilities: remove data.label.class_weights if you need them calibrated",
-        );
+        let advice = "Class weights shift probabilities: remove data.label.class_weights if you need them calibrated";
+        return Some(advice.to_owned());
     }
-    None
+    let rounds = (spec.training.rounds / 10).clamp(3, 12);
+    let mut recalibrated = spec.clone();
+    recalibrated.training.calibration_rounds = rounds;
+    // Validation knows which jobs can be recalibrated: private ones, among other conditions.
+    let would_help = found.is_miscalibrated()
+        && spec.training.calibration_rounds == 0
+        && recalibrated.validate_simulated().is_ok();
+    would_help.then(|| {
+        format!(
+            "Clipping gradients biases predictions, and this job does not correct that: set \
+             training.calibration_rounds = {rounds}"
+        )
+    })
 }
 
 /// What to try where the model was still improving at the end.
@@ -88,7 +107,7 @@ fn training_advice(training: &TrainingSpec, defaults: Option<&TrainingSpec>) -> 
         Some(defaults) if rounds < defaults.rounds => {
             format!("the default number of rounds (training.rounds = {})", defaults.rounds)
         }
-        Some(defaults) if learning_rate < defaults.learning_rate => {
+        Some(defaults) if !is_at_least(training, defaults) => {
             format!(
                 "the default learning rate (training.learning_rate = {})",
                 defaults.learning_rate

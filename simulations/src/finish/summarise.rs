@@ -8,7 +8,7 @@ use std::f64::consts::LN_2;
 use tributary_training::card::Fairness;
 use tributary_training::{Evaluation, trainers};
 
-use super::remarks::{default_training, remarks};
+use super::remarks::{default_training, is_at_least, remarks};
 use super::{Finish, accuracy, auc, defined, explained, tree_comparison};
 use tributary_job::evaluation::{Calibration, Keep, Quality};
 use tributary_job::spec::{DataSpec, LabelValues};
@@ -69,10 +69,7 @@ pub(super) fn summarise(
             .collect(),
         rounds: record.rounds.len() as u32,
         training_rounds: training_rounds(replayed).count() as u32,
-        default_training: defaults.as_ref().is_some_and(|defaults| {
-            spec.training.rounds >= defaults.rounds
-                && spec.training.learning_rate >= defaults.learning_rate
-        }),
+        default_training: defaults.as_ref().is_some_and(|usual| is_at_least(&spec.training, usual)),
         attempts: charges.all(),
         survivors: entries().map(|r| r.survivors.clone()).collect(),
         dropped: dropped.map(|r| (r.round, r.dropped.clone())).collect(),

@@ -41,7 +41,7 @@ Ten agencies are going to train one model on this machine, with real processes a
 /// Options of `cargo xtask demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// What may train. The demo's network needs no libtorch either way.
+    /// What may train. The demo's trees need no libtorch either way.
     #[arg(long, value_enum, default_value_t = Trainer::Auto)]
     pub trainer: Trainer,
     /// Folder for the results, below the repository: new, empty, or of an earlier demo.
