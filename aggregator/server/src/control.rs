@@ -107,7 +107,8 @@ impl Control for ControlService {
         request: Request<v1::SubmitJobRequest>,
     ) -> Reply<v1::SubmitJobReply> {
         let (caller, ask): (_, SubmitJob) = read(request)?;
-        let spec = JobSpec::from_toml(&ask.job_toml).map_err(malformed)?;
+        let job_toml = ask.open_job_toml.as_ref().unwrap_or(&ask.job_toml);
+        let spec = JobSpec::from_toml(job_toml).map_err(malformed)?;
         let from_job = ask.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
         if caller.own_only().is_some() {
@@ -123,8 +124,13 @@ impl Control for ControlService {
             _ => arrange::first_words(&self.view(&caller), &done.id).await.unwrap_or_default(),
         });
         let job = JobName::parse("submitted.job", done.id).map_err(malformed)?;
-        let notes = done.notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
-        Ok(Response::new(Submitted { job, notes }.into()))
+        let clip = |notes: &[String]| notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
+        let (default_notes, notes) = match ask.open_job_toml {
+            Some(_) => (Some(clip(&done.default_notes)), clip(&done.notes)),
+            // An older client reads only one list.
+            None => (None, clip(&[done.default_notes, done.notes].concat())),
+        };
+        Ok(Response::new(Submitted { job, notes, default_notes }.into()))
     }
 
     async fn list_jobs(

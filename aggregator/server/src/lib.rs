@@ -33,6 +33,7 @@ mod local;
 mod membership;
 pub mod metrics;
 pub mod notices;
+mod older_software;
 mod open_settings;
 mod operation_error;
 pub mod operations;

@@ -10,6 +10,24 @@ use tributary_job::spec::STAND_IN_RECORDS;
 /// An agency, one of its datasets, and how many records it declares for it.
 pub type Declared = (String, String, u64);
 
+/// Most characters of a list of agencies in a note, which the protocol cuts off at 256 characters.
+const MAX_LIST_CHARS: usize = 80;
+
+/// The names that fit into a note, at least one, and the number of the others.
+pub fn short_list(names: &[&str]) -> String {
+    let mut chars = 0;
+    let fits = |name: &&&str| {
+        chars += name.len() + 2;
+        chars <= MAX_LIST_CHARS
+    };
+    let count = names.iter().take_while(fits).count().max(1).min(names.len());
+    let (shown, others) = names.split_at(count);
+    match others.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
 /// Chooses what is open. Returns what the submitter should know.
 pub fn choose(spec: &mut JobSpec, offered: impl IntoIterator<Item = Declared>) -> Vec<String> {
     if !spec.open.any() {
@@ -27,7 +45,7 @@ pub fn choose(spec: &mut JobSpec, offered: impl IntoIterator<Item = Declared>) -
     let assumed = (!unknown.is_empty()).then(|| {
         format!(
             "note: {} {} not offered {:?} yet: {usual} records each are assumed for what the job leaves open",
-            unknown.join(", "),
+            short_list(&unknown),
             if unknown.len() == 1 { "has" } else { "have" },
             spec.dataset
         )

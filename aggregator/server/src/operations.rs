@@ -16,7 +16,7 @@ use crate::audit::{Act, Actor};
 use crate::operation_error::invalid;
 use crate::resource_estimate::ResourceEstimate;
 use crate::view::View;
-use crate::{open_settings, predecessor, projects, studies, unix_now};
+use crate::{older_software, open_settings, predecessor, projects, studies, unix_now};
 
 pub use crate::job_names::{hash_of, job, named};
 pub use crate::operation_error::OperationError;
@@ -33,7 +33,9 @@ const STAND_IN_RECORDS: u64 = 10_000;
 pub struct Submission {
     /// Its identifier.
     pub id: String,
-    /// What the submitter should know.
+    /// Which defaults were chosen, and why.
+    pub default_notes: Vec<String>,
+    /// What else the submitter should know.
     pub notes: Vec<String>,
 }
 
@@ -50,11 +52,19 @@ pub async fn submit(
     actor: &Actor,
 ) -> Result<Submission, OperationError> {
     let view = &View::of_submitter(store, submitter);
-    let (mut settled, mut notes) = (spec.clone(), Vec::new());
+    let (mut settled, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
     if spec.open.any() {
+        // A job that has no manifest is refused below.
+        if let Some(other) = from_job
+            && let Ok(earlier) = predecessor::read(&job(view, other).await?)
+        {
+            default_notes.extend(older_software::inherit(&mut settled, earlier.spec()));
+        }
+        let versions = store.manifest_versions().await?;
+        default_notes.extend(older_software::limit_to_agencies(&mut settled, &versions));
         let offered = view.offered().await?.into_iter();
         let offered = offered.map(|offer| (offer.agency, offer.dataset, offer.records));
-        notes = open_settings::choose(&mut settled, offered);
+        default_notes.extend(open_settings::choose(&mut settled, offered));
     }
     let spec = &settled;
     let plan = rehearse(spec, from_job.is_some())?;
@@ -120,7 +130,7 @@ pub async fn submit(
     let epsilon = planned.map(|planned| planned.epsilon);
     let from_job = from_job.map(str::to_owned);
     actor.note(store, Act::JobSubmitted { job: id.clone(), epsilon, from_job }).await?;
-    Ok(Submission { id, notes })
+    Ok(Submission { id, default_notes, notes })
 }
 
 /// Whether somebody may queue one more job: the queue is for everybody.

@@ -104,7 +104,8 @@ fn nothing(id: &str) -> OperationError {
     ))
 }
 
-fn read(job: &tributary_store::Job) -> Result<Job, OperationError> {
+/// The job of a stored manifest.
+pub(crate) fn read(job: &tributary_store::Job) -> Result<Job, OperationError> {
     let text = job.manifest.as_deref().ok_or_else(|| nothing(&job.id))?;
     Job::from_canonical(text).map_err(|e| OperationError::Refused(format!("job {}: {e}", job.id)))
 }

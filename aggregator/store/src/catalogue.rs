@@ -2,9 +2,11 @@
 //!
 //! Must not know: what a card says, and whether its signature holds.
 
+use std::collections::BTreeMap;
+
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{array, each, query, query_scalar};
+use crate::sql::{array, each, query, query_as, query_scalar};
 
 /// A dataset as its agency's node names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,6 +83,22 @@ impl Store {
         let missing = query_scalar(select).bind(agency).fetch_all(&mut tx).await?;
         tx.commit().await?;
         Ok(missing)
+    }
+
+    /// Records the newest manifest version that an agency's node knows.
+    pub async fn put_manifest_version(&self, agency: &str, version: u32) -> Result<(), StoreError> {
+        let update = "UPDATE agency SET manifest_version = $1 WHERE name = $2";
+        query(update).bind(i64::from(version)).bind(agency).execute(&self.pool).await?;
+        Ok(())
+    }
+
+    /// The recorded manifest version of each agency that has connected and is not revoked.
+    pub async fn manifest_versions(&self) -> Result<BTreeMap<String, u32>, StoreError> {
+        let select = "SELECT name, manifest_version FROM agency \
+                      WHERE manifest_version IS NOT NULL AND revoked_at IS NULL";
+        let rows = query_as::<(String, i64)>(select).fetch_all(&self.pool).await?;
+        let read = |(agency, version)| (agency, u32::try_from(version).unwrap_or(0));
+        Ok(rows.into_iter().map(read).collect())
     }
 
     /// Keeps a card, if the agency's node has named it by this hash and it is not here yet; says whether it was kept.

@@ -33,6 +33,7 @@ pub(crate) async fn suite(store: &Store) {
     jobs_move_in_whole_steps(store).await;
     large_values_come_in_parts(store).await;
     the_own_record_grows_by_one_line_at_a_time(store).await;
+    the_last_manifest_version_of_an_agency_is_kept(store).await;
     the_catalogue_has_what_agencies_said_last(store).await;
     studies_keep_the_newest_answer_of_each_agency(store).await;
     origins_are_kept_in_order_and_links_are_used_up(store).await;
@@ -264,6 +265,16 @@ async fn the_own_record_grows_by_one_line_at_a_time(store: &Store) {
     };
     store.append_own(None, second).await.unwrap();
     assert_eq!(store.own_record().await.unwrap(), ["first", "second"]);
+}
+
+#[allow(clippy::unwrap_used)]
+async fn the_last_manifest_version_of_an_agency_is_kept(store: &Store) {
+    assert!(store.manifest_versions().await.unwrap().is_empty());
+    store.put_manifest_version("unknown", 12).await.unwrap();
+    for version in [0, 12, u32::MAX] {
+        store.put_manifest_version("nih", version).await.unwrap();
+        assert_eq!(store.manifest_versions().await.unwrap(), [("nih".to_owned(), version)].into());
+    }
 }
 
 #[allow(clippy::unwrap_used)]

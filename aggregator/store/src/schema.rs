@@ -33,6 +33,7 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (140, "federation", include_str!("../migrations/0140_federation.sql")),
     (141, "objects", include_str!("../migrations/0141_objects.sql")),
     (150, "owners", include_str!("../migrations/0150_owners.sql")),
+    (160, "manifest version", include_str!("../migrations/0160_manifest_version.sql")),
 ];
 
 pub(crate) fn of_file() -> Migrator {

@@ -310,7 +310,8 @@ fn renewal_round_trips_and_its_bounds_hold() {
 #[test]
 fn what_people_ask_round_trips_and_its_bounds_hold() {
     let submit = |job_toml: String, from_job: &str| {
-        let wire = v1::SubmitJobRequest { job_toml, from_job: from_job.into() };
+        let wire =
+            v1::SubmitJobRequest { job_toml, from_job: from_job.into(), ..Default::default() };
         let parsed = control::SubmitJob::try_from(wire.clone())?;
         assert_eq!(v1::SubmitJobRequest::from(parsed.clone()), wire);
         Ok::<_, WireError>(parsed.from_job.map(|job| job.as_str().to_owned()))
@@ -435,5 +436,28 @@ fn a_fetched_file_cannot_lead_out_of_its_folder() {
         let first = control::FileChunk { total_bytes, ..chunk("a").unwrap() };
         let wire = v1::FileChunk::from(first.clone());
         assert_eq!(control::FileChunk::try_from(wire), Ok(first));
+    }
+}
+
+#[test]
+fn open_settings_travel_beside_the_settled_job() {
+    let request = |open: &str| v1::SubmitJobRequest {
+        job_toml: "settled".into(),
+        from_job: String::new(),
+        open_job_toml: open.into(),
+    };
+    for (open, expected) in [("", None), ("open", Some("open"))] {
+        let read = control::SubmitJob::try_from(request(open)).unwrap();
+        assert_eq!(read.open_job_toml.as_deref(), expected);
+        assert_eq!(v1::SubmitJobRequest::from(read), request(open));
+    }
+    assert!(control::SubmitJob::try_from(request(&" ".repeat(1024 * 1024 + 1))).is_err());
+    // An older aggregator sends no flag, which differs from defaults that need no note.
+    for chose_defaults in [false, true] {
+        let reply =
+            v1::SubmitJobReply { job: "toy-1".into(), chose_defaults, ..Default::default() };
+        let read = control::Submitted::try_from(reply.clone()).unwrap();
+        assert_eq!(read.default_notes, chose_defaults.then(Vec::new));
+        assert_eq!(v1::SubmitJobReply::from(read), reply);
     }
 }

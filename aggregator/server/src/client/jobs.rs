@@ -7,8 +7,8 @@ use tributary_wire::{Text, v1};
 
 use super::{Client, collect, name, words};
 use crate::job_list::{Found, JobFilter};
-use crate::open_settings;
 use crate::status::JobStatus;
+use crate::{older_software, open_settings};
 
 impl Client {
     /// Queues a job; returns its identifier and what the submitter should know. `from_job` names one that is over, from whose
@@ -23,16 +23,18 @@ impl Client {
     ) -> anyhow::Result<(String, Vec<String>)> {
         let (mut settled, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
-            // An older aggregator knows no open settings.
+            // An older aggregator knows no open settings, and runs the job as it is settled here.
+            notes.extend(older_software::limit_to_older_aggregator(&mut settled));
             let wanted = Wanted::Words(Text::clipped(&spec.dataset));
             let offered = self.catalogue(wanted).await?.into_iter().map(|offer| {
                 let (agency, dataset) = (offer.agency.as_str(), offer.dataset.as_str());
                 (agency.to_owned(), dataset.to_owned(), offer.declared_records)
             });
-            notes = open_settings::choose(&mut settled, offered);
+            notes.extend(open_settings::choose(&mut settled, offered));
         }
         let other = from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?;
-        let ask = SubmitJob { job_toml: settled.to_full_toml()?, from_job: other };
+        let open_job_toml = spec.open.any().then(|| spec.to_toml()).transpose()?;
+        let ask = SubmitJob { job_toml: settled.to_full_toml()?, from_job: other, open_job_toml };
         let reply = self.client.submit_job(v1::SubmitJobRequest::from(ask)).await.map_err(words)?;
         let done = Submitted::try_from(reply.into_inner())?;
         // An older aggregator leaves the wish out without a word, and would spend the budget on a new beginning.
@@ -45,6 +47,9 @@ impl Client {
                  cancelled; ask the central team for an update",
                 done.job.as_str()
             );
+        }
+        if let Some(default_notes) = done.default_notes {
+            notes = default_notes.into_iter().map(Text::into_string).collect();
         }
         notes.extend(done.notes.into_iter().map(Text::into_string));
         Ok((done.job.as_str().to_owned(), notes))

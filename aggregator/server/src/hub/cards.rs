@@ -32,11 +32,16 @@ impl Hub {
         let new = self.sessions.iter().filter(|(agency, session)| is_new(agency, session.id));
         let new = new.take(AT_ONCE).map(|(agency, session)| {
             let offers = offers(&session.hello);
-            (agency.clone(), session.id, offers)
+            (agency.clone(), session.id, session.hello.manifest_version, offers)
         });
-        let new: Vec<(String, u64, Vec<Offer>)> = new.collect();
-        for (agency, id, offers) in new {
-            match self.store.put_offers(&agency, &offers).await {
+        let new: Vec<(String, u64, u32, Vec<Offer>)> = new.collect();
+        for (agency, id, version, offers) in new {
+            // The version goes first: a job that finds the offer must find the version, too.
+            let recorded = match self.store.put_manifest_version(&agency, version).await {
+                Ok(()) => self.store.put_offers(&agency, &offers).await,
+                Err(error) => Err(error),
+            };
+            match recorded {
                 Ok(missing) => {
                     self.ask_for_cards(&agency, missing);
                     self.recorded_sessions.0.insert(agency, id);
@@ -133,7 +138,7 @@ mod tests {
             software_version: Text::clipped("test"),
             datasets: vec![Dataset { name, declared_records: 300, card }],
             resume: None,
-            manifest_version: 0,
+            manifest_version: 12,
             process: None,
             waiting_jobs: Vec::new(),
             training_jobs: 1,
@@ -153,6 +158,13 @@ mod tests {
         let offered = hub.store.offered().await.unwrap();
         assert_eq!(offered[0].records, 300);
         offered[0].card.as_ref().map(|card| card.text.clone())
+    }
+
+    #[tokio::test]
+    async fn the_manifest_version_of_a_hello_is_recorded() {
+        let (_dir, mut hub) = hub(&Identity::generate().unwrap()).await;
+        open(&mut hub, 1, None).await;
+        assert_eq!(hub.store.manifest_versions().await.unwrap(), [("nih".to_owned(), 12)].into());
     }
 
     #[tokio::test]

@@ -129,6 +129,26 @@ async fn a_database_of_the_previous_schema_is_brought_up_to_date_with_everything
 }
 
 #[tokio::test]
+async fn agencies_with_offers_from_before_the_upgrade_count_as_manifest_version_12() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a.db");
+    let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
+    let pool = SqlitePoolOptions::new().connect_with(options).await.unwrap();
+    let mut previous = database::migrator(schema::STEPS);
+    previous.migrations.to_mut().retain(|migration| migration.version <= 150);
+    previous.run(&pool).await.unwrap();
+    for statement in [
+        "INSERT INTO agency (name, signing_key, enrolled_at) VALUES ('nih', x'01', 7), ('va', x'02', 7)",
+        "INSERT INTO offer (agency, dataset, records) VALUES ('nih', 'toy', 300)",
+    ] {
+        sqlx::query(statement).execute(&pool).await.unwrap();
+    }
+    pool.close().await;
+    let store = Store::open(&path).await.unwrap();
+    assert_eq!(store.manifest_versions().await.unwrap(), [("nih".to_owned(), 12)].into());
+}
+
+#[tokio::test]
 async fn a_schema_from_the_future_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");

@@ -185,6 +185,15 @@ impl JobSpec {
         self.fill_open(STAND_IN_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
 
+    /// Takes the method and the shape of trees from the job whose model this one continues, as far as the file has left
+    /// them open. Defaults differ between manifest versions, and a model can only be continued with its own settings.
+    pub fn inherit_defaults_from(&mut self, earlier: &Self) {
+        if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
+            self.open.trees.inherit(&mut self.model, &earlier.model);
+            self.fill_open(STAND_IN_RECORDS.saturating_mul(self.agencies.len() as u64));
+        }
+    }
+
     /// The job as a file with every setting, also those that are open. Not generic, so that other crates do not compile it again.
     ///
     /// # Errors

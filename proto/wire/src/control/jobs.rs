@@ -55,6 +55,8 @@ pub struct SubmitJob {
     pub job_toml: String,
     /// A job that is over, from whose model this one goes on.
     pub from_job: Option<JobName>,
+    /// The same job with its defaults still open. An older aggregator ignores it and runs `job_toml`.
+    pub open_job_toml: Option<String>,
 }
 
 impl TryFrom<v1::SubmitJobRequest> for SubmitJob {
@@ -63,7 +65,10 @@ impl TryFrom<v1::SubmitJobRequest> for SubmitJob {
     fn try_from(m: v1::SubmitJobRequest) -> Result<Self, WireError> {
         let found = m.job_toml.len();
         let from_job = Some(m.from_job).filter(|job| !job.is_empty());
+        let open_bytes = m.open_job_toml.len();
+        let open = bounded("submit.open_job_toml", m.open_job_toml, open_bytes, 0, MAX_JOB_BYTES)?;
         Ok(Self {
+            open_job_toml: Some(open).filter(|text| !text.is_empty()),
             job_toml: bounded("submit.job_toml", m.job_toml, found, 1, MAX_JOB_BYTES)?,
             from_job: from_job.map(|job| JobName::parse("submit.from_job", job)).transpose()?,
         })
@@ -72,7 +77,11 @@ impl TryFrom<v1::SubmitJobRequest> for SubmitJob {
 
 impl From<SubmitJob> for v1::SubmitJobRequest {
     fn from(m: SubmitJob) -> Self {
-        Self { job_toml: m.job_toml, from_job: m.from_job.map(|job| job.0).unwrap_or_default() }
+        Self {
+            job_toml: m.job_toml,
+            from_job: m.from_job.map(|job| job.0).unwrap_or_default(),
+            open_job_toml: m.open_job_toml.unwrap_or_default(),
+        }
     }
 }
 
@@ -83,6 +92,8 @@ pub struct Submitted {
     pub job: JobName,
     /// What the submitter should know.
     pub notes: Vec<Text>,
+    /// Notes on the defaults that the aggregator chose for [`SubmitJob::open_job_toml`]; `None` if it did not read that.
+    pub default_notes: Option<Vec<Text>>,
 }
 
 impl TryFrom<v1::SubmitJobReply> for Submitted {
@@ -90,13 +101,20 @@ impl TryFrom<v1::SubmitJobReply> for Submitted {
 
     fn try_from(m: v1::SubmitJobReply) -> Result<Self, WireError> {
         let notes = read_notes("submitted.notes", m.notes)?;
-        Ok(Self { job: JobName::parse("submitted.job", m.job)?, notes })
+        let default_notes = read_notes("submitted.default_notes", m.default_notes)?;
+        let default_notes = m.chose_defaults.then_some(default_notes);
+        Ok(Self { job: JobName::parse("submitted.job", m.job)?, notes, default_notes })
     }
 }
 
 impl From<Submitted> for v1::SubmitJobReply {
     fn from(m: Submitted) -> Self {
-        Self { job: m.job.0, notes: write_notes(m.notes) }
+        Self {
+            job: m.job.0,
+            notes: write_notes(m.notes),
+            chose_defaults: m.default_notes.is_some(),
+            default_notes: write_notes(m.default_notes.unwrap_or_default()),
+        }
     }
 }
 

@@ -62,6 +62,10 @@ pub struct SubmitJobRequest {
     /// Identifier of a job that is over, from whose model this one goes on; empty for a job that starts afresh.
     #[prost(string, tag = "2")]
     pub from_job: ::prost::alloc::string::String,
+    /// The same job with the settings left out that its file leaves out; may be empty. An aggregator that knows this field
+    /// reads it instead of job_toml, and chooses defaults that the job's agencies know.
+    #[prost(string, tag = "3")]
+    pub open_job_toml: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubmitJobReply {
@@ -71,6 +75,12 @@ pub struct SubmitJobReply {
     /// What the submitter should know: cost, agencies that are not there.
     #[prost(string, repeated, tag = "2")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the aggregator has read open_job_toml.
+    #[prost(bool, tag = "3")]
+    pub chose_defaults: bool,
+    /// Which defaults it has chosen for that job, and why.
+    #[prost(string, repeated, tag = "4")]
+    pub default_notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListJobsRequest {}

@@ -169,7 +169,11 @@ async fn call(
             let of_study = format!("study = \"{study}\"\n{JOB}");
             let [first, second] =
                 [(JOB.to_owned(), job), (of_study, "")].map(|(job_toml, from)| {
-                    v1::SubmitJobRequest { job_toml, from_job: from.to_owned() }
+                    v1::SubmitJobRequest {
+                        job_toml,
+                        from_job: from.to_owned(),
+                        ..Default::default()
+                    }
                 });
             one!(submit_job, first) + &one!(submit_job, second)
         }

@@ -31,6 +31,9 @@ pub(crate) fn fill(spec: &mut JobSpec, records: u64) {
         Method::Centred => {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
             let most = (1 << 14) / spec.data.output_width().max(1) as u32;
+            // A file that sets `trees` may count on the 20 trees a round of the method `random`.
+            let room = trees.trees.checked_div(spec.training.rounds).filter(|_| trees.trees > 0);
+            let most = most.min(room.map_or(u32::MAX, |room| room.max(20)));
             (4, (columns / 4).max(inputs / 200).clamp(12, 48).min(most.max(1)))
         }
         Method::Greedy => (6, 1),

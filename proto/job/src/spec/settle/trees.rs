@@ -45,8 +45,9 @@ impl OpenTreeSettings {
     /// Removes from a job's file what these settings leave open, and what follows from the rest.
     pub(super) fn leave_out(self, job: &JobSpec, file: &mut toml::Table) {
         let Some(trees) = job.model.family().forest() else { return };
-        let room_follows =
-            job.training.rounds.checked_mul(trees.trees_per_round) == Some(trees.trees);
+        // While the method is open, so is the number of trees in a round, and an equal product is a coincidence.
+        let room_follows = !self.method
+            && job.training.rounds.checked_mul(trees.trees_per_round) == Some(trees.trees);
         for (is_open, section, key) in [
             (self.method, "model", "method"),
             (self.depth, "model", "depth"),
@@ -78,6 +79,16 @@ impl OpenTreeSettings {
         self.copy(chosen, trees);
         if self.noise_of_counts {
             job.privacy.statistics_noise_multiplier = ran.privacy.statistics_noise_multiplier;
+        }
+    }
+
+    /// Copies the open settings that a continued model must share with the `earlier` one. They are no longer open then.
+    pub(super) fn inherit(&mut self, model: &mut ModelSpec, earlier: &ModelSpec) {
+        let (ModelSpec::Trees(trees), ModelSpec::Trees(earlier)) = (model, earlier) else { return };
+        if self.method || trees.method == earlier.method {
+            Self { trees: false, histogram_bins: false, ..*self }.copy(earlier, trees);
+            (self.method, self.depth) = (false, false);
+            (self.trees_per_round, self.candidates) = (false, false);
         }
     }
 

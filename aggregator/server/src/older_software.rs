@@ -1,0 +1,61 @@
+//! Defaults for jobs that involve older software: an agency's node, the aggregator, or the job that is continued.
+//!
+//! A job file that names no newer setting runs with the defaults that all of them know. Each function changes only open
+//! settings, and returns a note for the submitter if the job loses a newer default.
+
+use std::collections::BTreeMap;
+
+use tributary_job::{JobSpec, Version};
+
+use crate::open_settings::short_list;
+
+/// Limits the defaults to what the job's agencies know. An agency without an entry in `versions` has not connected yet
+/// and counts as new.
+pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
+    let needed = Version::least_for(spec).number();
+    let known = spec.agencies.iter().filter_map(|name| Some((name.as_str(), *versions.get(name)?)));
+    let (older, versions): (Vec<&str>, Vec<u32>) =
+        known.filter(|(_, version)| *version < needed).unzip();
+    let mut limited = spec.clone();
+    limited.limit_defaults_to(versions.into_iter().min()?);
+    // If the file itself needs the newer version, the job waits for the upgrade and can keep its defaults.
+    if Version::least_for(&limited).number() == needed {
+        return None;
+    }
+    let note =
+        loss_note(&format!("the software of {} is older", short_list(&older)), spec, &limited);
+    *spec = limited;
+    note
+}
+
+/// Limits the defaults to what an aggregator knows that does not choose them itself: manifest version 12 at most.
+pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
+    let before = spec.clone();
+    spec.limit_defaults_to(Version::TWELVE.number());
+    loss_note("the aggregator's software is older", &before, spec)
+}
+
+/// Takes the open settings of trees from the job that is continued.
+pub fn inherit(spec: &mut JobSpec, earlier: &JobSpec) -> Option<String> {
+    let before = spec.clone();
+    spec.inherit_defaults_from(earlier);
+    loss_note("it continues a model of an older kind", &before, spec)
+}
+
+fn loss_note(reason: &str, before: &JobSpec, after: &JobSpec) -> Option<String> {
+    let method = |spec: &JobSpec| spec.model.family().forest().map(|trees| trees.method);
+    let changes_method = method(before) != method(after);
+    let drops_calibration =
+        before.training.calibration_rounds > 0 && after.training.calibration_rounds == 0;
+    let trees = "grows trees with model.method = \"random\", which are usually less accurate";
+    let loss = match (changes_method, drops_calibration) {
+        (true, true) => format!("{trees}, and does not recalibrate its predictions"),
+        (true, false) => trees.to_owned(),
+        (false, true) => "does not recalibrate its predictions".to_owned(),
+        (false, false) => return None,
+    };
+    Some(format!("note: {reason}, so the job {loss}"))
+}
+
+#[cfg(test)]
+mod tests;
