@@ -127,6 +127,16 @@ pub fn fits(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
         has_room(old, new)?;
         return measures_apart(manifest, new);
     }
+    if let (["model"], Some(was), Some(is)) =
+        (other.as_slice(), old.model.family().forest(), new.model.family().forest())
+        && was.method != is.method
+    {
+        return Err(StartError(format!(
+            "the trees of job {} were grown by another method: set model.method = {}, or submit this job as a new one",
+            old.name,
+            serde_json::json!(was.method)
+        )));
+    }
     Err(StartError(format!(
         "{} must be as in job {}, or its parameters would mean something else; take that over, or submit this job as a \
          new one",

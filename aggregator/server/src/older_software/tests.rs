@@ -162,6 +162,11 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
         let (queued, notes) = aggregator.submit(&next, Some(id)).await;
         assert_eq!(method(&queued), expected);
         assert_eq!(notes.contains("a model of an older kind"), version == 12, "{notes}");
+        if expected == Method::Centred {
+            let named = open_job(&format!("{TREES}\ntrees = 9000\nmethod = \"random\""), privacy);
+            let refused = aggregator.client.submit(&named, Some(id)).await.unwrap_err().to_string();
+            assert!(refused.contains("set model.method = \"centred\""), "{refused}");
+        }
     }
 }
 
