@@ -7,6 +7,7 @@ use std::fmt;
 
 use tributary_job::JobSpec;
 use tributary_job::card::CardSpec;
+use tributary_job::spec::BoundsFrom;
 
 /// What only somebody who reads the job could object to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,6 +18,8 @@ pub(super) enum Objection {
     Numbers,
     /// It learns classes without noise.
     Labels,
+    /// Its bounds and values were read from a table, so epsilon does not cover them.
+    TableBounds,
     /// The documents of its model name the agencies.
     Names,
     /// The documents of its model have words of its author's about it.
@@ -33,6 +36,7 @@ impl fmt::Display for Objection {
             Self::Labels => {
                 "the job learns without noise, which can give the labels of single records away"
             }
+            Self::TableBounds => "the job's bounds and values were read from a table, and epsilon does not cover them",
             Self::Names => "the documents of its model name this agency",
             Self::Words => {
                 "the documents of its model speak for it or of agencies, in words that nobody here has read"
@@ -54,7 +58,8 @@ pub(super) fn objection(spec: &JobSpec, knows_network: bool) -> Option<Objection
         agencies,
         // That of the study, or one that the policy lists.
         dataset: _,
-        // Columns are those of the card or the study, and noise hides each record: but for numbers that are learned without.
+        // Columns are those of the card or the study, and noise hides each record: but for numbers that are learned without,
+        // and bounds from a table.
         data: _,
         // Families and sizes are the policy's: but for a network that the job brings.
         model,
@@ -89,6 +94,7 @@ pub(super) fn objection(spec: &JobSpec, knows_network: bool) -> Option<Objection
         (is_new, Objection::Network),
         (spec.gives_numbers_away(), Objection::Numbers),
         (spec.gives_labels_away(), Objection::Labels),
+        (spec.data.bounds_from == BoundsFrom::Table, Objection::TableBounds),
         (names, Objection::Names),
         (speaks, Objection::Words),
     ];
@@ -131,6 +137,13 @@ mod tests {
         assert!(objection(&spec, true).is_none());
         (spec.agencies[0], spec.description) = ("nih".into(), "Approved by the NIH.".into());
         assert_eq!(objection(&spec, true), Some(Objection::Words));
+    }
+
+    #[test]
+    fn bounds_from_a_table_are_read_by_a_steward() {
+        let mut spec = JobSpec::from_toml(&groups::job("")).unwrap();
+        spec.data.bounds_from = BoundsFrom::Table;
+        assert_eq!(objection(&spec, true), Some(Objection::TableBounds));
     }
 
     #[test]

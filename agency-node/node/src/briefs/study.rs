@@ -20,8 +20,8 @@ pub fn study(brief: &StudyBrief) -> Vec<Section> {
         let approvals = approvals(&brief.approvals, brief.people, refusal);
         return vec![who(brief), joining(project, study), budget(brief), approvals];
     }
-    let later = "But a job waits for you whose model's documents name this agency, and one that brings a network of its own, \
-                 unless your approval covers those (`--own-networks`).";
+    let later = "But a job waits for you whose model's documents name this agency, one whose bounds were read from a table, and one \
+                 that brings a network of its own, unless your approval covers those (`--own-networks`).";
     vec![
         who(brief),
         Section::new("What for").facts([
