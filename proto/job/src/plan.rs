@@ -111,6 +111,12 @@ impl Plan {
         self.growth.is_some()
     }
 
+    /// Whether rounds of training sum the histograms of greedy trees.
+    #[must_use]
+    pub fn sums_histograms(&self) -> bool {
+        self.growth.as_ref().is_some_and(Growth::is_greedy)
+    }
+
     /// Names of the tensors that stay at the agencies; none where all travel.
     pub fn personal_names(&self) -> Vec<String> {
         self.personal.as_ref().map_or_else(Vec::new, Personal::names)

@@ -3,6 +3,7 @@
 //! Units are sampled as in every round of training, and each adds a vector within the clip norm, so the round's noise and
 //! cost are those of training.
 
+use rand_core::RngCore as _;
 use tributary_job::Job;
 use tributary_job::calibration::{Calibration, Statistic};
 use tributary_training::calibration::CalibrationRound;
@@ -33,7 +34,10 @@ pub(super) fn sum(
     // rounds, so this one is padded with predictions.
     let sampled: usize = groups.iter().map(|group| group.rows.len()).sum();
     let rows = Training.constant_time_rows(spec, operation, data.len() as u64).max(sampled);
-    let padding: Vec<u32> = (0..data.len() as u32).cycle().take(rows - sampled).collect();
+    // Random rows take as long as sampled ones, also where a trainer caches what it has computed.
+    let random_row = |_| (at.rng.next_u64() % data.len().max(1) as u64) as u32;
+    let mut padding: Vec<u32> = (sampled..rows).map(random_row).collect();
+    padding.sort_unstable();
     std::hint::black_box(sum(&padding.chunks(1).collect::<Vec<_>>())?);
     Ok(Sum { values, rows, ..Sum::default() })
 }

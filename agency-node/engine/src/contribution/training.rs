@@ -45,12 +45,15 @@ impl Contribution for Training {
     }
 
     fn leaves(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let calibration = match plan.calibration() {
+        let content = match plan.calibration() {
             Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
+            None if plan.sums_histograms() => {
+                "; its exact histograms by leaf and column can show the approximate cells of a record that is alone in a leaf"
+            }
             None => "",
         };
         format!(
-            "one masked vector of {} numbers a round of training, {} at most in all{calibration}",
+            "one masked vector of {} numbers a round of training, {} at most in all{content}",
             operation.vector_len, operation.attempts
         )
     }

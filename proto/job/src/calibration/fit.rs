@@ -9,14 +9,14 @@ use crate::arithmetic::ln_ratio;
 
 /// Standard deviation of a shift before the first round, in logits. Trees learn their intercept with little bias, whereas
 /// a clipped network is often off by a factor of three.
-const FOREST_SHIFT_PRIOR: f64 = 0.35;
+const FOREST_SHIFT_PRIOR: f64 = 0.25;
 const NETWORK_SHIFT_PRIOR: f64 = 1.0;
 
 /// The same for a numeric label, in its standard deviations.
-const NUMBER_SHIFT_PRIOR: f64 = 0.15;
+const NUMBER_SHIFT_PRIOR: f64 = 0.1;
 
 /// Standard deviation of the relative error of the scale before the first round.
-const SCALE_PRIOR: f64 = 0.4;
+const SCALE_PRIOR: f64 = 0.3;
 
 /// Relative error of a Newton step, whose curvature is approximate. It is added to the coefficient's uncertainty.
 const STEP_ERROR: f64 = 0.5;
@@ -144,11 +144,9 @@ impl Fit {
         for (shift, centre) in self.shifts.iter_mut().zip(centres) {
             *shift += step * (*shift - centre);
         }
-        // Stretching moves the mean prediction, except that of a number, whose scores are centred on it.
-        if self.response != Response::Number {
-            let moved = STEP_ERROR * step;
-            self.shift_variances.iter_mut().for_each(|variance| *variance += moved * moved);
-        }
+        // Stretching moves the mean prediction; that of a number less, because its scores are nearly centred on it.
+        let moved = STEP_ERROR * step * if self.response == Response::Number { 0.5 } else { 1.0 };
+        self.shift_variances.iter_mut().for_each(|variance| *variance += moved * moved);
     }
 
     fn centres(&self) -> Vec<f64> {

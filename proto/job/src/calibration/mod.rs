@@ -126,12 +126,12 @@ impl Calibration {
     /// What a training round (counted from 0) sums; `None` if it is an ordinary one.
     ///
     /// Scale and shift are correlated, so they are fitted in alternate rounds (Gauss-Seidel). The shift comes first because
-    /// it may be far off, and last because the mean prediction matters most.
+    /// it may be far off, and has the second half to itself because the mean prediction matters most.
     #[must_use]
     pub fn statistic(&self, training_round: u32) -> Option<Statistic> {
         Some(match training_round.checked_sub(self.first_round)? {
             0 => Statistic::Totals,
-            round if round >= 3 && round % 2 == 1 && round + 3 <= self.rounds => Statistic::Slope,
+            round if round % 2 == 0 && round <= self.rounds / 2 => Statistic::Slope,
             _ => Statistic::Residuals,
         })
     }
@@ -178,14 +178,21 @@ impl Plan {
     }
 }
 
-/// The default of `training.calibration_rounds`: a tenth of the rounds, where the job allows any.
+/// The default of `training.calibration_rounds`: an eighth of the rounds, where the job allows any.
 pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
     // Attribution linearises training around its last state, which a correction would move.
     let attributes = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);
+    // Defaults are filled in before the job is validated, and laying out an unchecked model can take any amount of memory.
+    let (data, model) = (&spec.data, &spec.model);
+    let is_valid = data
+        .validate()
+        .and_then(|()| model.validate())
+        .and_then(|()| model.validate_for(data))
+        .is_ok();
     match spec.training.rounds {
-        _ if attributes || supported(spec).is_err() => 0,
+        _ if attributes || !is_valid || supported(spec).is_err() => 0,
         ..12 => 0,
-        rounds => (rounds / 10).clamp(3, MAX_DEFAULT_ROUNDS),
+        rounds => (rounds / 8).clamp(3, MAX_DEFAULT_ROUNDS),
     }
 }
 

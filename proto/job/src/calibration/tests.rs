@@ -17,7 +17,7 @@ fn network(more: &str) -> String {
 #[test]
 fn a_private_job_with_defaults_ends_with_calibration_rounds() {
     for spec in [trees(""), JobSpec::from_toml(&network("")).unwrap().settled(&[1000; 5])] {
-        assert_eq!((spec.training.rounds, spec.training.calibration_rounds), (100, 10));
+        assert_eq!((spec.training.rounds, spec.training.calibration_rounds), (100, 12));
         assert_eq!(Version::least_for(&spec), Version::THIRTEEN);
         let calibration = Calibration::from_job(&spec).unwrap();
         let letter = |round| match calibration.statistic(round) {
@@ -26,7 +26,7 @@ fn a_private_job_with_defaults_ends_with_calibration_rounds() {
             Some(Statistic::Residuals) => 'R',
             Some(Statistic::Slope) => 'S',
         };
-        assert_eq!((88..100).map(letter).collect::<String>(), "--TRRSRSRSRR");
+        assert_eq!((86..100).map(letter).collect::<String>(), "--TRSRSRSRRRRR");
     }
 }
 
@@ -99,6 +99,17 @@ fn impossible_calibration_rounds_are_refused_with_the_reason() {
         let error = JobSpec::from_toml(&network(more)).unwrap_err().to_string();
         assert!(error.contains("training.calibration_rounds") && error.contains(reason), "{error}");
     }
+}
+
+#[test]
+fn a_model_of_absurd_size_is_refused_before_it_is_laid_out() {
+    let job = include_str!("../../../../simulations/scenarios/public/inventory-job.toml");
+    let mut file: toml::Table = toml::from_str(job).unwrap();
+    file["model"]["layers"] = 4_000_000_000i64.into();
+    let privacy = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6";
+    file["privacy"] = toml::from_str::<toml::Table>(privacy).unwrap().into();
+    let error = JobSpec::from_toml(&file.to_string()).unwrap_err().to_string();
+    assert!(error.contains("model.layers"), "{error}");
 }
 
 /// Sums come from other agencies, and noise has no bound.

@@ -7,7 +7,7 @@ use tributary_dp::{
 use tributary_secagg::Thresholds;
 
 use super::evaluation::counts_once;
-use crate::family::trees::{Growth, Way};
+use crate::family::trees::Growth;
 use crate::operation::Operation;
 use crate::personal::Personal;
 use crate::plan::{FLOAT_ERROR, OperationPlan, PlanError};
@@ -185,8 +185,7 @@ impl Outline<'_> {
                 if alone { (Unit::Silo, 1) } else { (self.spec.unit(), self.max_records) };
             // A variance is a small difference of large sums, and a count must not meet the clamp.
             // Neither must the histograms of greedy trees, in which all records may add up.
-            let trees = self.spec.model.family().forest();
-            let counts = trees.is_some_and(|trees| trees.way() == Way::Histograms);
+            let counts = self.growth.is_some_and(Growth::is_greedy);
             let finest = (counts || !is_main(operation)) && self.version.scales_by_noise();
             let (drawn, shape) = ((p.sampling_rate, p.clip_norm), (p.dimension, p.cohort));
             (Mechanism::Plain(Encoding::plain(drawn, shape, units, finest)?), unit)

@@ -18,7 +18,7 @@ pub struct TrainingSpec {
     #[schemars(default = "follows")]
     pub rounds: u32,
     /// How many of the last `rounds` fit a scale and a shift of the model's scores instead of training, so that its
-    /// probabilities or amounts are right on average. They cost what any round costs. Left out, it is a tenth of the rounds
+    /// probabilities or amounts are right on average. They cost what any round costs. Left out, it is an eighth of the rounds
     /// (3 to 12) in a private job with a label that leaves `privacy.clip_norm` out, and otherwise 0. Needs manifest version 13.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(default = "follows")]

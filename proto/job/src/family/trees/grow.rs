@@ -46,6 +46,10 @@ impl Growth {
         Self { trees: trees.clone(), shape, outcomes, seed: training.seed, rounds, is_recalibrated }
     }
 
+    pub(crate) fn is_greedy(&self) -> bool {
+        self.trees.way() == Way::Histograms
+    }
+
     /// What is known before anything is asked: bounds alone, and nothing of any category.
     pub(crate) fn begin(&self, parameters: &mut [f32]) {
         let known = parameters[self.shape.cuts()].chunks_exact_mut(CUTS);

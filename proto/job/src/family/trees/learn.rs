@@ -135,10 +135,21 @@ pub(super) fn learn(
         rank += *values as usize;
         if trees.method != Method::Random {
             let sizes = own.chunks_exact(each).map(|bin| bin.iter().sum::<f64>().max(0.0));
-            let (total, slots) = (sizes.clone().sum::<f64>().max(1.0), &mut parameters[marginal..]);
-            slots.iter_mut().zip(sizes).for_each(|(share, size)| *share = (size / total) as f32);
+            write_rounded_shares(sizes, &mut parameters[marginal..]);
             marginal += bins(*values);
         }
+    }
+}
+
+/// Writes the share of each bin, with cumulative shares rounded to the resolution of the cuts. Exact shares would show single
+/// records, such as the oldest patient, in a released model.
+fn write_rounded_shares(sizes: impl Iterator<Item = f64> + Clone, shares: &mut [f32]) {
+    let (total, steps) = (sizes.clone().sum::<f64>().max(1.0), (CUTS + 1) as f64);
+    let (mut sum, mut below) = (0.0, 0.0);
+    for (share, size) in shares.iter_mut().zip(sizes) {
+        sum += size;
+        let up_to = (sum / total * steps).round() / steps;
+        (*share, below) = ((up_to - below) as f32, up_to);
     }
 }
 
@@ -243,6 +254,13 @@ mod tests {
         // The last class is equally common everywhere; values 0 and 2 favour the first class.
         let counts = [80.0, 10.0, 10.0, 10.0, 80.0, 10.0, 70.0, 20.0, 10.0, 20.0, 70.0, 10.0];
         assert_eq!(order_by_main_direction(&counts, &[0.45, 0.45, 0.1], 0.0), [1, 3, 2, 0]);
+    }
+
+    #[test]
+    fn stored_shares_do_not_show_a_single_record() {
+        let mut shares = [f32::NAN; 4];
+        write_rounded_shares([1500.0, 499.0, 0.0, 1.0].into_iter(), &mut shares);
+        assert_eq!(shares, [0.75, 0.25, 0.0, 0.0]);
     }
 
     #[test]
