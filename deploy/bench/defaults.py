@@ -27,7 +27,7 @@ from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
 from statistics import mean, median
-from typing import Any, Optional
+from typing import Any
 
 import numpy
 import pandas
@@ -82,7 +82,7 @@ def split(table: Table, files: Path) -> Split:
     return Split(table.task, frame[~is_test], frame[is_test])
 
 
-def federated(data: Split, epsilon: Optional[float], seed: int, family: Optional[str]) -> Callable[[], Predictions]:
+def federated(data: Split, epsilon: float | None, seed: int, family: str | None) -> Callable[[], Predictions]:
     """`fit` reads a CSV file, so it has to find the column types itself. Only the kind of target is given."""
     folder = tempfile.TemporaryDirectory()
     train, test = Path(folder.name, "train.csv"), Path(folder.name, "test.csv")

@@ -2,6 +2,7 @@
 //! which a mistake is found fastest.
 
 mod programs;
+mod python;
 mod runner;
 
 use std::path::Path;
@@ -48,7 +49,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     // Only tests need what is installed, and installing mostly waits.
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(args));
-        for mut step in before(repo, args.no_torch) {
+        for mut step in python::steps(repo)?.into_iter().chain(before(repo, args.no_torch)) {
             took.push((step.title, timed(&mut step)?));
         }
         let (start, mut command) = (Instant::now(), all_programs(repo, args.no_torch));

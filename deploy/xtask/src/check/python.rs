@@ -1,0 +1,59 @@
+//! The checks of Python code: ruff on every file that is newer than these checks, and mypy on the source files among them.
+
+use std::process::Command;
+
+use anyhow::Result;
+use tributary_flights::files;
+
+use super::Step;
+use crate::support::command::{capture, show};
+use crate::support::repo::Repo;
+use crate::support::venv::Venv;
+
+/// Lists the files that are older than the checks, one per line.
+const UNCHECKED: &str = "tests/python/unchecked.txt";
+
+const REQUIREMENTS: &str = "tests/python/requirements-lint.txt";
+
+/// Installs both tools if they are missing, and returns their steps.
+pub(super) fn steps(repo: &Repo) -> Result<Vec<Step>> {
+    let root = repo.root();
+    let (requirements, probe) = (&[root.join(REQUIREMENTS)], "import mypy, ruff");
+    let venv = Venv { name: "ruff and mypy", requirements, alone: None, probe };
+    let python = venv.ensure(&root.join("target/lint-venv"), |_, command| show(command))?;
+    let listing = ["ls-files", "--cached", "--others", "--exclude-standard", "*.py"];
+    let all = capture(Command::new("git").args(listing).current_dir(root))?;
+    let checked = checked_files(&all, &files::read_text(&root.join(UNCHECKED))?);
+    let step = |title, arguments: &[&str], wanted: fn(&str) -> bool| {
+        let mut command = Command::new(&python);
+        command.current_dir(root).arg("-m").args(arguments);
+        command.args(checked.iter().filter(|file| wanted(file)));
+        Step { title, command }
+    };
+    Ok(vec![
+        step("Python lints", &["ruff", "check", "--no-cache"], |_| true),
+        // Older modules give their types to the checked ones, but their own errors are not reported.
+        step("Python types", &["mypy", "--follow-imports=silent"], is_source),
+    ])
+}
+
+fn checked_files<'a>(all: &'a str, unchecked: &str) -> Vec<&'a str> {
+    all.lines().filter(|file| !unchecked.lines().any(|line| line == *file)).collect()
+}
+
+fn is_source(file: &str) -> bool {
+    !file.split('/').any(|part| part == "tests")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_files_are_linted_and_only_sources_need_types() {
+        let checked =
+            checked_files("src/old.py\nsrc/new.py\ntests/new.py\n", "# Older.\nsrc/old.py\n");
+        assert_eq!(checked, ["src/new.py", "tests/new.py"]);
+        assert_eq!(checked.into_iter().map(is_source).collect::<Vec<_>>(), [true, false]);
+    }
+}
