@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use tributary_job::JobSpec;
-use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
+use tributary_job::spec::{BoundsFrom, DataSpec, FeatureSpec, LabelValues};
 use tributary_training::{Dataset, ListUse};
 
 use crate::data::{DataDir, Tables};
@@ -105,6 +105,8 @@ impl Tables {
             }
             FeatureSpec::Category { .. } => None,
         });
+        // `simulate new` clamps the tails of a column on purpose, and says so itself.
+        let notable = if spec.bounds_from == BoundsFrom::Table { NOTABLE } else { NOTABLE_BEYOND };
         let column = &spec.label.column;
         let label = match spec.label.values {
             LabelValues::Number { min, max } => Some((column.clone(), min, max, 1)),
@@ -117,7 +119,7 @@ impl Tables {
             let (mut count, mut cells, mut agencies) = (0, 0, Vec::new());
             for (agency, data) in &self.silos {
                 let (own, of) = (beyond(data), (data.len() * width) as u64);
-                if own as f64 >= NOTABLE_BEYOND * of as f64 && own > 0 {
+                if own as f64 >= notable * of as f64 && own > 0 {
                     agencies.push(agency.as_str());
                     (count, cells) = (count + own, cells + of);
                 }
@@ -247,6 +249,8 @@ mod tests {
         let expected =
             "north, east, south, west, isle: 4 % of x1 is below -4 or above 4 and counts";
         assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
+        let drafted = DataSpec { bounds_from: BoundsFrom::Table, ..job.data };
+        assert_eq!(tables.beyond_bounds(&drafted), Vec::<String>::new());
     }
 
     #[test]

@@ -56,6 +56,11 @@ pub fn contribution(
         });
     }
     let classes = trainer.outputs();
+    if units.iter().all(|unit| unit.len() == 1) {
+        return sum_of_single_records(&units.concat(), dataset, (bins, classes), |rows| {
+            predict(trainer, parameters, dataset, rows, norm)
+        });
+    }
     clipped_sum(units, bins.1 * 2 + 1, once, |rows| {
         let probabilities = predict(trainer, parameters, dataset, rows, norm)?;
         let labels = dataset.labels(rows);
@@ -65,6 +70,30 @@ pub fn contribution(
             }
         })
     })
+}
+
+/// [`clipped_sum`] of a classifier's records that are each a unit, with the same bits. Such a vector has two values that are
+/// not zero among up to 2,001, and only those are visited.
+fn sum_of_single_records(
+    rows: &[u32],
+    dataset: &Dataset,
+    (bins, classes): ((Bins, usize), usize),
+    mut predict: impl FnMut(&[u32]) -> Result<Vec<f32>, TrainerError>,
+) -> Result<Vec<f64>, TrainerError> {
+    let (clip, last) = (ClipNorm::new(RECORD_NORM)?, bins.1 * 2);
+    let mut total = vec![0.0; last + 1];
+    for group in rows.chunks(GROUP) {
+        let (probabilities, mut sum) = (predict(group)?, vec![0.0; last + 1]);
+        let records = probabilities.chunks(classes).zip(dataset.labels(group));
+        for (place, loss) in records.filter_map(|(row, label)| place_and_loss(row, label, bins)) {
+            let mut clipped = [0.0; 2];
+            add_clipped(&[1.0, loss], clip, &mut clipped);
+            sum[place] += clipped[0];
+            sum[last] += clipped[1];
+        }
+        total.iter_mut().zip(&sum).for_each(|(total, v)| *total += v);
+    }
+    Ok(total)
 }
 
 /// The sum of the units' vectors of this length, each clipped to [`RECORD_NORM`]. `of_group` looks at some records, and gives what adds the
@@ -120,28 +149,32 @@ fn window_share(window: &TokenLosses, full: usize) -> [f64; TOKENS_LEN] {
 }
 
 /// Adds one record.
-fn add(row: &[f32], label: f32, (bins, count): (Bins, usize), out: &mut [f64]) {
-    let (probability, high, truth) = match row {
-        [p] => (*p, label > 0.5, if label > 0.5 { *p } else { 1.0 - *p }),
-        _ => {
-            let best = row.iter().enumerate().rev().max_by(|a, b| a.1.total_cmp(b.1));
-            let Some((best, confidence)) = best else { return };
-            let Some(class) = softmax::class(label, row.len()) else { return };
-            let Some(truth) = row.get(class) else { return };
-            (*confidence, best == class, *truth)
-        }
-    };
-    if row.iter().any(|p| !p.is_finite()) || !(0.0..=1.0).contains(&probability) {
-        return;
-    }
-    let bin = bins.bin(f64::from(probability), count);
-    let loss = (-f64::from(truth).max(1e-7).ln()).clamp(0.0, LOSS_CAP) / LOSS_CAP;
-    if let Some(count) = out.get_mut(bin + if high { count } else { 0 }) {
+fn add(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
+    let Some((place, loss)) = place_and_loss(row, label, bins) else { return };
+    if let Some(count) = out.get_mut(place) {
         *count += 1.0;
     }
     if let Some(sum) = out.last_mut() {
         *sum += loss;
     }
+}
+
+/// The coordinate that counts a record, and its loss over [`LOSS_CAP`]; `None` if it adds nothing.
+fn place_and_loss(row: &[f32], label: f32, (bins, count): (Bins, usize)) -> Option<(usize, f64)> {
+    let (probability, high, truth) = match row {
+        [p] => (*p, label > 0.5, if label > 0.5 { *p } else { 1.0 - *p }),
+        _ => {
+            let best = row.iter().enumerate().rev().max_by(|a, b| a.1.total_cmp(b.1));
+            let ((best, confidence), class) = (best?, softmax::class(label, row.len())?);
+            (*confidence, best == class, *row.get(class)?)
+        }
+    };
+    if row.iter().any(|p| !p.is_finite()) || !(0.0..=1.0).contains(&probability) {
+        return None;
+    }
+    let bin = bins.bin(f64::from(probability), count);
+    let loss = (-f64::from(truth).max(1e-7).ln()).clamp(0.0, LOSS_CAP) / LOSS_CAP;
+    Some((bin + if high { count } else { 0 }, loss))
 }
 
 #[cfg(test)]
@@ -197,6 +230,20 @@ mod tests {
             assert!((found.log_loss - direct.log_loss.unwrap()).abs() < 1e-6);
             assert!((found.auc.unwrap() - direct.auc.unwrap()).abs() < 0.01);
         }
+    }
+
+    #[test]
+    fn the_shortcut_for_single_records_changes_no_bit() {
+        let (data, (mut trainer, parameters)) = (table(false), model());
+        let (norm, rows) = (Normalisation::identity(1), (0..300).collect::<Vec<u32>>());
+        let single: Vec<&[u32]> = rows.chunks(1).collect();
+        // An empty unit adds nothing, and rules the shortcut out.
+        let mixed = [&single[..], &[&[]]].concat();
+        let [short, long] = [single, mixed].map(|units| {
+            let bins = (Bins::LogOdds, 40);
+            contribution(&mut trainer, &parameters, &data, &units, &norm, bins, false).unwrap()
+        });
+        assert!(short == long && short[80] > 0.0);
     }
 
     #[test]
