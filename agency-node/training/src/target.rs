@@ -161,6 +161,35 @@ impl Target {
         self.weigh(outputs, *own);
     }
 
+    /// Writes [`Target::gradient`] and then [`Target::curvature`] of a record's outputs into `both`, which is twice as long.
+    /// Probabilities are computed once.
+    pub fn derivatives(&self, outputs: &[f32], label: &[f32], both: &mut [f32]) {
+        let (gradient, curvature) = both.split_at_mut(outputs.len());
+        match (self.kind, outputs, label) {
+            (Kind::Binary, [output], [own]) => {
+                let (p, weight) = (sigmoid(*output), self.weight(*own));
+                (gradient[0], curvature[0]) = ((p - own) * weight, p * (1.0 - p) * weight);
+            }
+            (Kind::Classes(_), _, [own]) => {
+                gradient.copy_from_slice(outputs);
+                softmax::gradient(gradient, *own);
+                for (class, (curvature, gradient)) in
+                    curvature.iter_mut().zip(&*gradient).enumerate()
+                {
+                    let p = gradient + f32::from(class as f32 == *own);
+                    *curvature = p * (1.0 - p);
+                }
+                self.weigh(both, *own);
+            }
+            _ => {
+                gradient.copy_from_slice(outputs);
+                curvature.copy_from_slice(outputs);
+                self.gradient(gradient, label);
+                self.curvature(curvature, label);
+            }
+        }
+    }
+
     /// A record's loss, without the weight of its class and without bounds. Of a count the deviance, which is 0 where the
     /// output is right; of a number half the squared error over 4.
     #[must_use]
@@ -251,6 +280,23 @@ mod tests {
 
     const OUTPUTS: [[f32; 3]; 4] = [[0.0; 3], [0.4, -1.2, 0.9], [-2.0, 1.5, 0.1], [1.1, 0.3, -3.0]];
 
+    #[test]
+    fn a_normalised_gradient_is_unbiased_and_reaches_its_bound() {
+        for (outputs, classes) in OUTPUTS.iter().flat_map(|row| [(&row[..1], 2), (&row[..], 3)]) {
+            let (target, mut chances) = (Target::classes(outputs.len()), outputs.to_vec());
+            target.say(&mut chances);
+            let chances = if classes == 2 { vec![1.0 - chances[0], chances[0]] } else { chances };
+            let (mut mean, mut longest) = (vec![0.0; outputs.len()], 0.0f32);
+            for (class, chance) in chances.iter().enumerate() {
+                let mut gradient = outputs.to_vec();
+                target.normalised_gradient(&mut gradient, &[class as f32]);
+                mean.iter_mut().zip(&gradient).for_each(|(mean, g)| *mean += chance * g);
+                longest = longest.max(gradient.iter().map(|g| g * g).sum());
+            }
+            assert!(mean.iter().all(|mean| mean.abs() < 1e-6) && (longest - 1.0).abs() < 1e-5);
+        }
+    }
+
     /// Small steps say what the formulas say.
     #[test]
     fn gradients_and_curvatures_are_derivatives_of_the_loss() {
@@ -266,7 +312,11 @@ mod tests {
                 };
                 let (gradient, curvature) =
                     (of(Target::gradient, outputs), of(Target::curvature, outputs));
-                let weight = target.weights.get(label[0] as usize).copied().unwrap_or(1.0);
+                let mut both = vec![0.0; 2 * width];
+                target.derivatives(&outputs[..width], label, &mut both);
+                let apart = gradient.iter().chain(&curvature);
+                assert!(both.iter().zip(apart).all(|(a, b)| (a - b).abs() < 1e-6), "{target:?}");
+                let weight = target.weight(label[0]);
                 for i in 0..width {
                     let step = 1.0 / 64.0;
                     let moved = [-step, step].map(|step| {

@@ -1,12 +1,13 @@
 //! The sum of a round of greedy trees: histograms of gradients by leaf and bucket, laid out as
 //! [`Histograms`] says. Sums are of integers, so neither the order of records nor the number of threads changes a bit.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use tributary_job::family::Trees;
 use tributary_job::family::trees::{BUCKETS, Forest, Histograms, Split};
 
-use super::codes::Codes;
+use super::codes::{Codes, Selection};
 use super::kept::Records;
 use super::parallel::{blocks, in_parts};
 use super::sums::{STEPS, steps};
@@ -35,14 +36,16 @@ struct Stage {
 }
 
 /// Clipped values of some records, in integer steps.
-#[derive(Default)]
 struct Block {
     rows: Vec<u32>,
-    /// `[rows][width]`: what a record adds to a bucket.
-    sketches: Vec<i64>,
-    /// `[rows][2 * outputs]`: what it adds to a leaf of the complete tree.
+    /// `[rows][2 * outputs]`: what a record adds to a leaf of the complete tree.
     derivatives: Vec<i64>,
+    /// `[rows][width]`: what it adds to a bucket. Empty with one output, where that is the same.
+    sketches: Vec<i64>,
 }
+
+/// Columns whose histograms are filled in one pass over the records. Their additions do not wait for each other.
+const COLUMNS_PER_PASS: usize = 4;
 
 impl<'a> HistogramSum<'a> {
     pub(super) fn new(
@@ -97,100 +100,173 @@ impl<'a> HistogramSum<'a> {
         labels: &impl Fn(&[u32]) -> (Vec<f32>, usize),
         counts: &mut ClippedSum,
     ) -> Block {
-        let (outputs, width) = (self.target.outputs(), self.layout.width());
-        let mut block = Block { rows: units.concat(), ..Block::default() };
-        let (labels, label_width) = labels(&block.rows);
-        let (mut labels, mut values) = (labels.chunks_exact(label_width), Vec::new());
-        let per_record = 2 * outputs + width;
+        let (outputs, rows) = (self.target.outputs(), units.concat());
+        let derivatives = self.derivatives(records, &rows, labels(&rows));
+        let sketches = if outputs > 1 { self.sketches(&derivatives) } else { Vec::new() };
         let square =
             |values: &[f32]| values.iter().map(|v| f64::from(*v) * f64::from(*v)).sum::<f64>();
+        let (copies, width) = (self.layout.per_record() as f64, self.layout.width());
+        let record_square = |at: usize| {
+            let own = square(&derivatives[at * 2 * outputs..][..2 * outputs]);
+            own + copies * if outputs > 1 { square(&sketches[at * width..][..width]) } else { own }
+        };
+        let mut factors = Vec::with_capacity(rows.len());
         for unit in units {
-            values.resize(unit.len() * per_record, 0.0);
-            let mut norm = 0.0;
-            for ((row, label), own) in
-                unit.iter().zip(&mut labels).zip(values.chunks_exact_mut(per_record))
-            {
-                let (derivatives, sketch) = own.split_at_mut(2 * outputs);
-                self.write_record(
-                    &records.outputs[*row as usize * outputs..][..outputs],
-                    label,
-                    derivatives,
-                    sketch,
-                );
-                norm +=
-                    (square(derivatives) + self.layout.per_record() as f64 * square(sketch)).sqrt();
-            }
-            let factor = self.weighting.factor(norm * norm);
+            let squared = match factors.len() {
+                first if unit.len() == 1 => record_square(first),
+                first => (first..first + unit.len())
+                    .map(|at| record_square(at).sqrt())
+                    .sum::<f64>()
+                    .powi(2),
+            };
+            let factor = self.weighting.factor(squared);
             counts.non_finite += usize::from(factor.is_none());
             counts.within += usize::from(factor == Some(1.0));
-            let clipped =
-                |value: &f32| factor.map_or(0, |factor| steps(factor * f64::from(*value)));
-            for own in values.chunks_exact(per_record) {
-                block.derivatives.extend(own[..2 * outputs].iter().map(clipped));
-                block.sketches.extend(own[2 * outputs..].iter().map(clipped));
-            }
+            factors.extend(std::iter::repeat_n(factor.unwrap_or(0.0), unit.len()));
         }
-        block
+        // A value that is not finite has the factor 0, and their product, NaN, becomes 0 steps.
+        let clipped = |values: &[f32], width: usize| {
+            let mut clipped = vec![0; values.len()];
+            for ((clipped, values), factor) in
+                clipped.chunks_exact_mut(width).zip(values.chunks_exact(width)).zip(&factors)
+            {
+                clipped
+                    .iter_mut()
+                    .zip(values)
+                    .for_each(|(slot, value)| *slot = steps(factor * f64::from(*value)));
+            }
+            clipped
+        };
+        Block {
+            derivatives: clipped(&derivatives, 2 * outputs),
+            sketches: clipped(&sketches, width),
+            rows,
+        }
     }
 
-    fn write_record(
+    /// `[rows][gradients, curvatures]`.
+    fn derivatives(
         &self,
-        scores: &[f32],
-        label: &[f32],
-        derivatives: &mut [f32],
-        sketch: &mut [f32],
-    ) {
-        let (gradients, curvatures) = derivatives.split_at_mut(scores.len());
-        gradients.copy_from_slice(scores);
-        curvatures.copy_from_slice(scores);
-        self.target.gradient(gradients, label);
-        self.target.curvature(curvatures, label);
-        let projections = self.sketch.chunks_exact(scores.len());
-        let projected =
-            projections.map(|row| row.iter().zip(&*gradients).map(|(a, b)| a * b).sum());
-        let curvature = curvatures.iter().sum::<f32>() / scores.len() as f32;
-        sketch.iter_mut().zip(projected.chain([curvature])).for_each(|(slot, value)| *slot = value);
+        records: &Records,
+        rows: &[u32],
+        (labels, label_width): (Vec<f32>, usize),
+    ) -> Vec<f32> {
+        let outputs = self.target.outputs();
+        let mut all = vec![0.0; rows.len() * 2 * outputs];
+        for ((own, row), label) in
+            all.chunks_exact_mut(2 * outputs).zip(rows).zip(labels.chunks_exact(label_width))
+        {
+            self.target.derivatives(
+                &records.outputs[*row as usize * outputs..][..outputs],
+                label,
+                own,
+            );
+        }
+        all
+    }
+
+    /// `[rows][projected gradients, mean curvature]`.
+    fn sketches(&self, derivatives: &[f32]) -> Vec<f32> {
+        let (outputs, mut all) = (self.target.outputs(), Vec::new());
+        for (gradients, curvatures) in
+            derivatives.chunks_exact(2 * outputs).map(|own| own.split_at(outputs))
+        {
+            let project = |row: &[f32]| row.iter().zip(gradients).map(|(a, b)| a * b).sum::<f32>();
+            all.extend(self.sketch.chunks_exact(outputs).map(project));
+            all.push(curvatures.iter().sum::<f32>() / outputs as f32);
+        }
+        all
     }
 
     fn add_block(&self, codes: &Codes, block: &Block, sums: &mut [i64]) {
-        let mut leaves = Vec::new();
-        for (number, stage) in self.stages.iter().enumerate() {
-            codes.leaves(&stage.splits, &block.rows, &mut leaves);
-            for (query, (column, buckets)) in stage.queries.iter().enumerate() {
-                let (column, histogram) =
-                    ((*column, &buckets[..]), &mut sums[self.layout.histogram(number, query)]);
-                // The width is a constant in each arm, so that the inner loop is one vector addition.
-                match self.layout.width() {
-                    2 => add_column::<2>(codes, column, block, &leaves, histogram),
-                    3 => add_column::<3>(codes, column, block, &leaves, histogram),
-                    _ => add_column::<4>(codes, column, block, &leaves, histogram),
-                }
+        // The width is a constant in each arm, so that the inner loop has one vector addition per column.
+        match self.layout.width() {
+            2 => {
+                self.add_histograms::<2>(codes, &block.rows, block.derivatives.as_chunks().0, sums)
             }
+            3 => self.add_histograms::<3>(codes, &block.rows, block.sketches.as_chunks().0, sums),
+            _ => self.add_histograms::<4>(codes, &block.rows, block.sketches.as_chunks().0, sums),
         }
-        codes.leaves(&self.complete, &block.rows, &mut leaves);
+        let mut leaves = Vec::new();
+        codes.leaves(&self.complete, &Selection::new(&block.rows), &mut leaves);
         let (width, sums) = (2 * self.target.outputs(), &mut sums[self.layout.leaves()]);
         for (leaf, own) in leaves.iter().zip(block.derivatives.chunks_exact(width)) {
             let sums = &mut sums[usize::from(*leaf) * width..][..width];
             sums.iter_mut().zip(own).for_each(|(sum, value)| *sum += value);
         }
     }
+
+    fn add_histograms<const WIDTH: usize>(
+        &self,
+        codes: &Codes,
+        rows: &[u32],
+        values: &[[i64; WIDTH]],
+        sums: &mut [i64],
+    ) {
+        let (selection, mut leaves) = (Selection::new(rows), Vec::new());
+        // The bins of these records side by side, for each narrow column that a stage has asked for.
+        let mut gathered: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
+        for (column, _) in self.stages.iter().flat_map(|stage| &stage.queries) {
+            if let Some(all) = codes.narrow(*column) {
+                gathered
+                    .entry(*column)
+                    .or_insert_with(|| rows.iter().map(|row| all[*row as usize]).collect());
+            }
+        }
+        let sums = sums[..self.layout.leaves().start].as_chunks_mut::<WIDTH>().0;
+        for (number, stage) in self.stages.iter().enumerate() {
+            codes.leaves(&stage.splits, &selection, &mut leaves);
+            let mut narrow = Vec::new();
+            for (query, (column, buckets)) in stage.queries.iter().enumerate() {
+                let start = self.layout.histogram(number, query).start / WIDTH;
+                if let Some(bins) = gathered.get(column) {
+                    let mut cells = [0; 256];
+                    cells
+                        .iter_mut()
+                        .zip(buckets)
+                        .for_each(|(cell, bucket)| *cell = (start + usize::from(*bucket)) as u32);
+                    narrow.push((&bins[..], cells));
+                    continue;
+                }
+                for ((row, leaf), value) in rows.iter().zip(&leaves).zip(values) {
+                    let bucket = usize::from(buckets[codes.bin(*row, *column)]);
+                    add(&mut sums[start + usize::from(*leaf) * BUCKETS + bucket], value);
+                }
+            }
+            let (passes, rest) = narrow.as_chunks::<COLUMNS_PER_PASS>();
+            passes.iter().for_each(|columns| add_columns(columns, &leaves, values, sums));
+            rest.iter().for_each(|column| {
+                add_columns(std::array::from_ref(column), &leaves, values, sums)
+            });
+        }
+    }
 }
 
-fn add_column<const WIDTH: usize>(
-    codes: &Codes,
-    (column, buckets): (usize, &[u8]),
-    block: &Block,
+/// Adds records to the histograms of some columns. Each has the bin of every record, and for every bin its bucket's position
+/// in `sums` for the first leaf.
+fn add_columns<const WIDTH: usize, const COLUMNS: usize>(
+    columns: &[(&[u8], [u32; 256]); COLUMNS],
     leaves: &[u16],
-    histogram: &mut [i64],
+    values: &[[i64; WIDTH]],
+    sums: &mut [[i64; WIDTH]],
 ) {
-    let (histogram, sketches) =
-        (histogram.as_chunks_mut::<WIDTH>().0, block.sketches.as_chunks::<WIDTH>().0);
-    let (leaves, sketches) = (&leaves[..block.rows.len()], &sketches[..block.rows.len()]);
-    codes.for_each_bin(column, &block.rows, |at, bin| {
-        let sums = &mut histogram[usize::from(leaves[at]) * BUCKETS + usize::from(buckets[bin])];
-        // Sums cannot overflow: see STEPS.
-        for k in 0..WIDTH {
-            sums[k] = sums[k].wrapping_add(sketches[at][k]);
+    let (bins, values) =
+        (columns.each_ref().map(|(bins, _)| &bins[..leaves.len()]), &values[..leaves.len()]);
+    for at in 0..leaves.len() {
+        let (leaf, value) = (usize::from(leaves[at]) * BUCKETS, values[at]);
+        for column in 0..COLUMNS {
+            add(
+                &mut sums[leaf + columns[column].1[usize::from(bins[column][at])] as usize],
+                &value,
+            );
         }
-    });
+    }
+}
+
+/// Sums cannot overflow: see [`STEPS`].
+#[inline(always)]
+fn add<const WIDTH: usize>(sums: &mut [i64; WIDTH], value: &[i64; WIDTH]) {
+    for at in 0..WIDTH {
+        sums[at] = sums[at].wrapping_add(value[at]);
+    }
 }

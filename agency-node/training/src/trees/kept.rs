@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::num::NonZeroUsize;
+use std::ops::Range;
 
 use tributary_data::Dataset;
 use tributary_data::dataset::TableId;
@@ -157,8 +158,8 @@ impl Records {
         let compute = |(number, (outputs, steps)): (usize, (&mut [f32], &mut [f32]))| {
             let blocks = outputs.chunks_mut(BLOCK * width).zip(steps.chunks_mut(BLOCK * width));
             for (block, (outputs, steps)) in blocks.enumerate() {
-                let first = (number * part + block * BLOCK) as u32;
-                let records: Vec<u32> = (first..first + (outputs.len() / width) as u32).collect();
+                let first = number * part + block * BLOCK;
+                let records = first..first + outputs.len() / width;
                 for round in &rounds {
                     steps.iter_mut().for_each(|step| *step *= momentum);
                     add(codes, round, &records, steps, width);
@@ -184,13 +185,13 @@ fn begins_with(all: &[f32], prefix: &[f32]) -> bool {
 fn add(
     codes: &Codes,
     trees: &[(Vec<Split>, &[f32])],
-    records: &[u32],
+    records: &Range<usize>,
     sums: &mut [f32],
     width: usize,
 ) {
     let mut leaves = Vec::new();
     for (splits, values) in trees {
-        codes.leaves(splits, records, &mut leaves);
+        codes.leaves_of_range(splits, records.clone(), &mut leaves);
         if width == 1 {
             let added = leaves.iter().map(|leaf| values[usize::from(*leaf)]);
             sums.iter_mut().zip(added).for_each(|(sum, value)| *sum += value);

@@ -9,7 +9,7 @@ use tributary_job::family::Trees;
 use tributary_job::family::trees::Forest;
 use tributary_job::spec::DataSpec;
 
-use super::codes::Codes;
+use super::codes::{Codes, Selection};
 use super::{TreesTrainer, forest};
 use crate::trainer::TrainerError;
 
@@ -47,7 +47,7 @@ impl<'a> ForestProbe<'a> {
     ) -> Result<Self, TrainerError> {
         let trainer = TreesTrainer::new(spec, data);
         let (forest, width) = (forest(spec, trainer.outputs, parameters)?, trainer.outputs);
-        let codes = Codes::of_table(spec, table);
+        let (codes, selection) = (Codes::of_table(spec, table), Selection::new(rows));
         let start: Vec<f64> = forest.start().iter().copied().map(f64::from).collect();
         let mut outputs = start.repeat(rows.len());
         let mut trees_by_column = vec![Vec::new(); spec.columns.len()];
@@ -63,7 +63,7 @@ impl<'a> ForestProbe<'a> {
                 }
             }
             let (weight, mut leaves) = (f64::from(forest.weight(number)), Vec::new());
-            codes.leaves(&splits, rows, &mut leaves);
+            codes.leaves(&splits, &selection, &mut leaves);
             for (row, leaf) in outputs.chunks_exact_mut(width).zip(&leaves) {
                 let leaf = &values[usize::from(*leaf) * width..];
                 row.iter_mut().zip(leaf).for_each(|(sum, v)| *sum += weight * f64::from(*v));

@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 use tributary_job::family::Trees;
 use tributary_job::family::trees::{CentredContrasts, Contrast, Forest, Split, Way};
 
+use super::codes::Selection;
 use super::kept::Records;
 use super::parallel::{blocks, in_parts};
 use crate::chosen::ChosenUnits;
@@ -163,9 +164,10 @@ impl<'a> Summing<'a> {
     /// Adds records that are units of their own. A record's vector is its gradient times the features of its leaves, so its
     /// norm is the product of their norms.
     fn add_records(&self, records: &Records, rows: &[u32], told: &[f32], total: &mut Total) {
+        let selection = Selection::new(rows);
         let leaves_of = |splits: &Vec<Split>| {
             let mut leaves = Vec::new();
-            records.codes.leaves(splits, rows, &mut leaves);
+            records.codes.leaves(splits, &selection, &mut leaves);
             leaves
         };
         let leaves: Vec<Vec<u16>> = self.candidates.iter().map(leaves_of).collect();
@@ -218,10 +220,11 @@ impl<'a> Summing<'a> {
         for length in lengths {
             let range = start..start + length;
             start += length;
+            let selection = Selection::new(&rows[range.clone()]);
             let mut own = vec![0.0; total.alone.len()];
             let sums = own.chunks_exact_mut(self.leaves * self.told);
             for (splits, sums) in self.candidates.iter().zip(sums) {
-                records.codes.leaves(splits, &rows[range.clone()], &mut leaves);
+                records.codes.leaves(splits, &selection, &mut leaves);
                 let told = told[range.start * self.told..].chunks_exact(self.told);
                 for (leaf, own) in leaves.iter().zip(told) {
                     let sums = &mut sums[usize::from(*leaf) * self.told..];
@@ -277,5 +280,5 @@ impl Total {
 
 /// Towards zero, so that no part grows.
 pub(super) fn steps(value: f64) -> i64 {
-    (value.clamp(-MOST, MOST) * STEPS).trunc() as i64
+    (value.clamp(-MOST, MOST) * STEPS) as i64
 }

@@ -141,6 +141,43 @@ fn a_round_sums_the_contrasts_of_all_gradients() {
     }
 }
 
+#[test]
+fn a_greedy_round_sums_histograms_and_leaves_whatever_the_threads() {
+    let (job, trainer, parameters) =
+        grown(&without_noise(JOB).replace(", trees_per_round = 4", ""), 300);
+    let (inputs, labels) = rows(9000);
+    let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
+    let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
+    let layout = tributary_job::family::trees::Histograms::new(trees(&job), 1);
+    let mut expected = vec![0.0; layout.leaves().end];
+    for (row, label) in inputs.chunks(4).zip(&labels) {
+        let cells =
+            [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |at| at as f32)];
+        let p = f64::from(1.0 / (1.0 + (-output(&forest, row)).exp()));
+        let mut add = |at: usize| {
+            expected[at] += p - f64::from(*label);
+            expected[at + 1] += p * (1.0 - p);
+        };
+        for stage in 0..3 {
+            let leaf = leaf(&forest.candidate(stage)[..stage], &cells);
+            for (at, query) in forest.queries(stage).iter().enumerate() {
+                let bin =
+                    tributary_job::family::trees::bin([0, 3][query.column], cells[query.column]);
+                add(layout.histogram(stage, at).start
+                    + 2 * (16 * leaf + usize::from(forest.buckets(query)[bin])));
+            }
+        }
+        add(layout.leaves().start + 2 * leaf(&forest.candidate(3), &cells));
+    }
+    let mut several = trainer.with_threads(NonZeroUsize::new(3).unwrap());
+    let sum = several.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum;
+    assert!(
+        sum.len() == expected.len() && sum.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-2)
+    );
+    let mut one = TreesTrainer::new(trees(&job), &job.spec().data);
+    assert_eq!(one.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum, sum);
+}
+
 /// The same job, about the time until somebody comes back.
 fn of_times() -> String {
     let model = "family = \"trees\", depth = 3";
