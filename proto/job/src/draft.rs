@@ -34,9 +34,8 @@ pub const DEFAULT_FAMILY: &str = FAMILIES[0];
 /// Fewest records of which an eighth can tell when to stop.
 const MIN_RECORDS_FOR_STOPPING: u64 = 400;
 
-/// Early stopping for trees without noise, which would otherwise overfit.
-const EARLY_STOPPING: &str = "# An eighth of the records is held out, and training stops once their loss no longer falls.\n\
-    [evaluation]\nholdout = 0.125\nevery = 5\nkeep = \"best\"\nstopping = { metric = \"log_loss\", patience = 8 }\n";
+/// Records from which on the held-out loss is steady enough to stop sooner.
+const MIN_RECORDS_FOR_SHORT_PATIENCE: u64 = 20_000;
 
 /// Most characters of a line that lists something.
 const WIDTH: usize = 110;
@@ -140,7 +139,10 @@ impl Draft {
         line(format!("[model]\n{}\n", self.model()));
         line(self.privacy());
         if self.stops_early() {
-            line(EARLY_STOPPING.into());
+            let patience = if self.records >= MIN_RECORDS_FOR_SHORT_PATIENCE { 4 } else { 8 };
+            line("# An eighth of the records is held out, and training stops once their loss no longer falls.".into());
+            line("[evaluation]\nholdout = 0.125\nevery = 5\nkeep = \"best\"".into());
+            line(format!("stopping = {{ metric = \"log_loss\", patience = {patience} }}\n"));
         }
         line("[data]".into());
         self.target.comment().into_iter().for_each(&mut line);
@@ -167,7 +169,7 @@ impl Draft {
         out
     }
 
-    /// Evaluation rounds cannot measure times to an event.
+    /// Trees without noise overfit unless they stop early. Evaluation rounds cannot measure times to an event.
     fn stops_early(&self) -> bool {
         let is_greedy = self.epsilon.is_none() && self.family == FAMILIES[0];
         is_greedy

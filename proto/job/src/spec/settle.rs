@@ -274,7 +274,7 @@ impl JobSpec {
         if self.open.any() {
             let usual = match &self.model {
                 ModelSpec::None => return,
-                ModelSpec::Trees(model) => trees::usual(self, model),
+                ModelSpec::Trees(model) => trees::usual(self, model, records),
                 _ => networks::usual(self, records),
             };
             self.fill(&usual);

@@ -128,18 +128,27 @@ pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     trees::fill(job, records);
 }
 
-/// For a job whose model's section is filled in. Every record is in every round.
-pub(super) fn usual(job: &JobSpec, trees: &Trees) -> UsualSettings {
+/// For a job over so many records whose model's section is filled in. Every record is in every round.
+pub(super) fn usual(job: &JobSpec, trees: &Trees, records: u64) -> UsualSettings {
     let rounds = job.training.rounds;
     let learning_rate = match trees.method {
-        // Few rounds need longer steps. Without early stopping, shorter ones overfit less.
-        Method::Greedy => {
-            (40.0 / rounds.max(1) as f32).clamp(if selects(job) { 1.0 } else { 0.5 }, 2.5)
-        }
+        Method::Greedy => greedy_learning_rate(job, records),
         Method::Random | Method::Centred => 1.0,
     };
     let clip_norm = trees.norm(job.data.output_width());
     UsualSettings { rounds, learning_rate, clip_norm, ..UsualSettings::STAND_IN }
+}
+
+/// Short steps overfit a small table less, and are safer without early stopping. A large table bears long ones, which save
+/// rounds. Several classes converge slowly, and a job with few rounds needs long steps whatever its table.
+fn greedy_learning_rate(job: &JobSpec, records: u64) -> f32 {
+    let by_size = match records {
+        _ if !selects(job) => 0.5,
+        20_000.. => 1.5,
+        _ if records >= 10_000 || job.data.output_width() > 1 => 1.0,
+        _ => 0.5,
+    };
+    (40.0 / job.training.rounds.max(1) as f32).clamp(by_size, 2.5)
 }
 
 /// Rounds of a job over so many records. Those of large tables have more to tell, in standard deviations of the noise.
