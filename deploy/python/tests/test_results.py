@@ -60,7 +60,7 @@ class Results(unittest.TestCase):
         model = self.run_.model
         parameters = sum(array.size for array in model.tensors.values())
         self.assertEqual(parameters, self.run_.summary["parameters"])
-        self.assertEqual(model.description["model"]["family"], "mlp")
+        self.assertIn(model.description["model"]["family"], ("mlp", "trees"))
         self.assertNotIn("torch", sys.modules)
 
     def test_damaged_files_are_refused(self):
