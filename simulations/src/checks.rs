@@ -20,6 +20,9 @@ const NOTABLE: f64 = 0.05;
 /// The same of cells beyond the job's bounds: a code for missing values is in few.
 const NOTABLE_BEYOND: f64 = 0.01;
 
+/// The same where `simulate new` chose the bounds: more than its clamped tails and the usual sentinels together.
+const NOTABLE_BEYOND_DRAFTED: f64 = 0.25;
+
 impl Tables {
     /// Checks that there is something to learn from the tables, which were read from `data`. Returns what a model would not
     /// see or would learn wrongly, in a line each.
@@ -106,7 +109,11 @@ impl Tables {
             FeatureSpec::Category { .. } => None,
         });
         // `simulate new` clamps the tails of a column on purpose, and says so itself.
-        let notable = if spec.bounds_from == BoundsFrom::Table { NOTABLE } else { NOTABLE_BEYOND };
+        let notable = if spec.bounds_from == BoundsFrom::Table {
+            NOTABLE_BEYOND_DRAFTED
+        } else {
+            NOTABLE_BEYOND
+        };
         let column = &spec.label.column;
         let label = match spec.label.values {
             LabelValues::Number { min, max } => Some((column.clone(), min, max, 1)),

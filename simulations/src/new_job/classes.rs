@@ -135,7 +135,7 @@ fn without_rare<'a>(
     let (common_values, rare) = (common.concat(), rare.concat());
     let found =
         format!("fewer than {threshold} have {} in column {name:?}", listed(rare.iter().copied()));
-    if common.len() < 2 && !request.keeps_classes && request.has_noise {
+    if common.len() < 2 && !request.keeps_classes && request.epsilon.is_some() {
         return Err(format!(
             "{found}, and without them fewer than two classes remain. The model would name these classes, which epsilon does \
              not cover. Say --keep {name:?} to learn them anyway"
@@ -143,7 +143,8 @@ fn without_rare<'a>(
     }
     if common.len() < 2 || request.keeps_classes {
         let text = format!("Although {found}, the job and the model name every class.");
-        plan.decisions.push(Decision::new(Topic::Classes, name, text).warn_if(request.has_noise));
+        plan.decisions
+            .push(Decision::new(Topic::Classes, name, text).warn_if(request.epsilon.is_some()));
         return Ok(classes);
     }
     let text = format!(

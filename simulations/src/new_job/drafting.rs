@@ -16,7 +16,7 @@ use super::label::{self, Request};
 use super::leaks::Outcomes;
 use super::options::{Options, Reading, Roles};
 use super::plan::Plan;
-use super::split::sites;
+use super::split::{merged_sites, sites};
 use super::times;
 use crate::error::SimulationError;
 use crate::own_tables::TableFile;
@@ -52,13 +52,15 @@ impl Drafting<'_> {
     ) -> Result<Draft, SimulationError> {
         let (options, roles, rows) = (self.options, self.roles, self.columns.rows);
         let (target, outcomes) = self.target(ask)?;
-        let agencies = match roles.site {
+        let agencies: Vec<String> = match roles.site {
             Some(at) => sites(&self.columns.all[at]).map_err(|problem| self.refused(&problem))?,
             // Every agency needs a training row, and a fifth of the rows is held out.
             None => (1..=(rows * 4 / 5).clamp(3, AGENCIES))
                 .map(|number| format!("a{number:03}"))
                 .collect(),
         };
+        let site = roles.site.map(|at| &self.columns.all[at]);
+        self.plan.decisions.extend(site.and_then(|site| merged_sites(site, agencies.len())));
         let person = roles.person.map(|at| &self.columns.all[at]);
         person.into_iter().for_each(|person| self.plan.require_value(person));
         let person = person.map(|person| person.name.clone());
@@ -126,7 +128,7 @@ impl Drafting<'_> {
             exposure: exposure.as_deref(),
             keeps_classes: is_kept || options.keep_all,
             keeps_sentinels: is_kept,
-            has_noise: options.epsilon.0.is_some(),
+            epsilon: options.epsilon.0,
             threshold: self.threshold(),
         };
         let found =
@@ -149,9 +151,9 @@ impl Drafting<'_> {
             }
         }
         let column = &self.columns.all[roles.target];
-        self.plan
-            .decisions
-            .splice(..0, target.decisions(&column.name, label::other_kind(column, &target)));
+        let mut first = target.decisions(&column.name, label::other_kind(column, &target));
+        first.extend(label::details(&column.name, &target));
+        self.plan.decisions.splice(..0, first);
         if matches!(target, Target::Count { exposure: None, .. }) {
             let others = self.columns.all.iter().filter(|other| other.name != column.name);
             self.plan.decisions.extend(others.filter_map(exposure_hint));

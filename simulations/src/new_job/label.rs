@@ -9,7 +9,8 @@ use super::codes;
 use super::columns::Column;
 use super::leaks::Outcomes;
 use super::plan::{Plan, is_one_of, reference};
-use super::sentinels::{FOR_TARGET, Measurements};
+use super::sentinels::{FOR_TARGET, Measurements, count_of_rows};
+use super::target_bounds;
 use super::words::{self, Cleaning, FEW_NUMBERS};
 
 /// Whole numbers from 0 are counts if the largest is at least this many times the mean. Grades and codes have no such tail.
@@ -20,6 +21,9 @@ const MIN_LARGEST_COUNT: f64 = 6.0;
 
 /// With a larger mean, whole numbers may as well be money.
 const MAX_MEAN_COUNT: f64 = 100.0;
+
+/// Up to this many classes are named in the decisions.
+const MAX_NAMED_CLASSES: usize = 8;
 
 /// What the user has said about the target.
 #[derive(Debug, Clone, Copy)]
@@ -32,9 +36,9 @@ pub(super) struct Request<'a> {
     pub exposure: Option<&'a str>,
     /// Whether rare classes are kept.
     pub keeps_classes: bool,
-    /// Whether sentinels are kept as real values.
+    /// Whether sentinels and the extremes of a heavy tail are kept as they are.
     pub keeps_sentinels: bool,
-    pub has_noise: bool,
+    pub epsilon: Option<f64>,
     pub threshold: Threshold,
 }
 
@@ -75,6 +79,26 @@ pub(super) fn target(
     match kind {
         Kind::Classes => classes::target(column, request, plan, ask),
         Kind::Number | Kind::Count => numeric(column, kind, request, plan),
+    }
+}
+
+/// Names the classes of a target with several, or the time by which an event is predicted.
+pub(super) fn details(column: &str, target: &Target) -> Option<Decision> {
+    match target {
+        Target::Classes(classes) if classes.len() <= MAX_NAMED_CLASSES => {
+            let text = format!(
+                "Its classes are {classes:?}. One that means \"unknown\" can be declared missing."
+            );
+            Some(Decision::new(Topic::Classes, column, text).with_option("--missing", "VALUE"))
+        }
+        Target::Event { intervals, .. } => {
+            let text = format!(
+                "The model gives the probability of the event by time {}.",
+                intervals.last()?
+            );
+            Some(Decision::new(Topic::Kind, column, text))
+        }
+        _ => None,
     }
 }
 
@@ -166,7 +190,24 @@ fn numeric(
             max: max.ceil().max(1.0),
             exposure: request.exposure.map(str::to_owned),
         },
-        _ => Target::Number { min, max },
+        _ => {
+            let epsilon = request.epsilon.filter(|_| !request.keeps_sentinels);
+            let narrowed = epsilon.and_then(|epsilon| {
+                target_bounds::narrowed(&numbers, column.numbers.count, epsilon)
+            });
+            let (min, max) =
+                narrowed.map_or((min, max), |(low, high, _)| rounded_outwards(low, high));
+            if let Some((.., share)) = narrowed {
+                let text = format!(
+                    "The target {name:?} has a heavy tail, whose noise would hide everything else at this epsilon. About {} \
+                     are clamped to {min} to {max}, which moves the mean prediction by up to a tenth.",
+                    count_of_rows((share * column.numbers.count as f64).ceil().max(1.0) as u64)
+                );
+                plan.decisions
+                    .push(Decision::new(Topic::Bounds, &name, text).with_option("--keep", &name));
+            }
+            Target::Number { min, max }
+        }
     };
     let usable =
         |number: f64| if (numbers.min..=numbers.max).contains(&number) { number } else { f64::NAN };

@@ -19,6 +19,7 @@ mod options;
 mod plan;
 mod sentinels;
 mod split;
+mod target_bounds;
 mod times;
 mod words;
 

@@ -70,6 +70,7 @@ impl Measurements {
             if distinct.len() > MIN_NUMBERS as usize {
                 low = low.max(negative_codes(&numbers.lowest));
             }
+            low = low.max(small_negative_codes(&numbers.lowest));
         }
         let edge = |extremes: &[(f64, u64)], at: usize| {
             extremes.get(at).map_or(0.0, |(number, _)| *number)
@@ -150,6 +151,15 @@ fn negative_codes(lowest: &[(f64, u64)]) -> usize {
     let is_code =
         |(number, rows): &(f64, u64)| *number <= -77.0 && *rows > 1 && looks_like_code(*number);
     if negative < lowest.len() && lowest.iter().take(negative).all(is_code) { negative } else { 0 }
+}
+
+/// How many of the lowest values are the survey codes -7, -8 and -9, in a column whose other numbers are not negative. A
+/// measurement that reaches -7 would have values between there and 0.
+fn small_negative_codes(lowest: &[(f64, u64)]) -> usize {
+    let is_code = |(number, rows): &&(f64, u64)| [-9.0, -8.0, -7.0].contains(number) && *rows > 1;
+    let codes = lowest.iter().take_while(is_code).count();
+    let others = lowest.get(codes..).unwrap_or_default();
+    if others.len() >= 2 && others.iter().all(|(number, _)| *number >= 0.0) { codes } else { 0 }
 }
 
 /// Whether a number is written like a missing-value code: 99, 9998, 999.9, 7777, -9 or the limit of an integer type.

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use tributary_job::draft::{Decision, Topic};
+
 use super::columns::Column;
 use crate::error::SimulationError;
 use crate::own_tables::TableFormat;
@@ -36,6 +38,17 @@ pub(super) fn sites(site: &Column) -> Result<Vec<String>, String> {
         ));
     }
     Ok(names)
+}
+
+/// Says so if a column has more values than it has become agencies.
+pub(super) fn merged_sites(site: &Column, agencies: usize) -> Option<Decision> {
+    let (name, values) = (&site.name, site.values().count());
+    let text = format!(
+        "Column {name:?} has {values} values, which become {agencies} agencies: the rows of sites with fewer than {} rows, or \
+         beyond the {} largest, are given to the others. Edit `agencies` in the job to change that.",
+        SITES.1, SITES.0
+    );
+    (values > agencies).then(|| Decision::new(Topic::Rows, name, text))
 }
 
 /// The scenario, which names the table from its own folder on.

@@ -140,7 +140,7 @@ fn a_sentinel_in_the_target_is_left_out_and_a_heavy_tail_is_not() {
         largest = largest.max(amount);
         amount.to_string()
     });
-    let drafted = new(&pareto, "");
+    let drafted = new(&pareto, "--epsilon none");
     assert!(
         matches!(drafted.job.data.label.values, LabelValues::Number { max, .. } if max >= largest)
     );
@@ -193,4 +193,38 @@ fn keep_all_drafts_a_job_for_a_tiny_table() {
     assert_eq!((drafted.job.data.features.len(), drafted.classes().len()), (4, 3));
     assert_eq!(drafted.rows_used(), 6);
     assert_eq!(new(&text, "--keep-all --kind number --ignore name").job.data.features.len(), 3);
+}
+
+#[test]
+fn with_noise_a_heavy_tail_is_clamped_and_a_light_one_is_not() {
+    let upper_bound =
+        |table: &str, arguments: &str| match new(table, arguments).job.data.label.values {
+            LabelValues::Number { max, .. } => max,
+            other => panic!("{other:?}"),
+        };
+    let costs = with_target(4000, |at, random| {
+        format!("{:.2}", if at == 9 { 40_000.0 } else { 60.0 * (1.3 * random.normal()).exp() })
+    });
+    assert!((1000.0..5000.0).contains(&upper_bound(&costs, "--epsilon 1")));
+    assert_eq!(new(&costs, "--epsilon 1").option(Topic::Bounds, "y"), "--keep y");
+    for arguments in ["--epsilon none", "--epsilon 1 --keep y"] {
+        assert!(upper_bound(&costs, arguments) >= 40_000.0);
+    }
+    let heights = with_target(1000, |_, random| format!("{:.2}", 170.0 + 9.0 * random.normal()));
+    assert_eq!(upper_bound(&heights, "--epsilon 1"), upper_bound(&heights, "--epsilon none"));
+}
+
+#[test]
+fn classes_merged_sites_and_survey_codes_are_named() {
+    let rows = table("site,school,y", 1000, |at, random| {
+        let school = if at % 20 == 0 { "-9".to_owned() } else { random.between(0, 11).to_string() };
+        let site = if at < 10 { 10 + at } else { at % 4 };
+        format!("s{site},{school},{}", ["yes", "no", "unknown"][random.between(0, 2)])
+    });
+    let drafted = new(&rows, "--site site");
+    assert!(drafted.decision(Topic::Classes, "y").text.contains("\"unknown\", \"yes\""));
+    assert!(
+        drafted.decision(Topic::Rows, "site").text.contains("14 values, which become 4 agencies")
+    );
+    assert!(drafted.decision(Topic::Bounds, "school").text.contains("-9 in 50 rows"));
 }
