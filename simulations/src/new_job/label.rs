@@ -89,7 +89,7 @@ pub(super) fn details(column: &str, target: &Target) -> Option<Decision> {
             let text = format!(
                 "Its classes are {classes:?}. One that means \"unknown\" can be declared missing."
             );
-            Some(Decision::new(Topic::Classes, column, text).with_option("--missing", "VALUE"))
+            Some(Decision::new(Topic::Kind, column, text).with_option("--missing", "VALUE"))
         }
         Target::Event { intervals, .. } => {
             let text = format!(

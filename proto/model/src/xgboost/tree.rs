@@ -288,7 +288,8 @@ mod tests {
         // The third leaf cannot be reached: "a" goes right at both levels.
         let sides = [[true, false, false, false], [true, true, false, false]];
         let [covers, gains, means] = expanded(&sides, &[0.0, 5.0, 99.0, 4.0]);
-        assert_eq!(covers, [1.0, 0.5, 0.5, 0.3, 0.2]);
+        // The second level lists its shorter side, "c", so "c" and missing cells are XGBoost's right child.
+        assert_eq!(covers, [1.0, 0.5, 0.5, 0.2, 0.3]);
         assert_eq!((means[0], gains), (3.0, vec![1.0, 3.0, 0.0, 0.0, 0.0]));
     }
 

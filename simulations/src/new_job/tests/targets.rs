@@ -222,7 +222,7 @@ fn classes_merged_sites_and_survey_codes_are_named() {
         format!("s{site},{school},{}", ["yes", "no", "unknown"][random.between(0, 2)])
     });
     let drafted = new(&rows, "--site site");
-    assert!(drafted.decision(Topic::Classes, "y").text.contains("\"unknown\", \"yes\""));
+    assert!(drafted.printed.contains("\"unknown\", \"yes\""));
     assert!(
         drafted.decision(Topic::Rows, "site").text.contains("14 values, which become 4 agencies")
     );

@@ -193,7 +193,11 @@ fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
             let (mut trainer, mut largest) = (trainer(&job), 0.0f64);
             run(&job, 60, |state| {
                 let planned = job.plan().next(state).unwrap();
-                let operation = &OperationPlan { max_records: 100, ..planned.without_noise() };
+                // A fine scale, so that rounding to integers, which the accountant counts separately, hides nothing.
+                let (clip_norm, scale) = (planned.clip_norm(), 1e7);
+                let mechanism =
+                    Mechanism::Plain(Encoding { clip_norm, scale, clamp: 1 << 40, ..PLAIN });
+                let operation = &OperationPlan { max_records: 100, mechanism, ..planned.clone() };
                 let [base, neighbours @ ..] = neighbours.each_ref().map(|data| {
                     let training_rounds_before = job.plan().schedule.trained_in(state.completed);
                     let attempt =
@@ -207,8 +211,11 @@ fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
                     let squares = base.iter().zip(other).map(|(a, b)| ((a - b) as f64).powi(2));
                     let moved =
                         squares.sum::<f64>().sqrt() / (operation.scale() * operation.clip_norm());
-                    // Rounding to integers adds a thousandth, which the accountant counts.
-                    assert!(moved <= 1.002, "{model}, {label}, round {}: {moved}", state.completed);
+                    assert!(
+                        moved <= 1.000_01,
+                        "{model}, {label}, round {}: {moved}",
+                        state.completed
+                    );
                     largest = largest.max(moved);
                 }
             });
