@@ -54,6 +54,12 @@ class Estimators(unittest.TestCase):
         self.addCleanup(context.__exit__, None, None, None)
         warnings.simplefilter("ignore", tributary.TributaryWarning)
 
+    def test_a_clamped_target_is_a_warning(self):
+        costs = numpy.random.default_rng(1).lognormal(4, 1.3, len(self.X))
+        costs[9] = 40_000
+        with self.assertWarnsRegex(tributary.TributaryWarning, "heavy tail"):
+            FederatedRegressor(epsilon=1, rounds=5).fit(self.X, costs)
+
     def test_classes_are_sorted_and_keep_their_type(self):
         self.assertEqual(self.model.classes_.tolist(), ["died", "survived"])
         self.assertGreater(roc_auc_score(self.y, self.expected[:, 1]), 0.85)

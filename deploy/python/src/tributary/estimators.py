@@ -172,7 +172,9 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
             self.model_ = load_model(folder / "results")
             self.job_ = (folder / "job.toml").read_text(encoding="utf-8")
         self._names, self._lazy = names, _LazyImportances(self.model_)
-        warn([decision["text"] for decision in decisions if decision["warning"] and decision["topic"] != "privacy"])
+        # Estimators print no decisions, so one that changes the target's values has to be a warning.
+        clamps = [each for each in decisions if each["topic"] == "bounds" and each["column"] == options["target"]]
+        warn([each["text"] for each in decisions if (each["warning"] and each["topic"] != "privacy") or each in clamps])
         warn(shown.warnings)
         warn([] if self.epsilon is None else [_training.SIMULATED_NOISE], SimulatedPrivacyWarning)
 
