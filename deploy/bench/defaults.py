@@ -41,6 +41,15 @@ Predictions = NDArray[numpy.float64]
 
 
 @dataclass(frozen=True)
+class Choices:
+    """Departures from the default settings, for comparison with them."""
+
+    family: str | None
+    method: str | None
+    keep: list[str] | None
+
+
+@dataclass(frozen=True)
 class Split:
     """A table's training and test rows. Class labels are 0, 1, ... and text columns are categorical."""
 
@@ -82,17 +91,18 @@ def split(table: Table, files: Path) -> Split:
     return Split(table.task, frame[~is_test], frame[is_test])
 
 
-def federated(data: Split, epsilon: float | None, seed: int, family: str | None) -> Callable[[], Predictions]:
+def federated(data: Split, epsilon: float | None, seed: int, choices: Choices) -> Callable[[], Predictions]:
     """`fit` reads a CSV file, so it has to find the column types itself. Only the kind of target is given."""
     folder = tempfile.TemporaryDirectory()
     train, test = Path(folder.name, "train.csv"), Path(folder.name, "test.csv")
     data.train.to_csv(train, index=False)
     data.test.to_csv(test, index=False)
     kind = "number" if data.task == "number" else "classes"
+    settings = {"partition.test": str(test), "partition.test_share": None, "model.method": choices.method}
     Clock.restart()
     model = tributary.fit(
-        train, "y", kind=kind, epsilon=epsilon, family=family, seed=seed, no_comparisons=True, progress=False,
-        settings={"partition.test": str(test), "partition.test_share": None}, out=Path(folder.name, "out"),
+        train, "y", kind=kind, epsilon=epsilon, family=choices.family, keep=choices.keep, seed=seed, settings=settings,
+        no_comparisons=True, progress=False, out=Path(folder.name, "out"),
     )
 
     def predict() -> Predictions:
@@ -197,13 +207,13 @@ def measure_all(learners: Sequence[Learner], data: Split) -> list[Result]:
 
 def compare(data: Split, arguments: argparse.Namespace) -> dict[str, list[Result]]:
     """The results of every learner, one for each seed."""
-    seeds, family = range(1, arguments.seeds + 1), arguments.family
+    seeds, choices = range(1, arguments.seeds + 1), Choices(arguments.family, arguments.method, arguments.keep)
     learners: dict[str, list[Learner]] = {"XGBoost": [pooled_xgboost]} if arguments.peers else {}
     for text in arguments.epsilon:
         if text == "none":
-            learners["no noise"] = [partial(federated, epsilon=None, seed=1, family=family)]
+            learners["no noise"] = [partial(federated, epsilon=None, seed=1, choices=choices)]
             continue
-        learners[f"ε {text}"] = [partial(federated, epsilon=float(text), seed=seed, family=family) for seed in seeds]
+        learners[f"ε {text}"] = [partial(federated, epsilon=float(text), seed=seed, choices=choices) for seed in seeds]
         if arguments.peers and data.task != "classes":
             learners[f"DP-EBM {text}"] = [partial(dp_ebm, epsilon=float(text), seed=seed) for seed in seeds]
     return {name: measure_all(runs, data) for name, runs in learners.items()}
@@ -224,6 +234,8 @@ def main() -> None:
     parser.add_argument("--epsilon", nargs="+", default=["none", "4", "1"])
     parser.add_argument("--seeds", type=int, default=3, help="runs of each learner with noise")
     parser.add_argument("--family", help="a model family in place of the default")
+    parser.add_argument("--method", help="a method of trees in place of the default")
+    parser.add_argument("--keep", nargs="+", help="columns to read although `fit` would leave them out")
     parser.add_argument("--no-peers", dest="peers", action="store_false", help="leave out XGBoost and DP-EBM")
     parser.add_argument("--json", type=Path, help="file for every single result")
     arguments = parser.parse_args()
