@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
+use tributary_proxy::{Loopback, ProxyRouter, ProxyVariables};
 use tributary_transport::pki::{certificate, tls};
 use ureq::config::ConfigBuilder;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -59,13 +60,13 @@ pub fn tls_settings(authorities: Option<&Path>) -> Result<TlsConfig, String> {
     Ok(trusting(&trusted, tls::provider()))
 }
 
-/// What every HTTP client of a daemon begins with: any status is an answer, and no redirection is followed. `patience` is
-/// for a whole call.
+/// What every HTTP client of a daemon begins with: any status is an answer, no redirection is followed, and the proxy
+/// variables apply to all hosts but this machine. `patience` is for a whole call.
 pub fn settings(patience: Duration) -> ConfigBuilder<AgentScope> {
-    ureq::Agent::config_builder()
+    ProxyRouter::new(ProxyVariables::from_env(), Loopback::Direct)
+        .agent_config()
         .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
         .http_status_as_error(false)
-        .max_redirects(0)
         .timeout_global(Some(patience))
 }
 
@@ -102,7 +103,15 @@ impl Client {
     /// # Errors
     /// Why there is no whole answer.
     pub fn get(&self, url: &Url) -> Result<Answer, String> {
-        read(direct(self.0.get(url.as_str()), url).call())
+        read(self.0.get(url.as_str()).call())
+    }
+
+    /// Like [`Self::get`], with the header `Authorization`.
+    ///
+    /// # Errors
+    /// Why there is no whole answer.
+    pub fn get_authorized(&self, url: &Url, authorization: &str) -> Result<Answer, String> {
+        read(self.0.get(url.as_str()).header("authorization", authorization).call())
     }
 
     /// Sends a form, perhaps with the header `Authorization`.
@@ -115,20 +124,11 @@ impl Client {
         form: &[(&str, &str)],
         authorization: Option<&str>,
     ) -> Result<Answer, String> {
-        let mut request = direct(self.0.post(url.as_str()), url);
+        let mut request = self.0.post(url.as_str());
         if let Some(value) = authorization {
             request = request.header("authorization", value);
         }
         read(request.send_form(form.iter().copied()))
-    }
-}
-
-/// What is for this machine goes through no proxy: it may be plain text.
-fn direct<B>(request: ureq::RequestBuilder<B>, url: &Url) -> ureq::RequestBuilder<B> {
-    if url.host_str().is_some_and(is_this_machine) {
-        request.config().proxy(None).build()
-    } else {
-        request
     }
 }
 

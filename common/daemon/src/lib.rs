@@ -17,4 +17,5 @@ pub mod observe;
 pub mod own_record;
 pub mod process;
 pub mod settings;
+pub mod tls_trust;
 pub mod web;

@@ -1,6 +1,7 @@
 //! This machine: its name, and which addresses mean it.
 
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 
 /// Its name; empty if the system does not tell.
 pub fn host_name() -> String {
@@ -13,4 +14,27 @@ pub fn host_name() -> String {
 pub fn is_this_machine(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+}
+
+/// The likely remedy when a listener cannot be bound.
+pub fn listen_advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        // The kernel's answer to a port that `SocketBindDeny=` forbids is EPERM.
+        io::ErrorKind::PermissionDenied => {
+            "under systemd the unit has to allow the port with `SocketBindAllow=tcp:PORT`, and ports below 1024 need \
+             privileges that the service lacks"
+        }
+        io::ErrorKind::AddrInUse => "is another program using the port?",
+        _ => "is this an address of this machine?",
+    }
+}
+
+/// Binds the listener that the setting `key` names.
+///
+/// # Errors
+/// With the setting, the address and the likely remedy.
+pub async fn listen(key: &str, address: SocketAddr) -> anyhow::Result<tokio::net::TcpListener> {
+    tokio::net::TcpListener::bind(address).await.map_err(|error| {
+        anyhow::anyhow!("{key}: listening on {address}: {error}; {}", listen_advice(&error))
+    })
 }

@@ -53,8 +53,8 @@ pub trait Observed: Send + Sync + 'static {
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
     TcpListener::bind(address).await.map_err(|e| {
         format!(
-            "listening on {address} for metrics and health: {e}; is another program using the \
-             port? `metrics` in the configuration names it"
+            "listening on {address} for metrics and health: {e}; {} (`metrics` in the configuration names it)",
+            crate::machine::listen_advice(&e)
         )
     })
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use tributary_proxy::{Loopback, ProxyRouter, ProxyVariables};
 use ureq::http::{Response, Uri};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
@@ -88,13 +89,13 @@ impl Http {
             .root_certs(RootCerts::Specific(Arc::new(trusted)))
             .unversioned_rustls_crypto_provider(provider)
             .build();
-        let agent = ureq::Agent::config_builder()
+        let agent = ProxyRouter::new(ProxyVariables::from_env(), Loopback::ByVariables)
+            .agent_config()
             .tls_config(tls)
             .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
             .timeout_connect(Some(settings.timeout))
             .timeout_recv_response(Some(settings.timeout))
             .http_status_as_error(false)
-            .max_redirects(0)
             .build();
         Ok(Self { agent: agent.into(), settings })
     }

@@ -29,9 +29,10 @@ const ONLY: &[(&str, &[&str], &str)] = &[
         "a released model is read where nothing else is installed",
     ),
     ("tributary-files", &[], "what is in a file must not decide how it is written"),
+    ("tributary-proxy", &[], "the proxy variables mean the same to every client"),
     (
         "tributary-hub-client",
-        &["tributary-files"],
+        &["tributary-files", "tributary-proxy"],
         "public models are the same whoever asks for them",
     ),
     (
@@ -44,6 +45,7 @@ const ONLY: &[(&str, &[&str], &str)] = &[
         &[
             "tributary-files",
             "tributary-process",
+            "tributary-proxy",
             "tributary-ledger",
             "tributary-value",
             "tributary-secagg",
@@ -53,7 +55,13 @@ const ONLY: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-transport",
-        &["tributary-files", "tributary-value", "tributary-wire", "tributary-secagg"],
+        &[
+            "tributary-files",
+            "tributary-proxy",
+            "tributary-value",
+            "tributary-wire",
+            "tributary-secagg",
+        ],
         "TLS carries frames; no claim of the protocol may rest on it, nor it on a job",
     ),
     (
@@ -276,7 +284,7 @@ const SOLE: &[(&str, &[&str], &str)] = &[
     ("lettre", &["tributary-daemon"], "one follower sends notices, for both daemons"),
     (
         "ureq",
-        &["tributary-hub-client", "tributary-daemon", "tributary-store"],
+        &["tributary-proxy", "tributary-hub-client", "tributary-daemon", "tributary-store"],
         "a person's command asks for public models; daemons call only whom their settings name",
     ),
     ("sqlx", &["tributary-daemon", "tributary-node", "tributary-store"], "state has two owners"),

@@ -8,7 +8,6 @@ pub mod backoff;
 pub(crate) mod connector;
 pub(crate) mod dial;
 pub(crate) mod liveness;
-pub(crate) mod no_proxy;
 pub(crate) mod proxy;
 
 use std::sync::Arc;

@@ -12,23 +12,14 @@ use std::net::SocketAddr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Uri;
-use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+pub use tributary_proxy::ProxyError;
+use tributary_proxy::{NoProxy, ProxyAddress, ProxyVariables, Scheme};
 use zeroize::Zeroizing;
 
 use crate::client::address;
 use crate::client::dial;
-use crate::client::no_proxy::is_exempt;
-
-/// Variables that name a proxy for `https` addresses, the first that is set; as in curl, small letters
-/// win.
-const VARIABLES: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"];
-/// Variables that name hosts without a proxy.
-const SPARED: [&str; 2] = ["no_proxy", "NO_PROXY"];
-
-/// The port of a proxy that names none, as in curl (`CURLOPT_PROXYPORT`).
-const PORT: u16 = 1080;
 
 /// Bytes that a proxy's answer may have.
 const ANSWER_BYTES: usize = 8 * 1024;
@@ -36,22 +27,9 @@ const ANSWER_BYTES: usize = 8 * 1024;
 /// A proxy's address, with a name and a password if it wants them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proxy {
-    host: String,
-    port: u16,
-    /// `user:password` in base64, a secret.
-    basic: Option<Zeroizing<String>>,
-    /// Hosts that are reached without it, as `NO_PROXY` names them.
-    spared: String,
-}
-
-/// Why a proxy's address is refused. Never repeats a password.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the proxy named by {from} cannot be used: {problem}; write http://[user:password@]host:port"
-)]
-pub struct ProxyError {
-    from: String,
-    problem: &'static str,
+    address: ProxyAddress,
+    /// Hosts that are reached without it.
+    no_proxy: NoProxy,
 }
 
 impl Proxy {
@@ -66,57 +44,38 @@ impl Proxy {
         endpoint: &str,
         variable: impl Fn(&str) -> Option<String>,
     ) -> Result<Option<Self>, ProxyError> {
-        if let Some(text) = configured {
-            return if text == "none" { Ok(None) } else { Self::parse(text, "proxy").map(Some) };
+        match configured {
+            Some("none") => return Ok(None),
+            Some(text) => {
+                return Self::new(ProxyAddress::parse(text, "proxy")?, NoProxy::default())
+                    .map(Some);
+            }
+            None => {}
         }
-        let first = |names: &[&'static str]| {
-            let set = |name: &&'static str| Some((*name, variable(name)?));
-            names.iter().filter_map(set).find(|(_, text)| !text.is_empty())
-        };
-        let Some((name, text)) = first(&VARIABLES) else { return Ok(None) };
-        // Such as SOCKS: meant for other programs, which have always passed this one by.
-        if name.eq_ignore_ascii_case("all_proxy") && !is_http(&text) {
-            tracing::warn!("{name} names no http:// proxy; it is ignored");
-            return Ok(None);
-        }
-        let spared = first(&SPARED).map(|(_, list)| list).unwrap_or_default();
-        let is_spared = |address: &str| {
+        let variables = ProxyVariables::from_lookup(variable);
+        let is_exempt = |address: &str| {
             let uri: Option<Uri> = address.parse().ok();
             let host = uri.as_ref().and_then(Uri::host).unwrap_or_default();
-            is_exempt(&spared, host, uri.as_ref().and_then(Uri::port_u16))
+            variables.no_proxy().exempts(host, uri.as_ref().and_then(Uri::port_u16))
         };
-        if address::each(endpoint).all(is_spared) {
+        if address::each(endpoint).all(is_exempt) {
             return Ok(None);
         }
-        Ok(Some(Self { spared, ..Self::parse(&text, name)? }))
+        let address = variables.proxy(Scheme::Https)?;
+        address.map(|address| Self::new(address, variables.no_proxy().clone())).transpose()
     }
 
-    fn parse(text: &str, from: &str) -> Result<Self, ProxyError> {
-        let refuse = |problem| ProxyError { from: from.to_owned(), problem };
-        let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-        let text = Zeroizing::new(text);
-        let uri: Uri = text.parse().map_err(|_| refuse("it cannot be parsed"))?;
-        if uri.scheme_str() != Some("http") {
-            return Err(refuse("only http:// proxies are spoken to (what passes is TLS anyway)"));
+    fn new(address: ProxyAddress, no_proxy: NoProxy) -> Result<Self, ProxyError> {
+        if address.uses_tls {
+            let problem = "only http:// proxies are spoken to (what passes is TLS anyway)";
+            return Err(address.unusable(problem));
         }
-        let authority = uri.authority().ok_or_else(|| refuse("the host is missing"))?;
-        let basic = authority.as_str().rsplit_once('@').map(|(user, _)| {
-            let plain = Zeroizing::new(percent_decode_str(user).collect::<Vec<u8>>());
-            Zeroizing::new(STANDARD.encode(&*plain))
-        });
-        let (host, address) = (authority.host(), authority.as_str());
-        let address = address.rsplit_once('@').map_or(address, |(_, address)| address);
-        let port = match address.strip_prefix(host).unwrap_or_default().trim_start_matches(':') {
-            "" => PORT,
-            port => port.parse().map_err(|_| refuse("its port is not one from 1 to 65535"))?,
-        };
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        Ok(Self { host, port, basic, spared: String::new() })
+        Ok(Self { address, no_proxy })
     }
 
     /// Whether it is the way to one of the aggregator's addresses.
     pub(crate) fn leads_to(&self, host: &str, port: u16) -> bool {
-        !is_exempt(&self.spared, host, Some(port))
+        !self.no_proxy.exempts(host, Some(port))
     }
 
     /// A connection to `authority` (`host:port`) through the proxy, whose own addresses go to `tried`.
@@ -128,12 +87,12 @@ impl Proxy {
         authority: &str,
         tried: &mut Vec<SocketAddr>,
     ) -> io::Result<TcpStream> {
-        let mut stream = dial::connect(&self.host, self.port, tried).await?;
+        let mut stream = dial::connect(&self.address.host, self.address.port, tried).await?;
         let mut request =
             Zeroizing::new(format!("CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n"));
-        if let Some(basic) = &self.basic {
+        if let Some(credentials) = &self.address.credentials {
             request.push_str("Proxy-Authorization: Basic ");
-            request.push_str(basic);
+            request.push_str(&Zeroizing::new(STANDARD.encode(credentials)));
             request.push_str("\r\n");
         }
         request.push_str("\r\n");
@@ -146,7 +105,7 @@ impl Proxy {
                  Have the proxy accept that, or let this address pass",
                 others(&answer).join(" or ")
             ))),
-            Some(407) if self.basic.is_none() => {
+            Some(407) if self.address.credentials.is_none() => {
                 Err(io::Error::other("it requires a user and a password (407)"))
             }
             Some(407) => Err(io::Error::other("it does not accept this user or password (407)")),
@@ -158,7 +117,7 @@ impl Proxy {
 
 impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.host, self.port)
+        fmt::Display::fmt(&self.address, f)
     }
 }
 
@@ -166,11 +125,6 @@ impl fmt::Debug for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Proxy({self})")
     }
-}
-
-/// Whether an address is an HTTP proxy's: the scheme may be left out.
-fn is_http(text: &str) -> bool {
-    text.split_once("://").is_none_or(|(scheme, _)| scheme.eq_ignore_ascii_case("http"))
 }
 
 /// Reads up to the empty line and not a byte further: what follows belongs to TLS.
@@ -259,28 +213,13 @@ mod tests {
 
     #[test]
     fn a_password_is_used_and_never_shown() {
-        let proxy = Proxy::parse("http://me:p%40ss@proxy:3128", "proxy").unwrap();
-        assert_eq!(proxy.basic.as_deref().unwrap(), &STANDARD.encode("me:p@ss"));
-        let raw = Proxy::parse("http://me:p@%E4%@proxy:3128", "proxy").unwrap();
-        assert_eq!(raw.basic.as_deref().unwrap(), &STANDARD.encode(b"me:p@\xe4%"));
+        let configured = |text| Proxy::choose(Some(text), "https://agg:7443", |_| None);
+        let proxy = configured("http://me:p%40ss@proxy:3128").unwrap().unwrap();
+        assert_eq!(proxy.address.credentials.as_deref().unwrap(), b"me:p@ss");
         assert_eq!(format!("{proxy:?} {proxy}"), "Proxy(proxy:3128) proxy:3128");
         for wrong in ["https://me:secret@proxy:1", "http://me:secret@proxy:99999", "socks5://x:1"] {
-            let error = Proxy::parse(wrong, "HTTPS_PROXY").unwrap_err().to_string();
-            assert!(error.contains("HTTPS_PROXY") && !error.contains("secret"), "{error}");
-        }
-    }
-
-    #[test]
-    fn a_proxy_without_a_port_is_where_curl_looks_for_it() {
-        for (text, expected) in [
-            ("proxy", "proxy:1080"),
-            ("http://me:p@proxy/", "proxy:1080"),
-            ("http://proxy:/", "proxy:1080"),
-            ("http://1:1@1:1", "1:1"),
-            ("http://[fd00::1]", "fd00::1:1080"),
-            ("http://[fd00::1]:3128", "fd00::1:3128"),
-        ] {
-            assert_eq!(Proxy::parse(text, "proxy").unwrap().to_string(), expected, "{text}");
+            let error = configured(wrong).unwrap_err().to_string();
+            assert!(error.contains("named by proxy") && !error.contains("secret"), "{error}");
         }
     }
 

@@ -1,21 +1,28 @@
-//! Which hosts `NO_PROXY` spares: domains, addresses and networks by curl's rules, each also with a port.
-//!
-//! `hyper_util` matches them. It knows no ports, no spaces between entries and no dot at a name's end, so those are taken
-//! out first. Knows no environment and resolves no names.
+//! Which hosts `NO_PROXY` exempts: domains, addresses and networks by curl's rules, each also with a port.
 
-use http::Uri;
-use hyper_util::client::proxy::matcher::Matcher;
+use std::net::IpAddr;
 
-/// Whether a list spares a host at a port. An IPv6 address may be in brackets on both sides.
-pub(crate) fn is_exempt(list: &str, host: &str, port: Option<u16>) -> bool {
-    let entries = list.split(|c: char| c == ',' || c.is_whitespace());
-    let entries = entries.filter_map(|entry| at_port(entry, port)).map(bare);
-    // `*.` is no wildcard, and must not become one.
-    let entries: Vec<String> = entries.filter(|entry| entry != "*").collect();
-    // It names a proxy for all that it does not spare; which one does not matter here.
-    let matcher = Matcher::builder().all("proxy").no(entries.join(",")).build();
-    let host = if host.contains(':') { format!("[{}]", bare(host)) } else { bare(host) };
-    format!("https://{host}").parse::<Uri>().is_ok_and(|to| matcher.intercept(&to).is_none())
+use ipnet::IpNet;
+
+/// The list of `NO_PROXY`, separated by commas or blanks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NoProxy(String);
+
+impl NoProxy {
+    /// Takes the variable's value. Entries that cannot be parsed match nothing.
+    pub fn new(list: &str) -> Self {
+        Self(list.to_ascii_lowercase())
+    }
+
+    /// Whether a host is reached directly at a port. An IPv6 address may be in brackets on both sides.
+    pub fn exempts(&self, host: &str, port: Option<u16>) -> bool {
+        let host = bare(&host.to_ascii_lowercase());
+        let mut entries = self.0.split(|c: char| c == ',' || c.is_whitespace());
+        let matches = |entry: &str| {
+            entry == "*" || at_port(entry, port).is_some_and(|name| covers(&bare(name), &host))
+        };
+        !host.is_empty() && entries.any(matches)
+    }
 }
 
 /// An entry without its port, unless it names another one.
@@ -25,9 +32,18 @@ fn at_port(entry: &str, port: Option<u16>) -> Option<&str> {
         Some((name, only)) if !name.contains(':') || name.contains(']') => {
             (only.parse::<u16>().ok()? == port?).then_some(name)
         }
-        // To the matcher `*` means names alone.
-        _ => Some(if entry == "*" { "*,0.0.0.0/0,::/0" } else { entry }),
+        _ => Some(entry),
     }
+}
+
+/// Whether an address or network includes the host, or a domain is the host or one of its parents.
+fn covers(entry: &str, host: &str) -> bool {
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return entry.parse() == Ok(address)
+            || entry.parse::<IpNet>().is_ok_and(|network| network.contains(&address));
+    }
+    let domain = entry.strip_prefix('.').unwrap_or(entry);
+    host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 fn bare(name: &str) -> String {
@@ -40,7 +56,7 @@ mod tests {
 
     fn expect(spared: bool, host: &str, lists: &[&str]) {
         for list in lists {
-            assert_eq!(is_exempt(list, host, Some(7443)), spared, "{list:?} and {host}");
+            assert_eq!(NoProxy::new(list).exempts(host, Some(7443)), spared, "{list:?} and {host}");
         }
     }
 
@@ -81,6 +97,6 @@ mod tests {
         expect(false, name, &["example.gov:443", "example.gov:", "example.gov:x", ":7443"]);
         expect(false, four, &["10.1.2.3:443"]);
         expect(false, six, &["[fd00::1]:443"]);
-        assert!(!is_exempt("example.gov:443", name, None));
+        assert!(!NoProxy::new("example.gov:443").exempts(name, None));
     }
 }
