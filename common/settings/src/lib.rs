@@ -175,6 +175,20 @@ mod tests {
     }
 
     #[test]
+    fn an_alias_is_not_reported_beside_another_mistake() {
+        #[derive(Debug, Deserialize, JsonSchema)]
+        #[serde(deny_unknown_fields)]
+        #[allow(dead_code)]
+        struct Text {
+            description: String,
+            #[serde(alias = "answer")]
+            column: String,
+        }
+        let mistakes = parse::<Text>("answer = \"reply\"").unwrap_err().mistakes;
+        assert_eq!(Vec::from_iter(mistakes.iter().map(|one| &one.field)), ["description"]);
+    }
+
+    #[test]
     fn a_section_that_may_come_again_is_shown() {
         #[derive(Debug, Deserialize)]
         #[allow(dead_code)]

@@ -12,8 +12,13 @@ use crate::reference::{Kind, choices, kind_of, kinds, resolve};
 
 /// Words that files may have beside those of a schema, which names no aliases: the other spelling of a
 /// word, and what an earlier configuration said.
-const ALIASES: [(&str, &str); 3] =
-    [("optimizer", "optimiser"), ("tokeniser", "tokenizer"), ("torch", "auto")];
+const ALIASES: [(&str, &str); 5] = [
+    ("answer", "column"),
+    ("defense", "defence"),
+    ("optimizer", "optimiser"),
+    ("tokeniser", "tokenizer"),
+    ("torch", "auto"),
+];
 
 /// Keys that say which entry of a list is meant.
 const NAMES: [&str; 4] = ["column", "prefix", "agency", "name"];
