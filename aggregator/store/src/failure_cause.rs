@@ -53,7 +53,8 @@ impl FailureCause {
         match self {
             Self::Full => "Free disk space where it lies",
             Self::ReadOnly => {
-                "Make its folder writable: mount the file system for writing, or fix the permissions"
+                "Make its folder writable: mount the file system for writing, or fix the permissions. Under systemd the unit \
+                 has to allow it with `ReadWritePaths=`"
             }
             Self::Failing => {
                 "Free disk space where it lies, or check the disk: the system's log says more"
@@ -76,7 +77,7 @@ impl FailureCause {
             Self::Busy => "Look in pg_stat_activity for what holds its locks or connections",
             Self::Away => "Start its server, or check the way to it and `database` under [store]",
             Self::Refused => {
-                "Check `database`, `password_file` and `ca` under [store], and that the user owns the database"
+                "Check `database`, `password_file`, `ca` and `client_cert` under [store], and that the user owns the database"
             }
             Self::Damaged => {
                 "Keep it, and restore a backup into a new one (`aggregator backup restore`)"

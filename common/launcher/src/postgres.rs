@@ -131,6 +131,19 @@ impl Postgres {
         started.map(drop).with_context(|| log_tail(&log, 10))
     }
 
+    /// Copies this server's data into the empty place of a stopped server, which then starts as its streaming standby.
+    ///
+    /// # Errors
+    /// What `pg_basebackup` says.
+    pub fn back_up_as_standby(&self, standby: &Self) -> Result<()> {
+        let mut copy = self.program("pg_basebackup");
+        copy.args(["-U", "owner", "--write-recovery-conf", "--checkpoint=fast", "--no-sync", "-h"]);
+        run(copy.arg(&self.folder).arg("-D").arg(standby.path("data")))?;
+        let file = standby.path("data/postgresql.conf");
+        let socket = format!("unix_socket_directories = '{}'\n", standby.folder.display());
+        Ok(fs::write(&file, fs::read_to_string(&file)? + &socket)?)
+    }
+
     /// A program as the server's user: PostgreSQL does not run as root.
     pub fn as_its_user(program: &Path) -> Command {
         let mut command = Command::new(if is_root() { Path::new("setpriv") } else { program });

@@ -1,13 +1,16 @@
 //! The object store that `[store]` names, with what the environment adds: the usual variables of S3 clients.
 //!
-//! Nobody is asked for credentials, a cloud's metadata service least of all: where none are given, that is an error.
+//! A cloud's metadata service is never asked for credentials: where neither a key nor a role is given, that is an error.
 
 use std::path::Path;
 
-use anyhow::{Context, anyhow};
-use tributary_store::{BucketAccess, Credentials, Objects};
+use anyhow::Context;
+use tributary_store::{
+    BucketAccess, CredentialSource, Credentials, Encryption, Objects, WebIdentity,
+};
 
 use super::StoreConfig;
+use super::store::ObjectEncryption;
 
 /// Gives a variable of the environment.
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -28,10 +31,19 @@ impl StoreConfig {
     }
 
     pub(super) fn check_objects(&self) -> Result<(), String> {
-        let for_bucket = [&self.objects_endpoint, &self.objects_region]
-            .iter()
-            .any(|set| set.is_some())
+        let has_role = self.objects_role_arn.is_some()
+            || self.objects_token_file.is_some()
+            || self.objects_sts_endpoint.is_some();
+        let for_bucket = has_role
+            || self.encryption().is_some()
+            || [&self.objects_endpoint, &self.objects_region].iter().any(|set| set.is_some())
             || [&self.objects_credentials_file, &self.objects_ca].iter().any(|set| set.is_some());
+        if has_role && self.objects_credentials_file.is_some() {
+            return Err("store: either objects_credentials_file or the settings of a role".into());
+        }
+        if self.objects_encryption == Some(ObjectEncryption::S3) && self.objects_kms_key.is_some() {
+            return Err("store: objects_kms_key needs objects_encryption = \"aws:kms\"".into());
+        }
         match &self.objects {
             _ if self.names_bucket() => Ok(()),
             Some(place) if place.is_empty() || place.contains("://") => {
@@ -57,51 +69,63 @@ impl StoreConfig {
             set.clone().or_else(|| variables.into_iter().find_map(environment))
         };
         let region = set_or(&self.objects_region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
+        let region = region.unwrap_or_else(|| "us-east-1".to_owned());
+        let endpoint = set_or(&self.objects_endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
+        let sts = self.objects_sts_endpoint.clone().or_else(|| environment("AWS_ENDPOINT_URL_STS"));
+        let sts = sts.unwrap_or_else(|| default_token_service(endpoint.as_deref(), &region));
         Ok(BucketAccess {
-            endpoint: set_or(&self.objects_endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]),
-            region: region.unwrap_or_else(|| "us-east-1".to_owned()),
+            endpoint,
+            region,
             authorities: self.objects_ca.as_ref().map(|file| data_dir.join(file)),
-            credentials: self.credentials(data_dir, environment)?,
+            credentials: self.credentials(data_dir, environment, sts)?,
+            encryption: self.encryption(),
         })
     }
 
+    /// Settings come before variables, and among those an access key before a role, as in Amazon's SDKs.
     fn credentials(
         &self,
         data_dir: &Path,
         environment: Environment<'_>,
-    ) -> anyhow::Result<Credentials> {
-        let Some(file) = &self.objects_credentials_file else {
-            return credentials(environment).context(
-                "no credentials for the bucket: name a file with `objects_credentials_file`, or set AWS_ACCESS_KEY_ID \
-                 and AWS_SECRET_ACCESS_KEY",
-            );
+        token_service: String,
+    ) -> anyhow::Result<CredentialSource> {
+        if let Some(file) = &self.objects_credentials_file {
+            return Ok(CredentialSource::File(data_dir.join(file)));
+        }
+        let names_role = self.objects_role_arn.is_some() || self.objects_token_file.is_some();
+        if let Some(key) = Credentials::from_lookup(environment).filter(|_| !names_role) {
+            return Ok(key.into());
+        }
+        let role_arn = self.objects_role_arn.clone().or_else(|| environment("AWS_ROLE_ARN"));
+        let token_file = self.objects_token_file.as_ref().map(|file| data_dir.join(file));
+        let token_file =
+            token_file.or_else(|| environment("AWS_WEB_IDENTITY_TOKEN_FILE").map(Into::into));
+        let (role_arn, token_file) = role_arn.zip(token_file).context(
+            "no credentials for the bucket: name a file with `objects_credentials_file`, set AWS_ACCESS_KEY_ID and \
+             AWS_SECRET_ACCESS_KEY, or name both `objects_role_arn` and `objects_token_file`",
+        )?;
+        let session_name = environment("AWS_ROLE_SESSION_NAME");
+        let session_name = session_name.unwrap_or_else(|| "tributary-aggregator".to_owned());
+        let identity = WebIdentity { endpoint: token_service, role_arn, session_name, token_file };
+        Ok(CredentialSource::WebIdentity(identity))
+    }
+
+    fn encryption(&self) -> Option<Encryption> {
+        let implied = self.objects_kms_key.as_ref().map(|_| ObjectEncryption::Kms);
+        let algorithm = match self.objects_encryption.or(implied)? {
+            ObjectEncryption::S3 => "AES256",
+            ObjectEncryption::Kms => "aws:kms",
+            ObjectEncryption::DualKms => "aws:kms:dsse",
         };
-        let file = data_dir.join(file);
-        let text = tributary_files::read_secret(&file)?;
-        let line = |name: &str| {
-            let lines = text.lines().filter_map(|line| line.split_once('='));
-            let mut found = lines.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name));
-            // Of several profiles none is guessed.
-            found
-                .next()
-                .filter(|_| found.next().is_none())
-                .map(|(_, value)| value.trim().to_owned())
-        };
-        credentials(&line).ok_or_else(|| {
-            anyhow!(
-                "{} needs one line `aws_access_key_id = ..` and one `aws_secret_access_key = ..`",
-                file.display()
-            )
-        })
+        Some(Encryption { algorithm, kms_key: self.objects_kms_key.clone() })
     }
 }
 
-fn credentials(value: Environment<'_>) -> Option<Credentials> {
-    Some(Credentials {
-        key: value("AWS_ACCESS_KEY_ID")?,
-        secret: value("AWS_SECRET_ACCESS_KEY")?.into(),
-        token: value("AWS_SESSION_TOKEN").map(Into::into),
-    })
+/// Other servers than Amazon's have the token service at the bucket's address, and their tokens must not go to Amazon.
+fn default_token_service(bucket_endpoint: Option<&str>, region: &str) -> String {
+    let is_amazon = |url: &str| url.trim_end_matches('/').ends_with(".amazonaws.com");
+    let other = bucket_endpoint.filter(|url| !is_amazon(url));
+    other.map_or_else(|| format!("https://sts.{region}.amazonaws.com"), str::to_owned)
 }
 
 #[cfg(test)]
@@ -119,22 +143,51 @@ mod tests {
         assert!(error.contains("no credentials") && error.contains("AWS_ACCESS_KEY_ID"), "{error}");
         let variables = |name: &str| Some(name.to_lowercase());
         let access = settings("").access(dir.path(), &variables).unwrap();
-        assert_eq!(
-            (access.region.as_str(), access.credentials.key.as_str()),
-            ("aws_region", "aws_access_key_id")
+        assert_eq!(access.region, "aws_region");
+        assert!(!format!("{access:?}").contains("aws_secret_access_key"));
+        assert!(
+            matches!(access.credentials, CredentialSource::Fixed(own) if own.key == "aws_access_key_id")
         );
 
         let own = settings("objects_region = 'here'\nobjects_credentials_file = 'key'");
-        let text = "[default]\naws_access_key_id = me\nAWS_SECRET_ACCESS_KEY=hunter2=\n";
-        tributary_files::save(&dir.path().join("key"), text.as_bytes(), true).unwrap();
         let access = own.access(dir.path(), &variables).unwrap();
-        assert_eq!(
-            (access.region.as_str(), access.credentials.secret.as_str()),
-            ("here", "hunter2=")
+        assert_eq!(access.region, "here");
+        assert!(
+            matches!(access.credentials, CredentialSource::File(own) if own == dir.path().join("key"))
         );
-        assert!(access.credentials.token.is_none() && !format!("{access:?}").contains("hunter2"));
-        tributary_files::save(&dir.path().join("key"), text.repeat(2).as_bytes(), true).unwrap();
-        assert!(own.access(dir.path(), &variables).unwrap_err().to_string().contains("one line"));
+    }
+
+    #[test]
+    fn a_role_is_assumed_at_the_token_service_that_belongs_to_the_bucket() {
+        let variables = |name: &str| {
+            ["AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE"]
+                .contains(&name)
+                .then(|| name.to_lowercase())
+        };
+        let fips = "objects_endpoint = 'https://s3-fips.us-gov-west-1.amazonaws.com'\nobjects_region = 'us-gov-west-1'";
+        for (text, expected) in [
+            ("", "https://sts.us-east-1.amazonaws.com"),
+            (fips, "https://sts.us-gov-west-1.amazonaws.com"),
+            ("objects_endpoint = 'https://s3.example.gov'", "https://s3.example.gov"),
+            ("objects_sts_endpoint = 'https://sts.example.gov'", "https://sts.example.gov"),
+        ] {
+            let found = settings(text).access(Path::new(""), &variables).unwrap().credentials;
+            assert!(
+                matches!(&found, CredentialSource::WebIdentity(own) if own.endpoint == expected && own.role_arn == "aws_role_arn"),
+                "{found:?}"
+            );
+        }
+        let both = settings("objects_role_arn = 'r'\nobjects_credentials_file = 'key'");
+        assert!(both.check().unwrap_err().contains("either"));
+    }
+
+    #[test]
+    fn a_kms_key_implies_its_encryption_and_excludes_another() {
+        let key = "objects_kms_key = 'alias/models'";
+        assert_eq!(settings(key).encryption().unwrap().algorithm, "aws:kms");
+        assert_eq!(settings("").encryption(), None);
+        let other = settings(&format!("{key}\nobjects_encryption = 'AES256'"));
+        assert!(other.check().unwrap_err().contains("aws:kms"));
     }
 
     #[test]

@@ -12,14 +12,22 @@ use tributary_store::Server;
 pub struct StoreConfig {
     /// A PostgreSQL database, `postgres://USER@HOST:5432/DATABASE`, with `?host=/FOLDER` for a socket; the file
     /// `aggregator.db` if it is left out. A server on another machine is reached by TLS, and its certificate is checked.
+    /// Of several hosts, separated by commas, the one that accepts writes is used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
-    /// A file with that user's password: of mode 0600, or 0440 from systemd or Kubernetes.
+    /// A file with that user's password: of mode 0600, or 0440 from systemd or Kubernetes. It is read again when the
+    /// server refuses a connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
-    /// Certificate of the authority that made the database's, PEM; public ones are known.
+    /// Certificate of the authority that made the database's, PEM; else the system's authorities. Public ones are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
+    /// The certificate with which the aggregator authenticates to the database, PEM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_cert: Option<PathBuf>,
+    /// Its key, PEM, as secret as the password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_key: Option<PathBuf>,
     /// Where models and sums are written: `s3://BUCKET/PREFIX` or a folder; into the database if it is left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects: Option<String>,
@@ -30,13 +38,43 @@ pub struct StoreConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_region: Option<String>,
     /// A file, as secret as that of the password, with the lines `aws_access_key_id = ..` and
-    /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one; else the variables of these names in
-    /// capitals.
+    /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one. It is read for each request. Without it
+    /// or a role, the variables of these names in capitals apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_credentials_file: Option<PathBuf>,
     /// Certificate of the authority that made that of the bucket's server, PEM; the system's are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_ca: Option<PathBuf>,
+    /// A role to assume by web identity, `arn:aws:iam::ACCOUNT:role/NAME`; else `AWS_ROLE_ARN`, if there is no access key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_role_arn: Option<String>,
+    /// A file with the OpenID Connect token for that role; else `AWS_WEB_IDENTITY_TOKEN_FILE`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_token_file: Option<PathBuf>,
+    /// The token service for that role; else `AWS_ENDPOINT_URL_STS`, else the bucket's server, or Amazon's STS for the
+    /// region if the bucket is Amazon's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_sts_endpoint: Option<String>,
+    /// The server-side encryption that each write requests; `aws:kms` if a key is named, else the bucket's default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_encryption: Option<ObjectEncryption>,
+    /// The KMS key for that encryption: its ID, ARN or alias.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objects_kms_key: Option<String>,
+}
+
+/// Server-side encryption, by the values of S3's header.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ObjectEncryption {
+    /// SSE-S3, with keys of the server.
+    #[serde(rename = "AES256")]
+    S3,
+    /// SSE-KMS.
+    #[serde(rename = "aws:kms")]
+    Kms,
+    /// DSSE-KMS, with two layers.
+    #[serde(rename = "aws:kms:dsse")]
+    DualKms,
 }
 
 impl StoreConfig {
@@ -45,34 +83,39 @@ impl StoreConfig {
         *self == Self::default()
     }
 
-    /// The database with its password; `None` for the file.
+    /// The database with the files of its credentials, which are read when it is connected to; `None` for the file.
     ///
     /// # Errors
-    /// If a file cannot be read, or others can read the password.
+    /// If the address is malformed.
     pub fn server(&self, data_dir: &Path) -> anyhow::Result<Option<Server>> {
         let Some(address) = &self.database else { return Ok(None) };
         let mut server = Server::parse(address).map_err(anyhow::Error::msg)?;
         if let Some(file) = &self.password_file {
-            let password = tributary_files::read_secret(&data_dir.join(file))?;
-            server = server.with_password(password.trim_end_matches(['\r', '\n']));
+            server = server.with_password_file(data_dir.join(file));
         }
         if let Some(file) = &self.ca {
-            let file = data_dir.join(file);
-            // The driver would not say which file it misses.
-            tributary_files::read_text(&file)?;
-            server = server.with_authority(file);
+            server = server.with_authority(data_dir.join(file));
+        }
+        if let (Some(certificate), Some(key)) = (&self.client_cert, &self.client_key) {
+            server = server.with_client_certificate(data_dir.join(certificate), data_dir.join(key));
         }
         Ok(Some(server))
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
+        if self.client_cert.is_some() != self.client_key.is_some() {
+            return Err("store: client_cert and client_key go together".into());
+        }
         match &self.database {
             Some(address) => {
                 Server::parse(address).map_err(|problem| format!("store.database: {problem}"))?;
             }
-            None if self.password_file.is_some() || self.ca.is_some() => {
+            None if self.password_file.is_some()
+                || self.ca.is_some()
+                || self.client_cert.is_some() =>
+            {
                 return Err(
-                    "store: password_file and ca are for a database, and none is named".into()
+                    "store: password_file, ca and client_cert are for a database, and none is named".into()
                 );
             }
             None => {}

@@ -1,14 +1,13 @@
 //! Where a database is, and how the way to it is protected. Errors repeat nothing of an address: it may hold a password.
 
 use std::fmt;
-use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use tributary_daemon::machine::is_this_machine;
+use tributary_daemon::tls_trust::system_authorities_pem;
 use url::Url;
-use zeroize::Zeroizing;
 
 /// How each store's connections are named at the server, before a number of its own.
 pub(crate) const APPLICATION: &str = "tributary-aggregator";
@@ -17,96 +16,154 @@ const FORM: &str =
     "an address like postgres://USER@HOST:5432/DATABASE, with ?host=/FOLDER for a socket";
 
 /// A PostgreSQL database. Off this machine the connection is encrypted, and the server's certificate and name are
-/// checked.
+/// checked. It holds no secret: files are read when connections are made.
 #[derive(Clone)]
 pub struct Server {
-    /// A name, an address, or the folder of a socket.
-    host: String,
-    port: u16,
+    /// Names, addresses or the folder of a socket, each with its port; never empty. Of several, the one that accepts
+    /// writes is used.
+    hosts: Vec<(String, u16)>,
     user: String,
     database: String,
-    verified: bool,
+    /// Whether TLS is used on this machine, too.
+    always_verified: bool,
     authority: Option<PathBuf>,
-    password: Zeroizing<String>,
+    password_file: Option<PathBuf>,
+    /// Certificate and key.
+    client_certificate: Option<[PathBuf; 2]>,
 }
 
 impl Server {
-    /// From `postgres://USER@HOST:PORT/DATABASE`.
+    /// From `postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE`.
     ///
     /// # Errors
     /// What is wrong, in words.
     pub fn parse(address: &str) -> Result<Self, String> {
-        let url = Url::parse(address).map_err(|_| FORM)?;
+        let urls = one_url_per_host(address).ok_or(FORM)?;
+        let url = urls.first().ok_or(FORM)?;
         if url.password().is_some() || url.query_pairs().any(|(key, _)| key == "password") {
             return Err("no password here, where backups and people see it: password_file names a file with it".into());
         }
+        let host = |url: &Url| {
+            let name = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+            (name.to_owned(), url.port().unwrap_or(5432))
+        };
         let mut server = Self {
-            host: url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned(),
-            port: url.port().unwrap_or(5432),
+            hosts: urls.iter().map(host).collect(),
             user: url.username().to_owned(),
             database: url.path().trim_start_matches('/').to_owned(),
-            verified: false,
+            always_verified: false,
             authority: None,
-            password: Zeroizing::default(),
+            password_file: None,
+            client_certificate: None,
         };
         for (key, value) in url.query_pairs() {
             match &*key {
-                "host" if value.starts_with('/') => server.host = value.into_owned(),
+                "host" if value.split(',').all(|folder| folder.starts_with('/')) && urls.len() == 1 => {
+                    let port = host(url).1;
+                    server.hosts = value.split(',').map(|folder| (folder.to_owned(), port)).collect();
+                }
                 "user" => server.user = value.into_owned(),
-                "sslmode" if value == "verify-full" => server.verified = true,
+                "sslmode" if value == "verify-full" => server.always_verified = true,
                 "sslmode" => return Err("sslmode is verify-full, or left out: only a server on this machine is reached without it".into()),
-                _ => return Err(format!("{FORM}; ?user= and ?sslmode=verify-full are the other parameters")),
+                "sslrootcert" | "sslcert" | "sslkey" => return Err("`ca`, `client_cert` and `client_key` under [store] name the files for TLS".into()),
+                "target_session_attrs" if value == "read-write" || value == "primary" => {}
+                "target_session_attrs" => return Err("target_session_attrs is read-write, or left out: the aggregator always needs the primary".into()),
+                _ => return Err(format!("{FORM}; user, sslmode and target_session_attrs are the other parameters")),
             }
         }
-        let parts = [&server.host, &server.user, &server.database];
+        let hosts = server.hosts.iter().map(|(host, _)| host);
+        let is_malformed = |part: &String| part.is_empty() || part.contains('%');
         if !["postgres", "postgresql"].contains(&url.scheme())
-            || parts.iter().any(|part| part.is_empty() || part.contains('%'))
+            || hosts.chain([&server.user, &server.database]).any(is_malformed)
         {
             return Err(FORM.into());
         }
-        server.verified |= !(server.host.starts_with('/') || is_this_machine(&server.host));
         Ok(server)
     }
 
-    /// With the user's password.
+    /// With a file that holds the user's password.
     #[must_use]
-    pub fn with_password(self, password: &str) -> Self {
-        Self { password: Zeroizing::new(password.to_owned()), ..self }
+    pub fn with_password_file(self, file: PathBuf) -> Self {
+        Self { password_file: Some(file), ..self }
     }
 
-    /// With a file of the authority that made the server's certificate, PEM; public ones are known. The certificate is
-    /// then checked on this machine, too.
+    /// With a file of the authority that made the server's certificate, PEM, in place of the system's authorities;
+    /// public ones are known. The certificate is then checked on this machine, too.
     #[must_use]
     pub fn with_authority(self, file: PathBuf) -> Self {
-        Self { authority: Some(file), verified: !self.host.starts_with('/'), ..self }
+        Self { authority: Some(file), always_verified: true, ..self }
     }
 
-    pub(super) fn options(&self) -> PgConnectOptions {
-        let own = RandomState::new().hash_one(std::process::id());
-        let options = PgConnectOptions::new_without_pgpass()
-            .host(&self.host)
-            .port(self.port)
+    /// With this client's certificate and key, PEM. TLS is then used on this machine, too.
+    #[must_use]
+    pub fn with_client_certificate(self, certificate: PathBuf, key: PathBuf) -> Self {
+        Self { client_certificate: Some([certificate, key]), always_verified: true, ..self }
+    }
+
+    /// The options for each host, with the password as its file has it now.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or others can read a secret.
+    pub(super) fn options(
+        &self,
+        application: &str,
+    ) -> Result<Vec<PgConnectOptions>, tributary_files::FileError> {
+        let password =
+            self.password_file.as_deref().map(tributary_files::read_secret).transpose()?;
+        let mut options = PgConnectOptions::new_without_pgpass()
             .username(&self.user)
             .database(&self.database)
-            .password(&self.password)
-            .application_name(&format!("{APPLICATION} {own:016x}"))
+            .password(password.as_ref().map_or("", |text| text.trim_end_matches(['\r', '\n'])))
+            .application_name(application)
             .extra_float_digits(None)
-            .disable_statement_logging()
-            .ssl_mode(if self.verified { PgSslMode::VerifyFull } else { PgSslMode::Disable });
-        match &self.authority {
-            Some(file) => options.ssl_root_cert(file),
-            None => options,
+            .disable_statement_logging();
+        // sqlx reads these files for each connection, but would not say which one it misses.
+        if let Some([certificate, key]) = &self.client_certificate {
+            tributary_files::read_text(certificate)?;
+            tributary_files::read_secret(key)?;
+            options = options.ssl_client_cert(certificate).ssl_client_key(key);
         }
+        let has_variable = std::env::var_os("PGSSLROOTCERT").is_some_and(|file| file != "system");
+        if let Some(file) = &self.authority {
+            tributary_files::read_text(file)?;
+            options = options.ssl_root_cert(file);
+        } else if !has_variable && self.hosts.iter().any(|(host, _)| self.uses_tls(host)) {
+            options = options.ssl_root_cert_from_pem(system_authorities_pem());
+        }
+        let for_host = |(host, port): &(String, u16)| {
+            let mode = if self.uses_tls(host) { PgSslMode::VerifyFull } else { PgSslMode::Disable };
+            options.clone().host(host).port(*port).ssl_mode(mode)
+        };
+        Ok(self.hosts.iter().map(for_host).collect())
     }
+
+    pub(super) fn has_several_hosts(&self) -> bool {
+        self.hosts.len() > 1
+    }
+
+    fn uses_tls(&self, host: &str) -> bool {
+        !host.starts_with('/') && (self.always_verified || !is_this_machine(host))
+    }
+}
+
+/// libpq's list of hosts is no valid authority of a URL.
+fn one_url_per_host(address: &str) -> Option<Vec<Url>> {
+    let (scheme, rest) = address.split_once("://")?;
+    let (authority, tail) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (user, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+    hosts
+        .split(',')
+        .map(|host| Url::parse(&format!("{scheme}://{user}{host}{tail}")).ok())
+        .collect()
 }
 
 impl fmt::Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { host, port, database, .. } = self;
-        match host.starts_with('/') {
-            true => write!(f, "PostgreSQL database {database} at {host}"),
-            false => write!(f, "PostgreSQL database {database} at {host}:{port}"),
-        }
+        let shown = |(host, port): &(String, u16)| {
+            if host.starts_with('/') { host.clone() } else { format!("{host}:{port}") }
+        };
+        let hosts: Vec<_> = self.hosts.iter().map(shown).collect();
+        write!(f, "PostgreSQL database {} at {}", self.database, hosts.join(","))
     }
 }
 
@@ -131,7 +188,7 @@ mod tests {
             ("postgres:///d?host=/run/postgresql&user=u", false),
             ("postgres://u@127.0.0.1/d?sslmode=verify-full", true),
         ] {
-            let mode = Server::parse(address).unwrap().options().get_ssl_mode();
+            let mode = Server::parse(address).unwrap().options("").unwrap()[0].get_ssl_mode();
             assert_eq!(matches!(mode, PgSslMode::VerifyFull), verified, "{address}");
         }
     }
@@ -143,6 +200,10 @@ mod tests {
             ("postgres://u@db.example.gov/d?password=hunter2", "password_file"),
             ("postgres://u@db.example.gov/d?sslmode=disable", "verify-full"),
             ("postgres://u@localhost/d?host=db.example.gov", "other parameters"),
+            ("postgres://u:hunter2@a,b/d", "password_file"),
+            ("postgres://u@a,/d", "an address like"),
+            ("postgres://u@a,b/d?target_session_attrs=standby", "needs the primary"),
+            ("postgres://u@a/d?sslcert=x", "client_cert"),
             ("mysql://u@db.example.gov/d", "an address like"),
             ("postgres://db.example.gov/d", "an address like"),
             ("host=db password=hunter2", "an address like"),
@@ -150,7 +211,15 @@ mod tests {
             let error = Server::parse(address).unwrap_err();
             assert!(error.contains(words) && !error.contains("hunter2"), "{address}: {error}");
         }
-        let server = Server::parse("postgres://u@localhost/d").unwrap().with_password("hunter2");
-        assert_eq!(format!("{server:?}"), "PostgreSQL database d at localhost:5432");
+    }
+
+    #[test]
+    fn each_of_several_hosts_has_its_own_port_and_protection() {
+        let address = "postgres://u@[::1]:1,db.example.gov/d?target_session_attrs=read-write";
+        let server = Server::parse(address).unwrap();
+        assert_eq!(format!("{server:?}"), "PostgreSQL database d at ::1:1,db.example.gov:5432");
+        let modes =
+            server.options("").unwrap().iter().map(|o| o.get_ssl_mode()).collect::<Vec<_>>();
+        assert!(matches!(modes[..], [PgSslMode::Disable, PgSslMode::VerifyFull]));
     }
 }

@@ -2,21 +2,34 @@
 
 use std::io;
 
+use tributary_daemon::tls_trust;
+
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 
 /// With the database's name and the cause. A server's details, which may repeat a value, are left out.
 pub(super) fn named(database: &str, error: sqlx::Error) -> StoreError {
-    let (cause, error) = match &error {
+    if let Some(said) = error.as_database_error()
+        && said.code().is_some_and(|code| code == "23505")
+    {
+        return StoreError::Duplicate(said.message().to_owned());
+    }
+    let (cause, error) = classify(&error);
+    StoreError::Server { database: database.to_owned(), cause, error }
+}
+
+/// The cause of an error, and its text.
+pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
+    if let Some(text) = tls_trust::explain(error, "ca") {
+        return (FailureCause::Refused, text);
+    }
+    match error {
         sqlx::Error::Database(said) => {
             let code = said.code().unwrap_or_default();
-            if code == "23505" {
-                return StoreError::Duplicate(said.message().to_owned());
-            }
             (cause(&code), format!("{} (SQLSTATE {code})", said.message()))
         }
         sqlx::Error::PoolTimedOut => (FailureCause::Away, silent_words().to_owned()),
-        // How rustls reports a certificate that it refuses.
+        // How rustls reports its other failures.
         sqlx::Error::Io(io) if io.kind() == io::ErrorKind::InvalidData => {
             (FailureCause::Refused, io.to_string())
         }
@@ -26,8 +39,7 @@ pub(super) fn named(database: &str, error: sqlx::Error) -> StoreError {
             (FailureCause::Refused, error.to_string())
         }
         _ => (FailureCause::Operation, error.to_string()),
-    };
-    StoreError::Server { database: database.to_owned(), cause, error }
+    }
 }
 
 /// A server that has not answered in time.

@@ -3,6 +3,7 @@
 //! Locks and settings last for one transaction, so the server takes them from a process that is frozen in one.
 
 mod address;
+mod dialer;
 mod errors;
 mod lent;
 
@@ -11,8 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::migrate::{MigrateError, Migrator};
-use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions, PgRow};
-use sqlx::{AssertSqlSafe, Column as _, Connection as _, Row as _, TypeInfo as _};
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::{PgPool, PgPoolOptions, PgRow};
+use sqlx::{AssertSqlSafe, Column as _, Connection as _, Postgres, Row as _, TypeInfo as _};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -20,6 +22,7 @@ pub(crate) use address::APPLICATION;
 pub use address::Server;
 pub(crate) use lent::Lent;
 
+use self::dialer::{Dialer, expect_writable};
 use super::{Answer, Statement, Value};
 use crate::model::StoreError;
 
@@ -58,6 +61,9 @@ pub(super) enum Begin {
 /// The connections of one process.
 pub(crate) struct Connections {
     pool: PgPool,
+    dialer: Dialer,
+    /// Held while another host is looked for on behalf of a full pool.
+    search: Mutex<()>,
     /// The database, for people.
     pub(crate) name: Arc<str>,
     /// One connection at a time asks for the write lock. Else a frozen process would get it once for each.
@@ -67,10 +73,9 @@ pub(crate) struct Connections {
 impl Connections {
     /// Connects, and changes nothing.
     pub(crate) async fn open(server: &Server) -> Result<Self, StoreError> {
-        let (name, options) = (Arc::<str>::from(server.to_string()), server.options());
+        let (name, dialer) = (Arc::<str>::from(server.to_string()), Dialer::new(server));
         let failed = |error| errors::named(&name, error);
-        // Not from the pool, which would try again and then not say what is wrong.
-        let mut first = connect(&options).await.map_err(failed)?;
+        let (mut first, options) = dialer.connect().await?;
         let encoding = sqlx::query_scalar("SELECT current_setting('server_encoding')");
         let encoding: String = encoding.fetch_one(&mut first).await.map_err(failed)?;
         first.close().await.map_err(failed)?;
@@ -78,18 +83,27 @@ impl Connections {
             let problem = format!("its encoding is {encoding}; create one with ENCODING 'UTF8'");
             return Err(StoreError::Unfit { database: name.to_string(), problem });
         }
-        let pool = PgPoolOptions::new()
+        let mut pool = PgPoolOptions::new()
             .max_connections(CONNECTIONS)
             .acquire_timeout(CONNECT)
-            .idle_timeout(Duration::from_secs(60))
-            .connect_lazy_with(options);
-        Ok(Self { pool, name, turn: Arc::default() })
+            .idle_timeout(Duration::from_secs(60));
+        if server.has_several_hosts() {
+            // The primary may have become a standby.
+            pool = pool.after_connect(|connection, _| Box::pin(expect_writable(connection)));
+        }
+        Ok(Self {
+            pool: pool.connect_lazy_with(options),
+            dialer,
+            search: Mutex::default(),
+            name,
+            turn: Arc::default(),
+        })
     }
 
     /// Takes the schema through these steps under the write lock.
     pub(crate) async fn migrate(&self, mut steps: Migrator) -> Result<(), StoreError> {
         let failed = |error| errors::named(&self.name, error);
-        let mut own = self.pool.acquire().await.map_err(failed)?.detach();
+        let mut own = self.acquire().await?.detach();
         let begin = format!("{WRITING}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
         let mut tx = own.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
         // Its own lock would outlast a frozen process' transaction.
@@ -136,21 +150,49 @@ impl Connections {
     }
 
     async fn lend(&self) -> Result<Lent, StoreError> {
-        let connection = tokio::select! {
+        Ok(Lent::new(self.acquire().await?, self.name.clone()))
+    }
+
+    async fn acquire(&self) -> Result<PoolConnection<Postgres>, StoreError> {
+        let failed = |error| errors::named(&self.name, error);
+        let first = tokio::select! {
             connection = self.pool.acquire() => connection,
-            Some(error) = self.why_none() => Err(error),
+            Some(error) = self.why_none() => return Err(error),
         };
-        let connection = connection.map_err(|error| errors::named(&self.name, error))?;
-        Ok(Lent::new(connection, self.name.clone()))
+        match first {
+            Err(sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed) | Ok(_) => {
+                first.map_err(failed)
+            }
+            // The password may have been rotated, or another host be the primary now.
+            Err(_) => {
+                self.renew_options().await?;
+                self.pool.acquire().await.map_err(failed)
+            }
+        }
     }
 
     /// What keeps a new connection from being made, if that takes long: the pool would try on, and then not say.
-    async fn why_none(&self) -> Option<sqlx::Error> {
+    async fn why_none(&self) -> Option<StoreError> {
         tokio::time::sleep(Duration::from_millis(500)).await;
-        if self.pool.size() >= CONNECTIONS {
-            return None;
+        if self.pool.size() < CONNECTIONS {
+            return self.renew_options().await.err();
         }
-        connect(&self.pool.connect_options()).await.err()
+        // A full pool is either busy, or all its places wait for a host that is gone. One caller at a time finds out.
+        if self.dialer.has_several_hosts()
+            && let Ok(_searching) = self.search.try_lock()
+        {
+            let _ = self.renew_options().await;
+        }
+        None
+    }
+
+    /// Gives the pool options with which a connection has just succeeded.
+    async fn renew_options(&self) -> Result<(), StoreError> {
+        let (connection, options) = self.dialer.connect().await?;
+        self.pool.set_connect_options(options);
+        // The connection has served its purpose, whether or not it closes in order.
+        let _ = timeout(CONNECT, connection.close()).await;
+        Ok(())
     }
 }
 
@@ -159,10 +201,6 @@ impl fmt::Debug for Connections {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }
-}
-
-async fn connect(options: &PgConnectOptions) -> Result<PgConnection, sqlx::Error> {
-    timeout(CONNECT, PgConnection::connect_with(options)).await.map_err(|_| errors::silent())?
 }
 
 pub(super) fn value(row: &PgRow, number: usize) -> Result<Value, sqlx::Error> {
@@ -194,3 +232,6 @@ fn unescaped(text: String) -> String {
     };
     std::iter::from_fn(next).collect()
 }
+
+#[cfg(test)]
+mod tests;

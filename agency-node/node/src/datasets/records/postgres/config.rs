@@ -28,7 +28,7 @@ pub struct Config {
     pub password_env: Option<String>,
     /// Whether the connection is encrypted and the server checked; `off` for a socket if left out.
     pub tls: Option<Tls>,
-    /// Certificates of the database's authority, PEM, relative to this file; public ones are known.
+    /// Certificates of the database's authority, PEM, relative to this file; else the system's. Public ones are known.
     pub ca: Option<PathBuf>,
     /// Certificate of this client, PEM, relative to this file, with its key.
     pub client_cert: Option<PathBuf>,

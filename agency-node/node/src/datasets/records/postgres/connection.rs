@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Row as _};
+use tributary_daemon::tls_trust::system_authorities_pem;
 
 use super::command::without_end;
 use super::config::{Config, Tls};
@@ -106,6 +107,8 @@ fn options(config: &Config) -> Result<PgConnectOptions, String> {
     };
     if let Some(ca) = &config.ca {
         options = options.ssl_root_cert(ca);
+    } else if config.tls() == Tls::Verify {
+        options = options.ssl_root_cert_from_pem(system_authorities_pem());
     }
     if let (Some(certificate), Some(key)) = (&config.client_cert, &config.client_key) {
         options = options.ssl_client_cert(certificate).ssl_client_key(key);

@@ -1,21 +1,29 @@
 //! Objects in a bucket that speaks S3.
 //!
-//! Credentials are always given, and the connector knows one endpoint: the crate's search for some at a cloud's metadata
+//! Credentials are always given, and each connector knows one endpoint: the crate's search for some at a cloud's metadata
 //! address is never begun, and could not get there.
+
+mod connector;
+mod credentials;
+mod errors;
+mod web_identity;
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
 use object_store::{Error, ObjectStoreExt as _, RetryConfig};
-use zeroize::Zeroizing;
 
-use super::connector::Connector;
+pub use self::credentials::{CredentialSource, Credentials};
+pub use self::web_identity::WebIdentity;
+
+use self::connector::Connector;
+use self::credentials::{Provider, is_word};
 use super::{Failure, Name, parsed};
-use crate::failure_cause::FailureCause;
 
 /// How a bucket is reached.
 #[derive(Debug)]
@@ -26,18 +34,19 @@ pub struct BucketAccess {
     pub region: String,
     /// A PEM file with authorities that are trusted beside the system's.
     pub authorities: Option<PathBuf>,
-    /// Who asks.
-    pub credentials: Credentials,
+    /// The source of its credentials.
+    pub credentials: CredentialSource,
+    /// The server-side encryption that writes request; the bucket's default applies without it.
+    pub encryption: Option<Encryption>,
 }
 
-/// An access key.
-pub struct Credentials {
-    /// Its identifier.
-    pub key: String,
-    /// Its secret.
-    pub secret: Zeroizing<String>,
-    /// The token of one that is temporary.
-    pub token: Option<Zeroizing<String>>,
+/// Server-side encryption.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Encryption {
+    /// The value of the header `x-amz-server-side-encryption`.
+    pub algorithm: &'static str,
+    /// The ID, ARN or alias of a KMS key.
+    pub kms_key: Option<String>,
 }
 
 pub(super) struct Bucket {
@@ -45,12 +54,13 @@ pub(super) struct Bucket {
     /// For deletions: the answer to a second try would say nothing about the first.
     without_retries: AmazonS3,
     prefix: Path,
+    credentials: Arc<Provider>,
 }
 
 impl Bucket {
     pub(super) fn new(address: &str, access: BucketAccess) -> Result<Self, String> {
         const FORM: &str = "an address like s3://BUCKET/PREFIX, of letters, digits and . - _";
-        let BucketAccess { endpoint, region, authorities, credentials } = access;
+        let BucketAccess { endpoint, region, authorities, credentials, encryption } = access;
         let plain =
             |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
         let path =
@@ -60,13 +70,7 @@ impl Bucket {
         if region.is_empty() || region.contains('.') || !plain(&region) {
             return Err("the region is a name like us-east-1".into());
         }
-        // They go into headers, and the crate panics at what cannot.
-        let Credentials { key, secret, token } = credentials;
-        let is_word =
-            |word: &String| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_graphic());
-        if !(is_word(&key) && is_word(&secret) && token.as_deref().is_none_or(is_word)) {
-            return Err("access key, secret and token are one word each".into());
-        }
+        let credentials = Arc::new(Provider::new(credentials, authorities.as_deref())?);
         let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
         let connector = Connector::new(&endpoint, authorities.as_deref())?;
         // Callers try again by themselves, and say meanwhile what is wrong.
@@ -75,36 +79,44 @@ impl Bucket {
             .with_bucket_name(bucket)
             .with_region(region)
             .with_endpoint(connector.origin())
-            .with_access_key_id(key)
-            .with_secret_access_key(secret.as_str())
+            .with_credentials(credentials.clone())
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 2, retry_timeout, ..RetryConfig::default() })
             .with_http_connector(connector);
-        if let Some(token) = token {
-            client = client.with_token(token.as_str());
+        if let Some(Encryption { algorithm, kms_key }) = encryption {
+            let setting = "aws_server_side_encryption".parse().map_err(|e: Error| e.to_string())?;
+            if let Some(key) = kms_key {
+                if !is_word(&key) {
+                    return Err("the KMS key is an ID, an ARN or an alias, without blanks".into());
+                }
+                client = client.with_sse_kms_encryption(key);
+            }
+            client = client.with_config(setting, algorithm);
         }
         let once =
             client.clone().with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
         let build = |client: AmazonS3Builder| client.build().map_err(|error| error.to_string());
-        Ok(Self { client: build(client)?, without_retries: build(once)?, prefix })
+        Ok(Self { client: build(client)?, without_retries: build(once)?, prefix, credentials })
     }
 
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
-        self.client.put(&self.path(key), bytes.into()).await.map(drop).map_err(failure)
+        self.explained(self.client.put(&self.path(key), bytes.into()).await).await.map(drop)
     }
 
     pub(super) async fn read(&self, key: &str) -> Result<Option<Vec<u8>>, Failure> {
         match self.client.get(&self.path(key)).await {
-            Ok(found) => Ok(Some(found.bytes().await.map_err(failure)?.into())),
             Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(failure(error)),
+            found => {
+                let bytes = self.explained(found).await?.bytes().await;
+                Ok(Some(self.explained(bytes).await?.into()))
+            }
         }
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), Failure> {
         match self.without_retries.delete(&self.path(key)).await {
-            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(failure(error)),
+            Err(Error::NotFound { .. }) => Ok(()),
+            done => self.explained(done).await,
         }
     }
 
@@ -113,7 +125,8 @@ impl Bucket {
             (format!("{}/", self.path(below)), Vec::new(), None);
         loop {
             let options = PaginatedListOptions { page_token, ..PaginatedListOptions::default() };
-            let page = self.client.list_paginated(Some(&prefix), options).await.map_err(failure)?;
+            let page = self.client.list_paginated(Some(&prefix), options).await;
+            let page = self.explained(page).await?;
             let keys = page.result.objects.iter().map(|object| object.location.as_ref());
             names.extend(keys.filter_map(|key: &str| parsed(key.strip_prefix(&prefix)?)));
             page_token = page.page_token;
@@ -126,19 +139,11 @@ impl Bucket {
     fn path(&self, key: &str) -> Path {
         Path::from(format!("{}/{key}", self.prefix))
     }
-}
 
-fn failure(error: Error) -> Failure {
-    match error {
-        Error::PermissionDenied { source, .. }
-        | Error::Unauthenticated { source, .. }
-        | Error::NotFound { source, .. } => {
-            let advice = "Check that the bucket is there, and that the access key may read, write, list and delete in it";
-            (FailureCause::Refused, format!("{source}. {advice}"))
-        }
-        error => {
-            let advice = "Check its server, and `objects_endpoint`, `objects_region` and `objects_ca` under [store]";
-            (FailureCause::Away, format!("{error}. {advice}"))
+    async fn explained<T>(&self, done: Result<T, Error>) -> Result<T, Failure> {
+        match done {
+            Ok(value) => Ok(value),
+            Err(error) => Err(errors::failure(error, &self.credentials).await),
         }
     }
 }
@@ -149,8 +154,5 @@ impl fmt::Debug for Bucket {
     }
 }
 
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("<redacted>")
-    }
-}
+#[cfg(test)]
+mod tests;

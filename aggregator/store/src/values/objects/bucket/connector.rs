@@ -1,4 +1,4 @@
-//! The HTTP client of a bucket: it asks one endpoint and nobody else, and follows no redirect.
+//! The HTTP client of a bucket or its token service: it asks one endpoint and nobody else, and follows no redirect.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,8 +10,12 @@ use object_store::client::{
 };
 use tributary_daemon::https::{settings, tls_settings};
 use tributary_daemon::machine::is_this_machine;
-use ureq::http::{Method, Request};
+use tributary_daemon::tls_trust;
+use ureq::http::{Method, Request, StatusCode};
 use url::Url;
+use zeroize::Zeroizing;
+
+use super::errors::{BadCredentials, Explained};
 
 /// Longest answer, bytes: more than an object, or a page of a list.
 const LONGEST: u64 = 16 << 20;
@@ -39,9 +43,6 @@ impl Connector {
             "http" if is_bare && is_here => {}
             _ => return Err(FORM.into()),
         }
-        if is_here {
-            config = config.proxy(None);
-        }
         Ok(Self { agent: config.build().into(), endpoint })
     }
 
@@ -49,15 +50,39 @@ impl Connector {
         self.endpoint.origin().ascii_serialization()
     }
 
-    fn ask(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, ureq::Error> {
+    /// Posts a form to the endpoint, and returns the answer, which may hold secrets. Blocks.
+    pub(super) fn post_form(
+        &self,
+        form: &[(&str, &str)],
+    ) -> Result<(StatusCode, Zeroizing<String>), ureq::Error> {
+        let request = self.agent.post(self.endpoint.as_str());
+        // Requests to the bucket wait meanwhile.
+        let request = request.config().timeout_global(Some(PATIENCE[0])).build();
+        let (head, body) = request.send_form(form.iter().copied())?.into_parts();
+        Ok((head.status, body.into_with_config().limit(LONGEST).read_to_string()?.into()))
+    }
+
+    /// Errors of the kind `Request` are repeated by the caller, those of the kind `Unknown` are not.
+    fn ask(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, HttpError> {
+        let failed = |error: ureq::Error| match tls_trust::explain(&error, "objects_ca") {
+            Some(text) => HttpError::new(HttpErrorKind::Unknown, Explained::refused(text)),
+            None => HttpError::new(HttpErrorKind::Request, error),
+        };
         let answer = match *request.method() {
             Method::GET | Method::DELETE => self.agent.run(request.map(drop)),
             _ => self.agent.run(request),
         };
-        let (head, body) = answer?.into_parts();
-        let mut body = body.into_with_config().limit(LONGEST).read_to_vec()?;
+        let (head, body) = answer.map_err(failed)?.into_parts();
+        let mut body = body.into_with_config().limit(LONGEST).read_to_vec().map_err(failed)?;
         if !head.status.is_success() {
-            body = code_of(&String::from_utf8_lossy(&body)).into_bytes();
+            let code = code_of(&String::from_utf8_lossy(&body));
+            if let Some(refusal) = BadCredentials::from_code(&code) {
+                return Err(HttpError::new(HttpErrorKind::Unknown, refusal));
+            }
+            if let Some(refusal) = Explained::from_code(&code) {
+                return Err(HttpError::new(HttpErrorKind::Unknown, refusal));
+            }
+            body = code.into_bytes();
         }
         Ok(HttpResponse::from_parts(head, body.into()))
     }
@@ -81,16 +106,14 @@ impl HttpService for Connector {
         let request = Request::from_parts(head, Vec::from(body.collect().await?.to_bytes()));
         let connector = self.clone();
         let asked = tokio::task::spawn_blocking(move || connector.ask(request)).await;
-        let asked = asked.map_err(|ended| HttpError::new(HttpErrorKind::Unknown, ended))?;
-        // Each of these requests can be repeated.
-        asked.map_err(|error| HttpError::new(HttpErrorKind::Request, error))
+        asked.map_err(|ended| HttpError::new(HttpErrorKind::Unknown, ended))?
     }
 }
 
 /// The code of an error alone: the rest may repeat the request, with its token.
-fn code_of(body: &str) -> String {
+pub(super) fn code_of(body: &str) -> String {
     let code = body.split_once("<Code>").map_or("", |(_, code)| code);
-    code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect()
+    code.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '.').take(64).collect()
 }
 
 #[cfg(test)]

@@ -1,0 +1,87 @@
+//! Finds the options with which a connection succeeds now: the current password, and the host that accepts writes.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use sqlx::Connection as _;
+use sqlx::postgres::{PgConnectOptions, PgConnection};
+use tokio::time::timeout;
+
+use super::{APPLICATION, CONNECT, Server, errors};
+use crate::failure_cause::FailureCause;
+use crate::model::StoreError;
+
+/// For each of several hosts, so that a silent one leaves time for the next within [`CONNECT`].
+const CONNECT_TO_CANDIDATE: Duration = Duration::from_secs(4);
+
+/// Makes connections outside the pool, which would keep trying and then not say what is wrong.
+pub(super) struct Dialer {
+    server: Server,
+    /// The name of this store's connections at the server.
+    application: String,
+    /// The host that was usable last. It is tried first, so that a former primary that returns is not preferred.
+    last_host: AtomicUsize,
+}
+
+impl Dialer {
+    pub(super) fn new(server: &Server) -> Self {
+        let own = RandomState::new().hash_one(std::process::id());
+        let application = format!("{APPLICATION} {own:016x}");
+        Self { server: server.clone(), application, last_host: AtomicUsize::new(0) }
+    }
+
+    pub(super) fn has_several_hosts(&self) -> bool {
+        self.server.has_several_hosts()
+    }
+
+    /// A new connection, and the options that made it.
+    ///
+    /// # Errors
+    /// With the failure of every host.
+    pub(super) async fn connect(&self) -> Result<(PgConnection, PgConnectOptions), StoreError> {
+        let failed =
+            |cause, error| StoreError::Server { database: self.server.to_string(), cause, error };
+        let candidates = self.server.options(&self.application);
+        let candidates = candidates.map_err(|e| failed(FailureCause::Refused, e.to_string()))?;
+        let mut candidates: Vec<_> = candidates.into_iter().enumerate().collect();
+        candidates.rotate_left(self.last_host.load(Ordering::Relaxed));
+        let (mut worst, mut problems) = (FailureCause::Away, Vec::new());
+        for (index, options) in candidates {
+            let (cause, problem) = match self.connect_to(&options).await {
+                Ok(connection) => {
+                    self.last_host.store(index, Ordering::Relaxed);
+                    return Ok((connection, options));
+                }
+                Err(error) => errors::classify(&error),
+            };
+            if !self.has_several_hosts() {
+                return Err(failed(cause, problem));
+            }
+            worst = if cause == FailureCause::Away { worst } else { cause };
+            problems.push(format!("{}:{}: {problem}", options.get_host(), options.get_port()));
+        }
+        Err(failed(worst, problems.join("; ")))
+    }
+
+    async fn connect_to(&self, options: &PgConnectOptions) -> Result<PgConnection, sqlx::Error> {
+        let has_choice = self.has_several_hosts();
+        let connecting = async {
+            let mut connection = PgConnection::connect_with(options).await?;
+            if has_choice {
+                expect_writable(&mut connection).await?;
+            }
+            Ok(connection)
+        };
+        let limit = if has_choice { CONNECT_TO_CANDIDATE } else { CONNECT };
+        timeout(limit, connecting).await.map_err(|_| errors::silent())?
+    }
+}
+
+/// The test of libpq's `target_session_attrs=read-write`.
+pub(super) async fn expect_writable(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+    let query = sqlx::query_scalar("SELECT current_setting('transaction_read_only') = 'off'");
+    let is_writable: bool = query.fetch_one(connection).await?;
+    if is_writable { Ok(()) } else { Err(io::Error::other("it is a read-only standby").into()) }
+}

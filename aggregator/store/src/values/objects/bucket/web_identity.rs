@@ -1,0 +1,151 @@
+//! Temporary credentials by `AssumeRoleWithWebIdentity` of the AWS Security Token Service (STS), version 2011-06-15.
+//!
+//! `object_store`'s own provider sends the token in the query string, where logs keep it, and cannot be told that the
+//! bucket has refused its credentials.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::AwsCredential;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::sync::Mutex;
+use tributary_daemon::tls_trust;
+use zeroize::Zeroizing;
+
+use super::connector::{Connector, code_of};
+use super::credentials::Credentials;
+use super::errors::Explained;
+use crate::failure_cause::FailureCause;
+
+/// The pause after a failed renewal, while the earlier credentials are still valid.
+const RENEWAL_RETRY: Duration = Duration::from_secs(10);
+
+/// A role and the token with which it is assumed.
+#[derive(Debug, Clone)]
+pub struct WebIdentity {
+    /// The token service, `https://HOST:PORT`.
+    pub endpoint: String,
+    /// The role.
+    pub role_arn: String,
+    /// The name under which the cloud's logs show this process.
+    pub session_name: String,
+    /// A file with the token, which the platform replaces before it expires.
+    pub token_file: PathBuf,
+}
+
+/// The credentials of a role, renewed at half of their lifetime.
+#[derive(Debug)]
+pub(super) struct RoleSession {
+    identity: WebIdentity,
+    connector: Connector,
+    /// Locked during a renewal, so that concurrent requests share one.
+    cached: Mutex<Option<Lease>>,
+}
+
+#[derive(Debug)]
+struct Lease {
+    credentials: Arc<AwsCredential>,
+    renew_at: OffsetDateTime,
+    expires_at: OffsetDateTime,
+}
+
+impl RoleSession {
+    pub(super) fn new(identity: WebIdentity, authorities: Option<&Path>) -> Result<Self, String> {
+        read_token(&identity.token_file)?;
+        let connector = Connector::new(&identity.endpoint, authorities)
+            .map_err(|problem| format!("the token service: {problem}"))?;
+        Ok(Self { identity, connector, cached: Mutex::default() })
+    }
+
+    pub(super) async fn credentials(&self) -> Result<Arc<AwsCredential>, Explained> {
+        self.credentials_at(OffsetDateTime::now_utc()).await
+    }
+
+    pub(super) async fn credentials_at(
+        &self,
+        now: OffsetDateTime,
+    ) -> Result<Arc<AwsCredential>, Explained> {
+        let mut cached = self.cached.lock().await;
+        if let Some(lease) = cached.as_ref().filter(|lease| now < lease.renew_at) {
+            return Ok(lease.credentials.clone());
+        }
+        match self.assume_role(now).await {
+            Ok(lease) => Ok(cached.insert(lease).credentials.clone()),
+            Err(error) => {
+                let lease = cached.as_mut().filter(|lease| now < lease.expires_at).ok_or(error)?;
+                lease.renew_at = lease.expires_at.min(now + RENEWAL_RETRY);
+                Ok(lease.credentials.clone())
+            }
+        }
+    }
+
+    pub(super) async fn forget(&self) {
+        *self.cached.lock().await = None;
+    }
+
+    async fn assume_role(&self, now: OffsetDateTime) -> Result<Lease, Explained> {
+        let (identity, connector) = (self.identity.clone(), self.connector.clone());
+        let asked = tokio::task::spawn_blocking(move || request(&identity, &connector, now)).await;
+        let lease = asked.unwrap_or_else(|ended| Err(Explained::refused(ended.to_string())));
+        lease.map_err(|Explained { cause, text }| {
+            let (role, service) = (&self.identity.role_arn, self.connector.origin());
+            Explained { cause, text: format!("assuming the role {role} at {service}: {text}") }
+        })
+    }
+}
+
+fn request(
+    identity: &WebIdentity,
+    connector: &Connector,
+    now: OffsetDateTime,
+) -> Result<Lease, Explained> {
+    let away = |text| Explained { cause: FailureCause::Away, text };
+    let token = read_token(&identity.token_file).map_err(Explained::refused)?;
+    let form = [
+        ("Action", "AssumeRoleWithWebIdentity"),
+        ("Version", "2011-06-15"),
+        ("RoleArn", &identity.role_arn),
+        ("RoleSessionName", &identity.session_name),
+        ("WebIdentityToken", token.trim()),
+    ];
+    let (status, body) = connector.post_form(&form).map_err(|error| {
+        let unreachable = || away(format!("{error}. Check `objects_sts_endpoint` under [store]"));
+        tls_trust::explain(&error, "objects_ca").map_or_else(unreachable, Explained::refused)
+    })?;
+    if status.is_server_error() {
+        return Err(away(format!("{status} {}. The token service is failing", code_of(&body))));
+    }
+    if !status.is_success() {
+        return Err(Explained::refused(format!(
+            "{status} {}. Check that the token in {} is current, and that the role's trust policy accepts its issuer, \
+             audience and subject",
+            code_of(&body),
+            identity.token_file.display()
+        )));
+    }
+    let incomplete = || Explained::refused("the answer has no complete credentials".to_owned());
+    let (credentials, expires_at) = parse_answer(&body).ok_or_else(incomplete)?;
+    let credentials = credentials.validated().map_err(Explained::refused)?;
+    Ok(Lease { credentials, renew_at: now + (expires_at - now) / 2, expires_at })
+}
+
+/// The file's mode is not checked: the platform chooses it, and Kubernetes' default is 0644.
+fn read_token(file: &Path) -> Result<Zeroizing<String>, String> {
+    tributary_files::read_text(file).map(Zeroizing::new).map_err(|error| error.to_string())
+}
+
+/// The four values hold no character that XML escapes.
+fn parse_answer(xml: &str) -> Option<(Credentials, OffsetDateTime)> {
+    let element = |name: &str| {
+        let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+        Some(rest.split_once('<')?.0.trim().to_owned())
+    };
+    let credentials = Credentials {
+        key: element("AccessKeyId")?,
+        secret: element("SecretAccessKey")?.into(),
+        token: Some(element("SessionToken")?.into()),
+    };
+    Some((credentials, OffsetDateTime::parse(&element("Expiration")?, &Rfc3339).ok()?))
+}
