@@ -9,7 +9,6 @@ so are laid where maturin's option `data` finds them. `tributary-trainer` comes 
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import shutil
@@ -36,6 +35,14 @@ SCRIPT = """#!/bin/sh
 exec "$(dirname "$(readlink -f "$0")")/simulate" {name} "$@"
 """
 TRAINER = "tributary-trainer"
+# pip replaces the first line with the environment's own Python.
+TRANSFORMERS_TRAINER = """#!python
+import sys
+
+from tributary.transformers_trainer.program import main
+
+sys.exit(main())
+"""
 
 # What pip was told with `--config-settings`.
 Settings = Optional[Mapping[str, object]]
@@ -59,6 +66,10 @@ def build_wheel(
     wheel_directory: str, config_settings: Settings = None, metadata_directory: Optional[str] = None
 ) -> str:
     """Builds all programs, and the wheel around them."""
+    if sys.platform != "linux":
+        raise SystemExit("Tributary runs on Linux only. On Windows use WSL 2, and on macOS a Linux virtual machine.")
+    import fcntl  # Windows lacks it, and would fail before the message above.
+
     profile = os.environ.get("TRIBUTARY_PROFILE", "release")
     if profile == "release":
         # No path of this machine in the trainer: see agency-node/torch/build.rs.
@@ -105,9 +116,10 @@ def lay_scripts(profile: str) -> None:
         raise SystemExit(f"the programs do not build; to repeat it: {' '.join(command)}")
     shutil.rmtree(SCRIPTS)
     SCRIPTS.mkdir()
-    for name in INSIDE:
+    scripts = {name: SCRIPT.format(name=name) for name in INSIDE}
+    for name, text in {**scripts, "tributary-transformers-trainer": TRANSFORMERS_TRAINER}.items():
         script = SCRIPTS / name
-        script.write_text(SCRIPT.format(name=name), encoding="utf-8")
+        script.write_text(text, encoding="utf-8")
         script.chmod(0o755)
     for line in done.stdout.splitlines():
         message = json.loads(line)

@@ -27,7 +27,7 @@ pub use dataset::{DataError, Dataset, ListUse};
 pub use language::asking::Asking;
 pub use language::detokenizer::Detokenizer;
 pub use language::token_file::{KeptTokenizers, Vocabulary};
-pub use language::tokens::{PADDING, read_token};
+pub use language::tokens::{PADDING, only_read, read_token};
 pub use persons::Persons;
 pub use structure::{check_counted, check_structure, check_table};
 pub use table::bad_rows::Skipped;

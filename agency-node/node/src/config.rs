@@ -34,15 +34,27 @@ pub struct Config {
     pub agency: String,
     /// The aggregator's signing key, pinned at enrolment, hex.
     pub aggregator_key: String,
-    /// What may train: `auto`, which starts the trainer program for models that need libtorch, or `reference`,
-    /// which never does.
+    /// What may train: `auto` starts the trainer program that a model needs, `reference` starts none, and `transformers`
+    /// prefers the transformers trainer wherever the policy allows it.
     #[serde(default)]
     pub trainer: TrainerKind,
     /// The trainer program, relative to this file; `tributary-trainer` beside `agency-node` if it is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trainer_program: Option<PathBuf>,
-    /// Longest time in seconds that the trainer program may take for a batch of some thousand rows; then it is
-    /// ended, and the attempt with it.
+    /// The transformers trainer, relative to this file; `tributary-transformers-trainer` beside `agency-node` if it is left
+    /// out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transformers_program: Option<PathBuf>,
+    /// Processes of the transformers trainer that share a job's batches; one for each visible GPU, or one on the CPU, if it
+    /// is left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trainer_processes: Option<NonZeroUsize>,
+    /// Whether the transformers trainer recomputes each block in the backward pass, which saves most memory for activations
+    /// and takes about half as long again. If it is left out, it does so where activations would exceed 4 GiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gradient_checkpointing: Option<bool>,
+    /// Longest time in seconds that a trainer program may stay silent; then it is ended, and the attempt with it. The
+    /// transformers trainer reports progress after each record, the libtorch trainer after some thousand rows.
     #[serde(default = "default_patience")]
     pub trainer_seconds: u64,
     /// Policy file, relative to this file.
@@ -76,10 +88,10 @@ pub struct Config {
     /// Threads that train, and that mask and hash a vector; as many as there are cores if it is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
-    /// Where libtorch computes networks.
+    /// Where trainer programs compute.
     #[serde(default)]
     pub device: Device,
-    /// What the products of linear maps are made in.
+    /// The precision of a base model and of the products of linear maps.
     #[serde(default)]
     pub precision: Precision,
     /// Rows that a network computes at a time, in place of the job's `microbatch`: more take more memory and,
@@ -165,7 +177,14 @@ impl Config {
     pub fn compute(&self, policy: &Policy) -> Compute {
         let Self { device, precision, microbatch, .. } = *self;
         let (threads, sums) = (policy.threads(self.threads()), policy.bytes_of_further_threads());
-        Compute { threads, device, precision, microbatch, sums }
+        Compute {
+            threads,
+            device,
+            precision,
+            microbatch,
+            sums,
+            checkpointing: self.gradient_checkpointing,
+        }
     }
 
     /// Whether the address of the proxy has a password, which makes the file a secret.

@@ -14,7 +14,7 @@ use tributary_dp::SecretRng;
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_secagg::{Identity, VerifyingKey};
 use tributary_training::TrainerKind;
-use tributary_training::remote::Program;
+use tributary_training::remote::{Library, Program};
 use tributary_transport::NodeCredentials;
 
 use crate::config::Config;
@@ -93,7 +93,8 @@ impl DataDir {
     /// # Errors
     /// As [`policy_file::load`].
     pub fn policy(&self, config: &Config) -> anyhow::Result<Policy> {
-        Ok(policy_file::load(&self.0.join(&config.policy))?)
+        let policy = policy_file::load(&self.0.join(&config.policy))?;
+        Ok(Policy { machine: self.trainers(config, config.trainer, &policy).machine(), ..policy })
     }
 
     /// The signing identity.
@@ -182,12 +183,22 @@ impl DataDir {
     /// What trains here.
     pub fn trainers(&self, config: &Config, kind: TrainerKind, policy: &Policy) -> Trainers {
         let program = Program {
+            library: Library::Libtorch,
             path: config.trainer_program.as_ref().map(|path| self.0.join(path)),
             compute: config.compute(policy),
             assets: self.assets().folder().map(Path::to_owned),
             patience: Duration::from_secs(config.trainer_seconds),
         };
-        Trainers { kind, program, data_dir: self.0.clone() }
+        Trainers {
+            kind,
+            program,
+            transformers_program: config
+                .transformers_program
+                .as_ref()
+                .map(|path| self.0.join(path)),
+            processes: config.trainer_processes,
+            data_dir: self.0.clone(),
+        }
     }
 
     /// How the engine reads these datasets.
@@ -208,7 +219,9 @@ impl DataDir {
         salt: &[u8],
     ) -> anyhow::Result<Setup> {
         let policy = self.policy(config)?;
-        let trainers = self.trainers(config, trainer, &policy).factory();
+        let trainers = self.trainers(config, trainer, &policy);
+        let (policy, trainers) =
+            (Policy { machine: trainers.machine(), ..policy }, trainers.factory());
         let threads = policy.threads(config.threads());
         Ok(Setup {
             agency: config.agency.clone(),

@@ -3,6 +3,7 @@
 //! Each job that needs it gets a trainer program of its own, which ends with the job. Knows no libtorch.
 
 use std::cell::Cell;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -10,7 +11,10 @@ use std::thread;
 use tributary_data::Assets;
 use tributary_job::spec::{DataSpec, ModelSpec, TokenizerSpec};
 use tributary_training::compute::Device;
-use tributary_training::remote::{PROGRAM, Process, Program, Running};
+use tributary_training::remote::{
+    Library, PROGRAM, Process, Program, RemoteTrainer, Running, SplitTrainer, TRANSFORMERS_PROGRAM,
+};
+use tributary_training::trainers::{Machine, transformers};
 use tributary_training::{Compute, TrainerKind, trainers};
 
 use crate::engine::{MadeTrainer, MakeTrainerError, NewTrainer, TrainerFactory};
@@ -27,6 +31,10 @@ pub struct Trainers {
     pub kind: TrainerKind,
     /// What the trainer program is started with.
     pub program: Program,
+    /// The transformers trainer, if it is not beside this program.
+    pub transformers_program: Option<PathBuf>,
+    /// Its processes for one job, if not one for each GPU.
+    pub processes: Option<NonZeroUsize>,
     /// The node's data directory.
     pub data_dir: PathBuf,
 }
@@ -34,13 +42,14 @@ pub struct Trainers {
 impl Trainers {
     /// Makes the trainer of each job; on a thread of its own where that takes a while.
     pub fn factory(self) -> TrainerFactory {
-        Box::new(move |model, data| {
+        Box::new(move |model, data, policy| {
+            let allowed = policy.allowed_model_types().to_vec();
             if !trainers::takes_long(model, self.compute().device) {
-                return NewTrainer::Made(self.make(model, data));
+                return NewTrainer::Made(self.make(model, data, &allowed));
             }
             let (own, model, data) = (self.clone(), model.clone(), data.clone());
             let thread = thread::Builder::new().name("load-model".into());
-            match thread.spawn(move || own.make(&model, &data)) {
+            match thread.spawn(move || own.make(&model, &data, &allowed)) {
                 Ok(thread) => NewTrainer::Awaited(thread),
                 Err(error) => NewTrainer::Made(Err(MakeTrainerError::Factory(format!(
                     "no thread to load it: {error}"
@@ -49,15 +58,59 @@ impl Trainers {
         })
     }
 
-    fn make(&self, model: &ModelSpec, data: &DataSpec) -> MadeTrainer {
-        let process = Arc::new(Process::new(self.program.clone()));
-        let compute = &self.compute();
+    /// The settings on which the choice of a trainer and estimates of memory depend.
+    pub fn machine(&self) -> Machine {
+        Machine {
+            kind: self.kind,
+            compute: self.program.compute,
+            has_libtorch: self.program.is_installed(),
+            has_transformers: self.transformers().is_installed(),
+            processes: self.processes,
+        }
+    }
+
+    fn transformers(&self) -> Program {
+        let (library, path) = (Library::Transformers { gpu: 0 }, self.transformers_program.clone());
+        Program { library, path, ..self.program.clone() }
+    }
+
+    /// The node's public files, if they include all that a job needs.
+    pub(crate) fn assets_for(
+        &self,
+        model: &ModelSpec,
+        data: &DataSpec,
+    ) -> Result<Assets, MakeTrainerError> {
         let assets = self.program.assets.as_ref().map_or_else(Assets::none, Assets::new);
         for (what, sha256) in public_files(model, data) {
             assets
                 .find(what, sha256)
                 .map_err(|error| MakeTrainerError::MissingFile(error.to_string()))?;
         }
+        Ok(assets)
+    }
+
+    /// Loads a model of one of the `allowed` types in the transformers trainer.
+    pub(crate) fn open_transformers(
+        &self,
+        model: (&ModelSpec, &DataSpec),
+        assets: &Assets,
+        allowed: &[String],
+    ) -> Result<(SplitTrainer<RemoteTrainer>, Running), String> {
+        let network = transformers::network(model, &self.program.compute, assets, Some(allowed))?;
+        transformers::open(&self.transformers(), self.processes, &network)
+    }
+
+    fn make(&self, model: &ModelSpec, data: &DataSpec, allowed: &[String]) -> MadeTrainer {
+        let assets = self.assets_for(model, data)?;
+        if self.machine().uses_transformers((model, data), Some(allowed)) {
+            let opened = self.open_transformers((model, data), &assets, allowed);
+            let (trainer, running) = opened.map_err(MakeTrainerError::Factory)?;
+            note(&self.data_dir, model.policy_word(), &running);
+            tracing::info!("{TRANSFORMERS_PROGRAM} trains this job {}", in_words(&running));
+            return Ok(Box::new(trainer));
+        }
+        let process = Arc::new(Process::new(self.program.clone()));
+        let compute = &self.compute();
         // Images and adapters need it on a CUDA device alone.
         let asked = Cell::new(false);
         let trainer = trainers::make(self.kind, (model, data), compute, &assets, || {
@@ -74,7 +127,7 @@ impl Trainers {
     }
 
     /// What trainers may use. Without the trainer program nobody can use a device, and this program trains what it can.
-    fn compute(&self) -> Compute {
+    pub(crate) fn compute(&self) -> Compute {
         let compute = self.program.compute;
         let is_alone = compute.device == Device::Auto && !self.program.is_installed();
         Compute { device: if is_alone { Device::Cpu } else { compute.device }, ..compute }
@@ -83,7 +136,8 @@ impl Trainers {
     /// Whether a node does not start if its trainer program cannot work: whoever asks for a device should not find out
     /// in the middle of a job that it is not there. Without the program the node does what it can.
     pub fn are_needed(&self) -> bool {
-        self.program.compute.device == Device::Cuda && self.program.is_installed()
+        let Machine { has_libtorch, has_transformers, .. } = self.machine();
+        self.program.compute.device == Device::Cuda && (has_libtorch || has_transformers)
     }
 
     /// What jobs that the policy allows are trained on, in words. Starts the trainer program to see, if one of
@@ -98,25 +152,39 @@ impl Trainers {
         families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
         // What an earlier start said may not hold any more.
         let _ = std::fs::remove_file(self.data_dir.join(NOTE));
-        if families.is_empty() {
-            return Ok(itself);
+        let mut used = vec![itself];
+        let types = policy.allowed_model_types();
+        if !types.is_empty() && self.kind != TrainerKind::Reference {
+            let running = Process::new(self.transformers()).running()?;
+            note(&self.data_dir, "transformers", &running);
+            used.push(format!(
+                "the transformers trainer {}: {}",
+                in_words(&running),
+                types.join(", ")
+            ));
+            // A node that has only this trainer needs no other for the models that it allows.
+            if !self.program.is_installed() {
+                families.retain(|family| !["pretrained", "cnn", "encoder"].contains(family));
+            }
         }
-        let running = Process::new(self.program.clone()).running()?;
-        let families = families.join(", ");
-        note(&self.data_dir, &families, &running);
-        Ok(format!("{itself}; larger models {}: {families}", in_words(&running)))
+        if !families.is_empty() {
+            let running = Process::new(self.program.clone()).running()?;
+            let families = families.join(", ");
+            note(&self.data_dir, &families, &running);
+            used.push(format!("larger models {}: {families}", in_words(&running)));
+        }
+        Ok(used.join("; "))
     }
 }
 
 /// The files that a job expects in the node's `assets`: what each is, and its SHA-256.
 fn public_files<'a>(model: &'a ModelSpec, data: &'a DataSpec) -> Vec<(&'static str, &'a str)> {
     let base: Vec<&String> = match model {
-        ModelSpec::Pretrained(model) => {
-            model.resolved.files.iter().map(|file| &file.sha256).collect()
-        }
         ModelSpec::Encoder(model) => model.base.iter().collect(),
         ModelSpec::Graph(model) => model.base.iter().map(|base| &base.file.sha256).collect(),
-        _ => Vec::new(),
+        _ => {
+            model.base_files().iter().flat_map(|base| base.files).map(|file| &file.sha256).collect()
+        }
     };
     let tokenizer = match data.text.as_ref().map(|text| &text.tokenizer) {
         Some(TokenizerSpec::File { sha256, .. }) => Some(("tokenizer", sha256.as_str())),
@@ -128,7 +196,7 @@ fn public_files<'a>(model: &'a ModelSpec, data: &'a DataSpec) -> Vec<(&'static s
         .collect()
 }
 
-fn in_words(Running { device, sandbox }: &Running) -> String {
+pub(crate) fn in_words(Running { device, sandbox, .. }: &Running) -> String {
     format!("on {device}, with {sandbox}")
 }
 
@@ -160,12 +228,20 @@ mod tests {
 
     fn trainers(kind: TrainerKind, device: Device, folder: &Path) -> Trainers {
         let program = Program {
+            library: Library::Libtorch,
             path: Some("/no/such/program".into()),
             compute: Compute { device, ..Compute::default() },
             assets: None,
             patience: Duration::from_secs(1),
         };
-        Trainers { kind, program, data_dir: folder.to_owned() }
+        let transformers_program = Some("/no/such/python".into());
+        Trainers {
+            kind,
+            program,
+            transformers_program,
+            processes: None,
+            data_dir: folder.to_owned(),
+        }
     }
 
     #[test]
@@ -173,7 +249,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let factory = trainers(TrainerKind::Auto, Device::Cpu, folder.path()).factory();
         let data = &tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap().data;
-        let made = |model: &str| factory(&serde_json::from_str(model).unwrap(), data);
+        let made = |model: &str| {
+            factory(&serde_json::from_str(model).unwrap(), data, &crate::fixtures::policy())
+        };
         let small = made(r#"{"family": "mlp", "hidden": [3]}"#);
         assert!(matches!(small, NewTrainer::Made(Ok(_))));
         let own = made(r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#);
@@ -226,7 +304,7 @@ mod tests {
     fn families_that_one_device_computes_are_noted_together() {
         let folder = tempfile::tempdir().unwrap();
         let noted_after = |families: &str, device: &str| {
-            let running = Running { device: device.into(), sandbox: "no network".into() };
+            let running = Running { device: device.into(), sandbox: "no network".into(), gpus: 0 };
             note(folder.path(), families, &running);
             noted(folder.path()).unwrap()
         };

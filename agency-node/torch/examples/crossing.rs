@@ -24,6 +24,7 @@ fn main() -> Result<(), TrainerError> {
     let image = ImageShape { height: 28, width: 28, channels: 1 };
     let model = Cnn { image, channels: vec![8], kernel: 3, pool: 2, microbatch: 128 };
     let process = Arc::new(Process::new(Program {
+        library: tributary_training::remote::Library::Libtorch,
         path: None,
         compute: Compute::default(),
         assets: None,

@@ -54,7 +54,7 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
             return Err(TrainerError::Backend { trainer: NAME, message });
         }
     };
-    let mixed = compute.precision == Precision::Mixed;
+    let mixed = compute.precision != Precision::Full;
     let products = if mixed && has_bfloat16(device) { Kind::BFloat16 } else { Kind::Float };
     let threads = if device.is_cuda() { 1 } else { compute.threads.get() };
     let microbatch = compute.microbatch.map(usize::from);

@@ -60,7 +60,7 @@ pub fn trainer(
         // These need no tensors.
         ModelSpec::Mlp(_) => Box::new(ReferenceTrainer::new(model, inputs, outputs)),
         ModelSpec::Cox(model) => Box::new(CoxTrainer::new(model, inputs)?),
-        ModelSpec::Trees(_) | ModelSpec::None => {
+        ModelSpec::Trees(_) | ModelSpec::Transformers(_) | ModelSpec::None => {
             return Err(TrainerError::Unsupported { trainer: NAME, what: "train anything" });
         }
     })

@@ -1,7 +1,7 @@
 //! What the trainer program gives up before it sees a record.
 //!
-//! It keeps its socket, memory and threads. Called after a first pass, in which libtorch reads what it wants to
-//! know of the machine, and before any other thread is started. Knows no network.
+//! It keeps its socket, memory and threads. Landlock restricts only threads that start later, so files are locked before
+//! any other thread exists. System calls are filtered after the device is opened.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,115 +14,83 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
     SeccompRule, TargetArch,
 };
+use tributary_training::remote::Confinement;
 
-/// Calls that answer "not permitted" from then on: other programs and machines, other processes' memory, and
-/// ways around the rest.
-const REFUSED: [libc::c_long; 46] = [
-    libc::SYS_socket,
-    libc::SYS_connect,
-    libc::SYS_bind,
-    libc::SYS_listen,
-    libc::SYS_accept,
-    libc::SYS_accept4,
-    libc::SYS_execve,
-    libc::SYS_execveat,
-    libc::SYS_ptrace,
-    libc::SYS_process_vm_readv,
-    libc::SYS_process_vm_writev,
-    libc::SYS_pidfd_getfd,
-    libc::SYS_io_uring_setup,
-    libc::SYS_io_uring_enter,
-    libc::SYS_io_uring_register,
-    libc::SYS_bpf,
-    libc::SYS_perf_event_open,
-    libc::SYS_userfaultfd,
-    libc::SYS_keyctl,
-    libc::SYS_add_key,
-    libc::SYS_request_key,
-    libc::SYS_mount,
-    libc::SYS_umount2,
-    libc::SYS_pivot_root,
-    libc::SYS_chroot,
-    libc::SYS_setns,
-    libc::SYS_unshare,
-    libc::SYS_open_by_handle_at,
-    libc::SYS_init_module,
-    libc::SYS_finit_module,
-    libc::SYS_delete_module,
-    libc::SYS_kexec_load,
-    libc::SYS_reboot,
-    libc::SYS_kill,
-    libc::SYS_tkill,
-    libc::SYS_pidfd_send_signal,
-    libc::SYS_rt_sigqueueinfo,
-    libc::SYS_rt_tgsigqueueinfo,
-    // Landlock says nothing of a file's owner, mode and attributes, and older kernels nothing of its length.
-    libc::SYS_truncate,
-    libc::SYS_fchmod,
-    libc::SYS_fchmodat,
-    libc::SYS_fchown,
-    libc::SYS_fchownat,
-    libc::SYS_setxattr,
-    libc::SYS_lsetxattr,
-    libc::SYS_fsetxattr,
-];
+/// The restriction on files, after it has been applied or found to be unavailable.
+#[derive(Debug)]
+pub struct FileLock {
+    is_enforced: bool,
+    allows_gpu: bool,
+}
 
-/// Older forms of some of them, where there are any.
-#[cfg(target_arch = "x86_64")]
-const OLDER: [libc::c_long; 3] = [libc::SYS_chmod, libc::SYS_chown, libc::SYS_lchown];
-#[cfg(not(target_arch = "x86_64"))]
-const OLDER: [libc::c_long; 0] = [];
-
-/// Calls that only this process itself may be the object of, which is their first argument.
-const OWN: [libc::c_long; 2] = [libc::SYS_tgkill, libc::SYS_prlimit64];
-
-/// Locks this process into what training needs; returns in words what holds. Files stay as they are for its user
-/// where `files` is false: a CUDA device's libraries load parts when they are first needed.
+/// Restricts this thread, and those that it starts later, to reading base models. With `gpu` it may also use the device files
+/// and load libraries, which a GPU's libraries do when a kernel is first needed.
 ///
 /// # Errors
-/// A kernel that has such locks and refuses this one.
-pub fn enter(assets: Option<&Path>, files: bool) -> Result<String, String> {
-    // Also threads that a CUDA device's libraries have started.
-    enter_with(assets, files, seccompiler::apply_filter_all_threads)
-}
-
-fn enter_with(
-    assets: Option<&Path>,
-    files: bool,
-    apply: impl Fn(&[seccompiler::sock_filter]) -> Result<(), seccompiler::Error>,
-) -> Result<String, String> {
-    let status = if files { restrict(assets)? } else { None };
-    let calls = filter().map_err(|e| format!("the filter of system calls: {e}"));
-    let calls = calls
-        .and_then(|filter| apply(&filter).map_err(|e| format!("the filter of system calls: {e}")));
-    let files = match status {
-        Some(RulesetStatus::FullyEnforced | RulesetStatus::PartiallyEnforced) => {
-            "no files but base models"
+/// A kernel that has Landlock and refuses these rules, or base models that lie among the libraries.
+pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<FileLock, String> {
+    let (mut files, mut devices) = (readable(assets), Vec::new());
+    if let Some(gpu) = gpu {
+        let variable = std::env::var_os("LD_LIBRARY_PATH").unwrap_or_default();
+        // pip installs NVIDIA's libraries in `nvidia`, two folders above `torch/lib`.
+        let torch = std::env::split_paths(&variable).filter(|folder| folder.is_absolute());
+        let torch = torch.flat_map(|folder| [folder.join("../../nvidia"), folder]);
+        let libraries = gpu.readable.iter().cloned().chain(torch);
+        let libraries: Vec<_> = libraries.filter_map(|path| path.canonicalize().ok()).collect();
+        // The node's keys lie beside its base models.
+        let beside = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
+        if let Some(folder) = libraries.iter().find(|f| beside.iter().any(|b| b.starts_with(f))) {
+            return Err(format!(
+                "the data directory lies in {}, which a trainer on a GPU must read: move it elsewhere",
+                folder.display()
+            ));
         }
-        _ => "files as its user",
-    };
-    match calls {
-        Ok(()) => Ok(format!("no network, no other programs, {files}")),
-        // A container may forbid the filter itself.
-        Err(_) if status.is_some() => Ok(format!("{files}; network and programs as its user")),
-        Err(error) => Err(error),
+        files.extend(libraries);
+        devices.clone_from(&gpu.devices);
     }
-}
-
-/// `None` from a kernel without Landlock.
-fn restrict(assets: Option<&Path>) -> Result<Option<RulesetStatus>, String> {
     let abi = ABI::V6;
+    let control =
+        AccessFs::ReadFile | AccessFs::WriteFile | AccessFs::IoctlDev | AccessFs::Truncate;
     let lock = || -> Result<RestrictionStatus, landlock::RulesetError> {
         Ruleset::default()
             .handle_access(AccessFs::from_all(abi))?
             .handle_access(AccessNet::from_all(abi))?
             .scope(Scope::from_all(abi))?
             .create()?
-            .add_rules(path_beneath_rules(readable(assets), AccessFs::from_read(abi)))?
+            .add_rules(path_beneath_rules(&files, AccessFs::from_read(abi)))?
+            .add_rules(path_beneath_rules(&devices, control))?
             .restrict_self()
     };
     let status = lock().map_err(|e| format!("the lock on files: {e}"))?.ruleset;
-    Ok(Some(status).filter(|status| *status != RulesetStatus::NotEnforced))
+    Ok(FileLock { is_enforced: status != RulesetStatus::NotEnforced, allows_gpu: gpu.is_some() })
+}
+
+/// Filters the system calls of all threads, including those that a GPU's libraries have started. Returns in words what holds.
+///
+/// # Errors
+/// If neither this filter nor the lock on files holds.
+pub fn filter_calls(files: &FileLock) -> Result<String, String> {
+    filter_calls_with(files, seccompiler::apply_filter_all_threads)
+}
+
+fn filter_calls_with(
+    lock: &FileLock,
+    apply: impl Fn(&[seccompiler::sock_filter]) -> Result<(), seccompiler::Error>,
+) -> Result<String, String> {
+    let calls = filter().map_err(|e| format!("the filter of system calls: {e}"));
+    let calls = calls
+        .and_then(|filter| apply(&filter).map_err(|e| format!("the filter of system calls: {e}")));
+    let files = match (lock.is_enforced, lock.allows_gpu) {
+        (true, false) => "no files but base models",
+        (true, true) => "no files but base models, libraries and the GPU",
+        (false, _) => "files as its user",
+    };
+    match calls {
+        Ok(()) => Ok(format!("no network, no other programs, {files}")),
+        // A container may forbid the filter itself.
+        Err(_) if lock.is_enforced => Ok(format!("{files}; network and programs as its user")),
+        Err(error) => Err(error),
+    }
 }
 
 /// The folder of base models, and what links in it point to.
@@ -134,10 +102,11 @@ fn readable(assets: Option<&Path>) -> Vec<PathBuf> {
 }
 
 fn filter() -> Result<BpfProgram, seccompiler::BackendError> {
-    let refused = REFUSED.iter().chain(&OLDER).map(|call| (*call, Vec::new()));
+    let Confinement { refused_calls, own_calls, .. } = Confinement::new(false);
+    let refused = refused_calls.into_iter().map(|call| (call, Vec::new()));
     let mut rules: BTreeMap<i64, _> = refused.collect();
     let other = |id| SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Ne, id);
-    for call in OWN {
+    for call in own_calls {
         // 0 is this process, too.
         let conditions = vec![other(0)?, other(u64::from(std::process::id()))?];
         rules.insert(call, vec![SeccompRule::new(conditions)?]);
@@ -167,7 +136,8 @@ mod tests {
         }
         std::os::unix::fs::symlink(dir.path().join("linked"), assets.join("link")).unwrap();
         let tried = std::thread::spawn(move || {
-            let says = enter_with(Some(&assets), true, seccompiler::apply_filter).unwrap();
+            let lock = lock_files(Some(&assets), None).unwrap();
+            let says = filter_calls_with(&lock, seccompiler::apply_filter).unwrap();
             let read = |path: &Path| std::fs::read(path).map(|_| ()).map_err(|e| e.kind());
             let inside = [read(&assets.join("base")), read(&assets.join("link"))];
             let denied = [
@@ -189,6 +159,30 @@ mod tests {
         } else {
             println!("skipped: this kernel has no Landlock");
             assert_eq!(denied[2..5], [Err(PermissionDenied); 3]);
+        }
+    }
+
+    /// An ordinary file stands in for the GPU's device file.
+    #[test]
+    fn with_a_gpu_its_files_and_libraries_stay_open_and_the_data_directory_does_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let [assets, key, device] = ["assets", "key", "device"].map(|name| dir.path().join(name));
+        std::fs::create_dir(&assets).unwrap();
+        [&key, &device].iter().for_each(|file| std::fs::write(file, "x").unwrap());
+        let mut gpu = Confinement::new(true);
+        gpu.devices.push(device.clone());
+        let exposed = Confinement { readable: vec![dir.path().to_owned()], ..gpu.clone() };
+        let tried = std::thread::spawn(move || {
+            assert!(lock_files(Some(&assets), Some(&exposed)).unwrap_err().contains("move it"));
+            let lock = lock_files(Some(&assets), Some(&gpu)).unwrap();
+            std::fs::write(&device, "y").unwrap();
+            std::fs::read_dir("/usr/lib").unwrap();
+            std::fs::write("/proc/thread-self/comm", "named").unwrap();
+            (lock.is_enforced, std::fs::read(&key).map_err(|e| e.kind()))
+        });
+        match tried.join().unwrap() {
+            (true, key) => assert_eq!(key, Err(PermissionDenied)),
+            (false, _) => println!("skipped: this kernel has no Landlock"),
         }
     }
 }

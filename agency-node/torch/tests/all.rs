@@ -3,3 +3,4 @@
 mod hugging_face;
 mod pretrained;
 mod program;
+mod second_trainer;

@@ -23,19 +23,17 @@ use tributary_training::{Batch, Rows, Trainer as _};
 use crate::hugging_face::python;
 
 /// Tokens of the small models.
-const TOKENS: usize = 61;
+pub(crate) const TOKENS: usize = 61;
 
-fn told(python: &Path, what: &str, folder: &Path) -> Value {
+pub(crate) fn told(python: &Path, what: &str, folder: &Path) -> Value {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pretrained.py");
     let output = Command::new(python).arg(script).arg(what).arg(folder).output().unwrap();
     assert!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// A job's model on the base in this folder.
-fn on(folder: &Path, targets: &[LoraTarget]) -> Pretrained {
-    let config = std::fs::read(folder.join("config.json")).unwrap();
-    let network = DecoderNetwork::describe(&serde_json::from_slice(&config).unwrap()).unwrap();
+/// The configuration and the weights in a folder.
+pub(crate) fn files_in(folder: &Path) -> Vec<PublicFile> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -45,6 +43,14 @@ fn on(folder: &Path, targets: &[LoraTarget]) -> Pretrained {
             files.push(PublicFile { name, bytes, sha256 });
         }
     }
+    files
+}
+
+/// A job's model on the base in this folder.
+pub(crate) fn on(folder: &Path, targets: &[LoraTarget]) -> Pretrained {
+    let config = std::fs::read(folder.join("config.json")).unwrap();
+    let network = DecoderNetwork::describe(&serde_json::from_slice(&config).unwrap()).unwrap();
+    let files = files_in(folder);
     Pretrained {
         base: folder.to_str().unwrap().to_owned(),
         lora: LoraSpec { rank: 3, alpha: 6.0, targets: targets.to_vec(), layers: Some(2) },

@@ -17,6 +17,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_tributary-trainer");
 
 fn process(path: &Path) -> Arc<Process> {
     Arc::new(Process::new(Program {
+        library: tributary_training::remote::Library::Libtorch,
         path: Some(path.to_owned()),
         compute: Compute::default(),
         assets: None,

@@ -4,6 +4,7 @@
 //! by its last digits, or by up to some percent where products are made in bfloat16. Knows no tensor library.
 
 use std::num::NonZeroUsize;
+use std::path::Path;
 use std::str::FromStr;
 
 use schemars::JsonSchema;
@@ -22,6 +23,9 @@ pub struct Compute {
     pub microbatch: Option<NonZeroUsize>,
     /// Bytes that the sums of all threads but the first may take; fewer threads train where it is too little.
     pub sums: u64,
+    /// Whether the transformers trainer recomputes each block in the backward pass; `None` decides by the model's size.
+    #[serde(default)]
+    pub checkpointing: Option<bool>,
 }
 
 /// Where networks are computed.
@@ -46,6 +50,9 @@ pub enum Precision {
     Full,
     /// In bfloat16 where the hardware has it, and everything else in f32.
     Mixed,
+    /// As `mixed`, and the transformers trainer stores the linear maps of a base in 4 bits (NF4; Dettmers et al. 2023).
+    #[serde(rename = "4bit")]
+    FourBit,
 }
 
 impl Default for Compute {
@@ -57,6 +64,7 @@ impl Default for Compute {
             precision: Precision::Full,
             microbatch: None,
             sums: u64::MAX,
+            checkpointing: None,
         }
     }
 }
@@ -69,6 +77,15 @@ impl Compute {
     }
 }
 
+/// Whether a model is to be computed on a CUDA device.
+pub fn has_cuda(device: Device) -> bool {
+    match device {
+        Device::Cpu => false,
+        Device::Cuda => true,
+        Device::Auto => Path::new("/dev/nvidiactl").exists(),
+    }
+}
+
 impl Device {
     /// What can be written for it.
     pub const NAMES: [&str; 3] = ["auto", "cpu", "cuda"];
@@ -76,7 +93,7 @@ impl Device {
 
 impl Precision {
     /// What can be written for it.
-    pub const NAMES: [&str; 2] = ["full", "mixed"];
+    pub const NAMES: [&str; 3] = ["full", "mixed", "4bit"];
 }
 
 impl FromStr for Device {
@@ -99,7 +116,8 @@ impl FromStr for Precision {
         match name {
             "full" => Ok(Self::Full),
             "mixed" => Ok(Self::Mixed),
-            _ => Err(format!("{name:?} is not a precision: full or mixed")),
+            "4bit" => Ok(Self::FourBit),
+            _ => Err(format!("{name:?} is not a precision: full, mixed or 4bit")),
         }
     }
 }

@@ -3,9 +3,9 @@
 use crate::common;
 
 use common::{Federation, TIMEOUTS};
-use tributary_coordinator::JobPhase;
 use tributary_coordinator::record::{KIND_ABORT, KIND_ROUND};
-use tributary_secagg::NodeMessage;
+use tributary_coordinator::{Event, JobPhase};
+use tributary_secagg::{NodeIndex, NodeMessage};
 
 const ALL: usize = 100_000;
 
@@ -281,4 +281,21 @@ fn a_stalled_turn_gives_one_more_only_once() {
     }
     assert_eq!(f.nodes[1].held.len(), 1, "b had the turn beside a");
     assert!(f.nodes[2].held.is_empty(), "a gave a turn twice");
+}
+
+#[test]
+fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
+    // Halves of the time for training that pass, who reports progress, and whether the round has gone on without node 0.
+    for (halves, computing, goes_on) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
+        let mut f = Federation::new();
+        f.connect_all();
+        f.run_to_round(1);
+        hold(&mut f, &[0], |message| !matches!(message, NodeMessage::RoundCommit(_)));
+        f.run(ALL);
+        for _ in 0..halves {
+            f.event(Event::Computing(NodeIndex(computing)));
+            f.pass(TIMEOUTS.train / 2);
+        }
+        assert_eq!(f.entries(KIND_ROUND).len() > 1, goes_on, "{halves} {computing}");
+    }
 }

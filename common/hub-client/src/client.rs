@@ -10,7 +10,7 @@ use crate::http::{Failure, Http};
 use crate::incomplete::IncompleteFile;
 use crate::settings::Settings;
 use crate::{
-    CONFIG, HubError, INDEX, MAX_SETTINGS, Model, OPTIONAL_FILES, TOKENIZER, WEIGHTS, read_json,
+    CONFIG, HubError, INDEX, MAX_SETTINGS, Model, OPTIONAL_FILES, WEIGHTS, input_file, read_json,
     weights,
 };
 
@@ -114,8 +114,9 @@ impl Client {
             if is_there { Ok(()) } else { Err(HubError::Missing { url }) }
         };
         let config = folder.join(CONFIG);
-        check(&read_json(&config)?).map_err(|problem| HubError::file(&config, problem))?;
-        require(fetch_optional(TOKENIZER)?, TOKENIZER)?;
+        let settings = read_json(&config)?;
+        check(&settings).map_err(|problem| HubError::file(&config, problem))?;
+        require(fetch_optional(input_file(&settings))?, input_file(&settings))?;
         for file in OPTIONAL_FILES {
             fetch_optional(file)?;
         }

@@ -41,6 +41,12 @@ pub const CHAT_TEMPLATE: &str = "chat_template.jinja";
 /// Its settings for generation, among them the tokens that end a text.
 pub const GENERATION_CONFIG: &str = "generation_config.json";
 
+/// The tokens of a model without a [`TOKENIZER`], one in each line.
+pub const VOCABULARY: &str = "vocab.txt";
+
+/// How a model of images expects them.
+pub const PREPROCESSOR_CONFIG: &str = "preprocessor_config.json";
+
 /// Files that not every model has.
 const OPTIONAL_FILES: [&str; 3] = [TOKENIZER_CONFIG, CHAT_TEMPLATE, GENERATION_CONFIG];
 
@@ -175,7 +181,18 @@ fn is_commit(text: &str) -> bool {
 fn is_complete(folder: &Path) -> bool {
     let is_there = |file: &str| folder.join(file).is_file();
     let has_weights = weights(folder).is_ok_and(|files| files.iter().all(|file| is_there(file)));
-    is_there(CONFIG) && is_there(TOKENIZER) && has_weights
+    has_weights && read_json(&folder.join(CONFIG)).is_ok_and(|config| is_there(input_file(&config)))
+}
+
+/// The file that says how a model's inputs are made: its tokenizer, its amino acids, or its image preprocessor.
+pub fn input_file(config: &Value) -> &'static str {
+    let reads_images = config.get("vocab_size").is_none()
+        && ["image_size", "num_channels"].iter().any(|key| config.get(key).is_some());
+    match config.get("model_type").and_then(Value::as_str) {
+        Some("esm") => VOCABULARY,
+        _ if reads_images => PREPROCESSOR_CONFIG,
+        _ => TOKENIZER,
+    }
 }
 
 /// Whether this is the name of a model on the hub: a letter or digit at either end of both parts.

@@ -62,7 +62,7 @@ fn config(export: &AdapterExport<'_>, maps: &BTreeSet<&str>) -> Value {
     let AdapterExport { lora, base, task, transposed } = *export;
     json!({
         "peft_type": "LORA",
-        "task_type": task,
+        "task_type": Some(task).filter(|task| !task.is_empty()),
         "base_model_name_or_path": base.map(|(name, _)| name),
         "revision": base.and_then(|(_, revision)| revision),
         "r": lora.rank,

@@ -13,7 +13,8 @@ use tributary_data::Assets;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_training::compute::Device;
-use tributary_training::remote::{self, Process, Program};
+use tributary_training::remote::{self, Library, Process, Program, RemoteTrainer};
+use tributary_training::trainers::{Machine, transformers};
 use tributary_training::{Compute, Trainer, trainers, writing};
 
 pub use tributary_training::TrainerKind;
@@ -24,12 +25,18 @@ use crate::parallel::cores;
 /// Longest time for one call; whoever watches can stop a simulation by hand.
 const PATIENCE: Duration = Duration::from_secs(24 * 3600);
 
+/// Processes of the transformers trainer on the CPU.
+const MAX_PYTHON_PROCESSES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
+
+/// A simulation uses the first GPU.
+const TRANSFORMERS: Library = Library::Transformers { gpu: 0 };
+
 /// What trainer programs may use, and those that run.
 #[derive(Debug, Default)]
 struct Programs {
     compute: Compute,
-    /// By their folder of base models.
-    running: Vec<(Option<PathBuf>, Arc<Process>)>,
+    /// By their kind and their folder of base models.
+    running: Vec<(Library, Option<PathBuf>, Arc<Process>)>,
 }
 
 static PROGRAMS: Mutex<Option<Programs>> = Mutex::new(None);
@@ -59,7 +66,9 @@ pub fn configure(compute: Compute) -> Result<(), String> {
     *PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner) =
         Some(Programs { compute, ..Programs::default() });
     if compute.device == Device::Cuda {
-        program(None).running()?;
+        let machine = machine(TrainerKind::Auto);
+        let has_only_python = machine.has_transformers && !machine.has_libtorch;
+        program(if has_only_python { TRANSFORMERS } else { Library::Libtorch }, None).running()?;
     }
     Ok(())
 }
@@ -78,20 +87,42 @@ pub fn on_device() -> bool {
     programs.as_ref().is_some_and(|programs| trainers::has_cuda(programs.compute.device))
 }
 
+/// This machine's trainers, and what they were configured to use.
+pub fn machine(kind: TrainerKind) -> Machine {
+    let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_here = ELSEWHERE.get().is_none();
+    Machine {
+        kind,
+        compute: programs.as_ref().map(|programs| programs.compute).unwrap_or_default(),
+        has_libtorch: !is_here || remote::installed().is_ok(),
+        has_transformers: is_here && remote::transformers_program(None).is_ok(),
+        processes: None,
+    }
+}
+
 /// The program for the next trainer.
-fn program(assets: Option<&Path>) -> Arc<Process> {
+fn program(library: Library, assets: Option<&Path>) -> Arc<Process> {
     let mut programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     let programs = programs.get_or_insert_default();
-    let known = programs.running.iter().find(|(folder, _)| folder.as_deref() == assets);
-    if let Some((_, process)) = known {
+    let known = programs
+        .running
+        .iter()
+        .find(|(kind, folder, _)| (*kind, folder.as_deref()) == (library, assets));
+    if let Some((.., process)) = known {
         return process.clone();
     }
     let assets = assets.map(Path::to_owned);
-    let ((path, count), compute) = (started(), programs.compute);
-    let program = Program { path, compute, assets: assets.clone(), patience: PATIENCE };
+    let compute = programs.compute;
+    let (path, count) = match library {
+        Library::Libtorch => started(),
+        // Every process holds a copy of the base.
+        _ if trainers::has_cuda(compute.device) => (None, NonZeroUsize::MIN),
+        _ => (None, cores().min(MAX_PYTHON_PROCESSES)),
+    };
+    let program = Program { library, path, compute, assets: assets.clone(), patience: PATIENCE };
     // As many agencies are at work at a time.
     let process = Arc::new(Process::new(program).side_by_side(count));
-    programs.running.push((assets, process.clone()));
+    programs.running.push((library, assets, process.clone()));
     process
 }
 
@@ -105,8 +136,11 @@ fn started() -> (Option<PathBuf>, NonZeroUsize) {
 ///
 /// # Errors
 /// Where it was looked for, and where it comes from.
-pub fn check(kind: TrainerKind, model: &ModelSpec) -> Result<(), String> {
-    let is_here = kind == TrainerKind::Auto && ELSEWHERE.get().is_none();
+pub fn check(kind: TrainerKind, (model, data): (&ModelSpec, &DataSpec)) -> Result<(), String> {
+    if machine(kind).uses_transformers((model, data), None) {
+        return remote::transformers_program(None).map(drop);
+    }
+    let is_here = kind != TrainerKind::Reference && ELSEWHERE.get().is_none();
     if is_here && trainers::needs_program(model) {
         return remote::installed().map(drop);
     }
@@ -123,8 +157,24 @@ pub fn make(
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
     // Agencies work side by side, each with one thread.
-    trainers::make(kind, model, &Compute::default(), assets, || program(assets.folder()))
-        .map_err(SimulationError::Trainer)
+    make_with(kind, model, &Compute::default(), assets).map_err(SimulationError::Trainer)
+}
+
+fn make_with(
+    kind: TrainerKind,
+    model: (&ModelSpec, &DataSpec),
+    compute: &Compute,
+    assets: &Assets,
+) -> Result<Box<dyn Trainer>, String> {
+    let machine = model.0.base_files().map(|_| machine(kind));
+    let Some(machine) = machine.filter(|machine| machine.uses_transformers(model, None)) else {
+        return trainers::make(kind, model, compute, assets, || {
+            program(Library::Libtorch, assets.folder())
+        });
+    };
+    let network = transformers::network(model, &machine.compute, assets, None)?;
+    let trainer = RemoteTrainer::open_network(program(TRANSFORMERS, assets.folder()), network);
+    Ok(Box::new(trainer.map_err(|error| error.to_string())?))
 }
 
 /// The same for whoever has the machine to himself. In plain Rust the number of threads changes no bit.
@@ -137,8 +187,7 @@ pub fn make_alone(
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
     let compute = Compute { threads: cores(), ..Compute::default() };
-    trainers::make(kind, model, &compute, assets, || program(assets.folder()))
-        .map_err(SimulationError::Trainer)
+    make_with(kind, model, &compute, assets).map_err(SimulationError::Trainer)
 }
 
 /// For tests: whether the trainer program was built. Where `TRIBUTARY_REQUIRE_TRAINER` is set it has to be.

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 use tributary_data::language::conversation::parse_messages;
-use tributary_data::{Asking, Assets, Detokenizer};
+use tributary_data::{Asking, Assets, Detokenizer, only_read};
+use tributary_job::family::transformers::Task;
 use tributary_job::spec::{ChatRole, ModelSpec, TextSpec, is_printable};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::read_described;
@@ -72,7 +73,8 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, Simulatio
         if options.model.is_dir() { options.model.join(MODEL) } else { options.model.clone() };
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
     let (model, parameters) = read_described(&path).map_err(|e| refuse(e.to_string()))?;
-    let is_decoder = matches!(model.model, ModelSpec::Decoder(_) | ModelSpec::Pretrained(_));
+    let is_decoder =
+        matches!(model.model, ModelSpec::Decoder(_)) || model.model.tunes_language_model();
     let Some(text) = model.data.text.as_ref().filter(|_| is_decoder) else {
         return Err(refuse(
             "writes no texts: a language model that says the next token does".into(),
@@ -87,9 +89,16 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, Simulatio
     let sizes = (&model.model, &model.data);
     let mut trainer = trainers::make(trainer, sizes, &assets)?;
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
+    let has_encoder =
+        matches!(&model.model, ModelSpec::Transformers(own) if own.task() == Task::Seq2seq);
     let mut write = |parameters: &[f32]| {
-        let tokens =
-            answer(trainer.as_mut(), parameters, (&question, asking.end()), text, options)?;
+        let tokens = answer(
+            trainer.as_mut(),
+            parameters,
+            (&question, asking.end()),
+            (text, has_encoder),
+            options,
+        )?;
         let text = detokenizer.text(&tokens).map_err(|e| refuse(e.to_string()))?;
         // The model may be anybody's, and so what it writes on a terminal.
         let own = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
@@ -97,13 +106,9 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, Simulatio
         Ok::<String, SimulationError>(seen.collect())
     };
     let tuned = write(&parameters)?;
-    let base = match &model.model {
-        // Adapters begin as zero maps.
-        ModelSpec::Pretrained(_) if !options.no_base => {
-            Some(write(&model.layout().initial_parameters(0))?)
-        }
-        _ => None,
-    };
+    // Adapters begin as zero maps.
+    let has_base = model.model.tunes_language_model() && !options.no_base;
+    let base = has_base.then(|| write(&model.layout().initial_parameters(0))).transpose()?;
     Ok(Written { tuned, base })
 }
 
@@ -150,8 +155,8 @@ fn assets(
 ) -> Result<Assets, SimulationError> {
     let beside = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let known = options.assets.clone().or_else(|| beside.and_then(results_folder::assets));
-    if let (None, ModelSpec::Pretrained(model)) = (&known, &model.model) {
-        let found = tributary_scenario_loader::pretrained::folder_of(model);
+    if let (None, Some(base)) = (&known, model.model.base_files()) {
+        let found = tributary_scenario_loader::pretrained::folder_of(base);
         return found.map(Assets::new).map_err(SimulationError::Settings);
     }
     Ok(Assets::new(known.unwrap_or_else(|| beside.unwrap_or(Path::new(".")).to_owned())))
@@ -187,14 +192,19 @@ fn answer(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
     (question, end): (&[u32], &[u32]),
-    text: &TextSpec,
+    (text, has_encoder): (&TextSpec, bool),
     options: &Options,
 ) -> Result<Vec<u32>, SimulationError> {
     let (mut all, mut rng) = (question.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
     while all.len() < question.len() + options.tokens {
         // What is beyond the context is forgotten from the front.
         let seen = all.len().saturating_sub(text.context as usize);
-        let read: Vec<f32> = all.iter().skip(seen).map(|token| *token as f32).collect();
+        // An encoder reads the tokens that are marked as only read, and at least one.
+        let seen = if has_encoder { seen.min(question.len().saturating_sub(1)) } else { seen };
+        let value = |(place, token): (usize, &u32)| {
+            if has_encoder && place < question.len() { only_read(*token) } else { *token as f32 }
+        };
+        let read: Vec<f32> = all.iter().enumerate().skip(seen).map(value).collect();
         let rows = Rows::new(&read, read.len().max(1))?;
         let logits = trainer.next_logits(parameters, rows)?;
         all.push(chosen(&logits, options.temperature, &mut rng));

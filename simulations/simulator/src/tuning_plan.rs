@@ -1,9 +1,11 @@
 //! What tuning a pretrained language model takes, and whether it can learn through the noise.
 
 use serde::Serialize;
-use tributary_job::spec::ModelSpec;
 use tributary_job::{JobSpec, Plan};
 use tributary_render::Section;
+use tributary_training::Compute;
+use tributary_training::compute::Precision;
+use tributary_training::trainers::Footprint;
 
 /// Assumed floating-point operations per second of one processor core: 160 tokens of distilgpt2.
 const CORE_FLOPS: f64 = 5e10;
@@ -14,13 +16,15 @@ const FLOPS_PER_PARAMETER: f64 = 4.0;
 /// Fewer passes than this are worth a warning.
 const MIN_PASSES: f64 = 0.5;
 
-/// Estimates for a job with a pretrained decoder.
+/// Estimates for a job with a pretrained base.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct TuningPlan {
     /// How often each record is read, on average.
     pub passes: f64,
-    /// The base model and the activations of one thread, in bytes.
-    pub memory_bytes: u64,
+    /// Bytes that the libtorch trainer takes for the base and one thread's activations; absent if it cannot train the model.
+    pub memory_bytes: Option<u64>,
+    /// Bytes that the transformers trainer takes of its device with the precisions `full`, `mixed` and `4bit`.
+    pub transformers_memory_bytes: [u64; 3],
     /// Processor seconds of a round at the largest agency, if every record fills the context.
     pub core_seconds_per_round: f64,
     /// The L2 norm of a round's noise over that of the largest possible average gradient; absent in mode `none`.
@@ -33,21 +37,23 @@ impl TuningPlan {
     /// `noise` is the standard deviation of each coordinate of a round's average gradient. Returns `None` for other models,
     /// and for local training, which reads all records in every round.
     pub fn new(spec: &JobSpec, plan: &Plan, declared: &[u64], noise: Option<f64>) -> Option<Self> {
-        let (ModelSpec::Pretrained(model), None) = (&spec.model, &spec.training.local) else {
-            return None;
+        let footprint = |precision| {
+            Footprint::new((&spec.model, &spec.data), &Compute { precision, ..Compute::default() })
         };
+        let full = footprint(Precision::Full).filter(|_| spec.training.local.is_none())?;
+        let footprints = [full, footprint(Precision::Mixed)?, footprint(Precision::FourBit)?];
         let records = declared.iter().map(|count| *count as f64).sum::<f64>().max(1.0);
         let (rounds, sampled) = (plan.schedule.training, plan.batch / records);
-        let tokens =
-            sampled * *declared.iter().max()? as f64 * f64::from(spec.data.text.as_ref()?.context);
+        let tokens = sampled * *declared.iter().max()? as f64 * f64::from(full.positions);
         let memory = spec.model.family().memory(&spec.data);
+        let memory = memory.frozen.saturating_add(memory.microbatch.unwrap_or(0));
         let dimension = plan.layout.total() as f64;
         Some(Self {
             passes: sampled * f64::from(rounds),
-            memory_bytes: memory.frozen.saturating_add(memory.microbatch.unwrap_or(0)),
-            core_seconds_per_round: tokens
-                * FLOPS_PER_PARAMETER
-                * model.resolved.network.numbers() as f64
+            memory_bytes: tributary_training::trainers::needs_program(&spec.model)
+                .then_some(memory),
+            transformers_memory_bytes: footprints.map(|footprint| footprint.total_bytes()),
+            core_seconds_per_round: tokens * FLOPS_PER_PARAMETER * full.base_parameters as f64
                 / CORE_FLOPS,
             noise_to_signal: noise.map(|sigma| sigma * dimension.sqrt() / spec.privacy.clip_norm),
             rounds,
@@ -78,11 +84,17 @@ impl TuningPlan {
     /// The section of the plan.
     pub fn section(&self) -> Section {
         let seconds = self.core_seconds_per_round.ceil();
+        let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
+        let [full, mixed, four_bit] = self.transformers_memory_bytes.map(gib);
         let section = Section::new("Tuning").facts([
             ("passes over the data", format!("{:.2}", self.passes)),
             (
                 "memory of a node",
-                format!("about {:.1} GiB", self.memory_bytes as f64 / f64::from(1 << 30)),
+                self.memory_bytes.map(|bytes| format!("about {:.1} GiB with libtorch", gib(bytes))).unwrap_or_default(),
+            ),
+            (
+                "memory with transformers",
+                format!("about {full:.1} GiB; {mixed:.1} GiB in bfloat16, {four_bit:.1} GiB with a 4-bit base"),
             ),
             (
                 "time of a round",

@@ -75,12 +75,26 @@ fn resolved(root: &Path, job: &str, base: &str) -> Option<(String, PathBuf)> {
 /// Has the agencies train. Each steward reads the request and approves it before
 /// the base is there, so the job waits until the last agency has fetched it.
 fn train(federation: &mut Federation, job: &str, folder: &Path, told: &str) -> String {
+    train_on(federation, (job, texts), folder, told).0
+}
+
+/// As [`train`], on each agency's `table`. Returns the job's number and its hash.
+fn train_on(
+    federation: &mut Federation,
+    (job, table): (&str, fn(usize) -> String),
+    folder: &Path,
+    told: &str,
+) -> (String, String) {
     let mut keys = Vec::new();
     for (seed, node) in federation.nodes.iter().enumerate() {
         node.write_policy(&["toy", "texts"], 3);
-        let families = "\"trees\", \"encoder\", \"pretrained\"]";
+        let families = if std::env::var_os("TRIBUTARY_TRANSFORMERS_TRAINER").is_some() {
+            "\"trees\", \"encoder\", \"pretrained\", \"transformers\"]\ntransformers_model_types = [\"llama\"]"
+        } else {
+            "\"trees\", \"encoder\", \"pretrained\"]"
+        };
         node.edit("policy.toml", |t| t.replace("\"trees\"]", families));
-        node.add_dataset("texts", &texts(seed), &[]);
+        node.add_dataset("texts", &table(seed), &[]);
         keys.push(node.ask_for_approval());
     }
     federation.serve_nodes();
@@ -110,7 +124,7 @@ fn train(federation: &mut Federation, job: &str, folder: &Path, told: &str) -> S
     federation.aggregator.wait_until_done(&job);
     let evidence = federation.evidence(&job);
     assert!(evidence.rounds.iter().all(|round| round.survivors == AGENCIES));
-    job
+    (job, hash)
 }
 
 /// Takes minutes, since the development profile does not optimise the trainer program, and 350 MB.
@@ -156,4 +170,60 @@ fn nodes_train_a_head_on_an_encoder_that_their_stewards_have_brought() {
     let said = said.lines().skip(1).map(|line| line.rsplit(',').next().unwrap().parse::<f64>());
     let right = said.enumerate().filter(|(i, yes)| (*yes.as_ref().unwrap() > 0.5) == (i % 2 == 1));
     assert!(right.count() > 180, "of 200 texts");
+}
+
+/// One conversation in each row, as JSON text.
+fn conversations(seed: usize) -> String {
+    let mut table = "messages\n".to_owned();
+    for i in 0..200 {
+        let messages = serde_json::json!([
+            {"role": "user", "content": format!("What happened on flight {seed}{i}?")},
+            {"role": "assistant", "content": SAID[i % 2][(i / 2 + seed) % 4]},
+        ]);
+        writeln!(table, "\"{}\"", messages.to_string().replace('"', "\"\"")).unwrap();
+    }
+    table
+}
+
+/// One node uses the libtorch trainer, one the transformers trainer, and one two processes of it in bfloat16. A round takes
+/// longer than `train_seconds`, so the job ends only if the nodes' reports of progress renew the deadline.
+#[test]
+fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
+    let Some(trainer) =
+        std::env::var("TRIBUTARY_TRANSFORMERS_TRAINER").ok().filter(|_| program_is_built())
+    else {
+        println!("skipped: `cargo xtask check-hf` runs this");
+        return;
+    };
+    let mut federation = Federation::configured(&AGENCIES, |_, config| {
+        Some(config.replace("train_seconds = 900", "train_seconds = 5"))
+    });
+    let settings = ["", "", "precision = \"mixed\"\ntrainer_processes = 2\n"];
+    for (node, settings) in federation.nodes.iter().zip(settings).skip(1) {
+        let own =
+            format!("trainer = \"transformers\"\ntransformers_program = {trainer:?}\n{settings}");
+        let kept = |line: &&str| !line.starts_with("trainer =") && !line.starts_with("precision =");
+        node.edit("node.toml", |text| {
+            own.clone() + &text.lines().filter(kept).collect::<Vec<_>>().join("\n")
+        });
+    }
+    let base = "HuggingFaceTB/SmolLM2-135M-Instruct";
+    let named = format!(
+        "name = \"chats\"\ndescription = \"Chats.\"\nagencies = {AGENCIES:?}\ndataset = \"texts\"\n\
+         [data.text]\nmessages = \"messages\"\ncontext = 64\n[model]\nbase = \"{base}\"\n[training]\nrounds = 2\n\
+         [privacy]\nmode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\nsampling_rate = 0.02\n"
+    );
+    let Some((text, folder)) = resolved(federation.root(), &named, base) else { return };
+    let (job, hash) =
+        train_on(&mut federation, (&text, conversations), &folder, "SmolLM2-135M-Instruct");
+    assert_eq!(federation.evidence(&job).rounds.len(), 2);
+    for (node, expected) in
+        federation.nodes.iter().zip(["libtorch on the CPU", "in 32-bit floats", "of 2 processes"])
+    {
+        let trial = node.call(&["model", "try", &hash, "--records", "2"]).ok();
+        println!("{trial}");
+        for part in [expected, "seconds per round", "peak memory", "relative L2 norm"] {
+            assert!(trial.contains(part), "{trial}");
+        }
+    }
 }

@@ -15,7 +15,7 @@ use crate::language::token_file::{Form, TokenFile};
 pub const PADDING: f32 = -1.0;
 
 /// How a window represents a token that is read and never learned; its number is exact.
-pub(crate) fn only_read(token: u32) -> f32 {
+pub fn only_read(token: u32) -> f32 {
     PADDING - 1.0 - token as f32
 }
 

@@ -282,6 +282,18 @@ impl<'a> RoundInput<'a> {
     }
 }
 
+/// The rows that a training round computes at a node with so many records, including those that only hide the sample's size.
+pub fn computed_rows_per_round(job: &Job, records: u64) -> u64 {
+    let (spec, operation) = (job.spec(), job.plan().main());
+    let padded = of(operation.operation).constant_time_rows(spec, operation, records) as u64;
+    let drawn = match (spec.training.local, operation.local_steps) {
+        (Some(local), Some(steps)) => u64::from(steps) * u64::from(local.batch_size),
+        (Some(local), None) => u64::from(local.epochs).saturating_mul(records),
+        (None, _) => (operation.sampling_rate() * records as f64).ceil() as u64,
+    };
+    padded.max(drawn)
+}
+
 /// The records that are one unit together, if not each is one: those of a person, or the windows of a text.
 ///
 /// # Errors

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use tributary_dp::Unit;
-use tributary_job::spec::MAX_RECORDS_PER_PERSON;
+use tributary_job::spec::{MAX_RECORDS_PER_PERSON, TextSpec};
 use tributary_job::{JobSpec, OperationPlan};
 
 /// Standard deviations of the sample's size above its mean: once in three million rounds more are drawn.
@@ -38,8 +38,11 @@ impl ComputedRows {
 /// Rows that hardly any sample of so many exceeds. They are a sum of independent draws of at most r rows each, with a
 /// variance of at most `q N r`.
 pub(super) fn max_sampled_rows(spec: &JobSpec, operation: &OperationPlan, rows: usize) -> usize {
+    let is_one_row = |text: &TextSpec| text.has_answers() || text.conversation.is_some();
     let rows_per_unit = match operation.unit {
         Unit::Person => spec.data.records_per_person(),
+        // An answer or a conversation is one row, however long it is.
+        Unit::Record if spec.data.text.as_ref().is_some_and(is_one_row) => 1,
         Unit::Record if operation.groups_texts(spec) => MAX_RECORDS_PER_PERSON,
         Unit::Record | Unit::Silo => 1,
     };
@@ -65,4 +68,31 @@ pub(crate) fn missing_rows(
         (0..split, cached.saturating_sub(computed.cached)),
         (split..table, uncached.saturating_sub(computed.uncached)),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::Plan;
+
+    use super::*;
+
+    #[test]
+    fn answers_are_padded_as_single_rows_and_whole_texts_as_many() {
+        let job = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+        let job = job.replace(
+            "mode = \"none\"",
+            "mode = \"record\"\nnoise_multiplier = 1.0\ndelta = 1e-6\nsampling_rate = 0.01",
+        );
+        let padded = |text: &str| {
+            let spec = JobSpec::from_toml(
+                &job.replace("column = \"text\"", text).replace("rank = 8", "rank = 1"),
+            )
+            .unwrap();
+            let plan = Plan::expected(&spec, &[10_000; 3], false).unwrap();
+            missing_rows((&spec, plan.main()), (10_000, 0), ComputedRows::default())[1].1
+        };
+        // A mean of 100 and five standard deviations.
+        assert_eq!(padded("column = \"text\"\nprompt = \"{q}\""), 150);
+        assert!(padded("column = \"text\"") > 500);
+    }
 }

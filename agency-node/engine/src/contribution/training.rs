@@ -66,7 +66,9 @@ impl Contribution for Training {
         if operation.release().is_none() || operation.local.is_some() || is_whole {
             return 0;
         }
-        max_sampled_rows(spec, operation, table as usize).next_multiple_of(MICROBATCH)
+        // A pretrained language model computes record by record, and each takes long.
+        let step = if spec.model.tunes_language_model() { 1 } else { MICROBATCH };
+        max_sampled_rows(spec, operation, table as usize).next_multiple_of(step)
     }
 }
 

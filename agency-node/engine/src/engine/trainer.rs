@@ -11,12 +11,13 @@ use tributary_training::Trainer;
 
 use super::{Engine, Setup};
 use crate::engine::error::MakeTrainerError;
+use crate::policy::Policy;
 
 /// A trainer, or why there is none.
 pub type MadeTrainer = Result<Box<dyn Trainer>, MakeTrainerError>;
 
-/// Makes a trainer for a model of such data, or begins to.
-pub type TrainerFactory = Box<dyn Fn(&ModelSpec, &DataSpec) -> NewTrainer + Send>;
+/// Makes a trainer for a model of such data that the current policy allows, or begins to.
+pub type TrainerFactory = Box<dyn Fn(&ModelSpec, &DataSpec, &Policy) -> NewTrainer + Send>;
 
 /// What a factory gives.
 pub enum NewTrainer {
@@ -29,7 +30,7 @@ pub enum NewTrainer {
 impl NewTrainer {
     /// That of a job.
     pub(super) fn of(setup: &Setup, spec: &JobSpec) -> Self {
-        (setup.trainers)(&spec.model, &spec.data)
+        (setup.trainers)(&spec.model, &spec.data, &setup.policy)
     }
 
     /// Whether nobody has to wait for it.

@@ -43,6 +43,11 @@ pub enum PolicyError {
         "graphs: {0:?} is not the hash of a network: 64 digits, as `agency-node study show` has them"
     )]
     GraphHash(String),
+    /// The transformers trainer is allowed for no model type.
+    #[error(
+        "model_families has \"transformers\": list the model types that it may load, such as transformers_model_types = [\"llama\"]"
+    )]
+    NoModelTypes,
     /// `approval.max_days` is 0.
     #[error("approval.max_days must be at least 1")]
     ApprovalDays,

@@ -8,6 +8,7 @@ mod error;
 mod graphs;
 pub mod hours;
 pub mod resources;
+mod transformers;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -18,6 +19,7 @@ use tributary_dp::Unit;
 use tributary_job::spec::PrivacyMode;
 use tributary_job::version::{FRESH_VERSION, MANIFEST_VERSION};
 use tributary_job::{Job, Operation};
+use tributary_training::trainers::Machine;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
 use tributary_wire::reasons::released;
 use tributary_wire::session::{RefusalCode, RefusalDetail};
@@ -36,8 +38,16 @@ pub struct Policy {
     pub modes: Vec<PrivacyMode>,
     /// Model families that may run: `trees`, `mlp`, `cnn`, `cox`, `decoder`, `encoder` (adapters on a
     /// frozen base), `encoder-pairs` (the same for texts that belong together), `encoder-whole`, `pretrained` (adapters on a
-    /// pretrained language model), `graph` (networks that jobs bring).
+    /// pretrained language model), `graph` (networks that jobs bring), `transformers` (the transformers trainer, for the
+    /// model types in `transformers_model_types`).
     pub model_families: Vec<String>,
+    /// The model types that the transformers trainer may load, as `model_type` in a base's `config.json` names them, such as
+    /// `llama`, `gemma3_text` or `t5`. It is needed if `model_families` has `transformers`.
+    #[serde(default)]
+    pub transformers_model_types: Vec<String>,
+    /// This node's trainers, device and precision, on which estimates of memory depend. The node takes them from `node.toml`.
+    #[serde(skip)]
+    pub machine: Machine,
     /// Of the family `graph`, the networks that may run, by their hashes; any may if left out. In mode `none`, and where
     /// `approval.auto` would ask nobody, a network has to be listed in any case.
     #[serde(default)]
@@ -246,6 +256,7 @@ impl Policy {
             return Err(PolicyError::TrainingJobs);
         }
         policy.check_graphs()?;
+        policy.check_model_types()?;
         policy.approval.check(&policy.datasets)?;
         Ok(policy)
     }
@@ -307,6 +318,7 @@ impl Policy {
             return refuse(RefusalCode::PolicyOperation, format!("model family {family}"));
         }
         self.check_network(job)?;
+        self.check_model_type(job)?;
         let denied = |kind: &Operation| !self.operations.contains(kind);
         if let Some(kind) = plan.releases().map(|planned| planned.operation).find(denied) {
             return refuse(RefusalCode::PolicyOperation, format!("operation {}", kind.name()));
@@ -373,7 +385,7 @@ impl Policy {
         if spec.query.is_some() && sums > self.max_cells {
             return refuse(format!("{sums} sums, at most {}", self.max_cells));
         }
-        let memory = resources::most_memory_mib(job);
+        let memory = resources::most_memory_mib(job, self);
         if memory > self.max_memory_mib {
             return refuse(format!("{memory} MiB of memory, at most {}", self.max_memory_mib));
         }

@@ -1,7 +1,7 @@
 //! What a job may take of this machine: estimates from public numbers, to refuse a job before anything
 //! is loaded. The service manager's limits (`MemoryMax=`, `CPUQuota=`) hold whatever happens.
 //!
-//! Knows no machine and no table: the answer to a job must not depend on a record.
+//! Knows the settings of the trainers, and no table: the answer to a job must not depend on a record.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +12,8 @@ use tributary_job::query::{Column, QuerySpec, Tally};
 use tributary_job::spec::{FeatureSpec, JobSpec};
 use tributary_training::ReferenceTrainer;
 use tributary_training::trainer::KEPT_BYTES;
+
+use super::Policy;
 
 /// Bytes in memory per coordinate of a round's vector, all at once at the worst moment: parameters and
 /// momentum of the state and of the next one (16), the clipped sum in f64 (8), the drawn noise (8), the
@@ -67,7 +69,7 @@ const PER_KEPT: u64 = 16;
 const PLACES: u64 = 4;
 
 /// Mebibytes of memory that a job needs at a node which declares so many records, rounded up.
-pub fn memory_mib(job: &Job, declared_records: u64) -> u64 {
+pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let (spec, plan) = (job.spec(), job.plan());
     if let Some(query) = &spec.query {
         let sums = u64::from(plan.main().vector_len).saturating_mul(PER_COORDINATE);
@@ -87,14 +89,14 @@ pub fn memory_mib(job: &Job, declared_records: u64) -> u64 {
     let cells = cells.saturating_mul(PER_CELL);
     mib(vectors
         .saturating_add(cells)
-        .saturating_add(model(spec, declared_records))
+        .saturating_add(model(spec, declared_records, policy))
         .saturating_add(BASE))
 }
 
 /// The same at the agency of the job that declares most.
-pub fn most_memory_mib(job: &Job) -> u64 {
+pub fn most_memory_mib(job: &Job, policy: &Policy) -> u64 {
     let declared = job.manifest().roster.iter().map(|entry| entry.declared_records).max();
-    memory_mib(job, declared.unwrap_or(0))
+    memory_mib(job, declared.unwrap_or(0), policy)
 }
 
 /// About how many seconds of one processor core a round of training takes a node which declares so many records; `None` of
@@ -134,8 +136,9 @@ fn counting(query: &QuerySpec, declared_records: u64) -> u64 {
 }
 
 /// What training takes besides, by what the model's family says of itself.
-fn model(spec: &JobSpec, declared_records: u64) -> u64 {
-    let Memory { microbatch, frozen, kept_per_record } = spec.model.family().memory(&spec.data);
+fn model(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64 {
+    let Memory { microbatch, frozen, kept_per_record } =
+        policy.machine.memory((&spec.model, &spec.data), Some(policy.allowed_model_types()));
     let microbatch = microbatch.unwrap_or_else(|| {
         let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
         ReferenceTrainer::new(&spec.model, inputs, outputs).bytes_per_thread()

@@ -179,7 +179,7 @@ fn a_question_tells_persons_apart_as_the_agency_says_and_needs_room_for_them() {
     assert!(policy.check(&persons).unwrap_err().text.contains("another column"));
     policy.person_columns = [("d".into(), "who".into())].into();
     assert_eq!(policy.check(&persons), Ok(()));
-    let memory = |job: &Job| resources::memory_mib(job, 10_000_000);
+    let memory = |job: &Job| resources::memory_mib(job, 10_000_000, &crate::fixtures::policy());
     assert!(memory(&rows) < 300 && memory(&persons) > 1200, "{}", memory(&persons));
 }
 
@@ -204,7 +204,7 @@ fn a_second_moment_takes_memory_and_disk() {
         let text = text.replace("rounds = 3", &format!("rounds = 3\n{rule}"));
         let job = job(tributary_job::JobSpec::from_toml(&text).unwrap());
         assert_eq!(job.plan().layout.total(), 4_008_001);
-        (resources::memory_mib(&job, 0), resources::disk_mib(&job))
+        (resources::memory_mib(&job, 0, &crate::fixtures::policy()), resources::disk_mib(&job))
     };
     let plain = needs("");
     for rule in ["optimiser = \"adam\"", "server = { rule = \"yogi\" }"] {
@@ -223,7 +223,11 @@ fn a_microbatch_of_a_transformer_takes_memory() {
             assert!(text.contains(from), "{from}");
             text.replace(from, to)
         });
-        resources::memory_mib(&job(tributary_job::JobSpec::from_toml(&text).unwrap()), 0)
+        resources::memory_mib(
+            &job(tributary_job::JobSpec::from_toml(&text).unwrap()),
+            0,
+            &crate::fixtures::policy(),
+        )
     };
     let small = memory(&[]);
     let wide = [("context = 32", "context = 256"), ("microbatch = 16", "microbatch = 256")];
@@ -304,4 +308,42 @@ fn the_time_of_a_round_follows_from_the_steps_of_a_network() {
     assert!((1.0..1.5).contains(&(found / times)), "{found} {times}");
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
     assert_eq!(resources::seconds_a_round(&federation.job, 10_000), None);
+}
+
+#[test]
+fn the_transformers_trainer_needs_its_word_and_the_model_type_and_memory_follows_the_machine() {
+    use tributary_training::compute::{Device, Precision};
+
+    let text = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+    let job = job(tributary_job::JobSpec::from_toml(text).unwrap());
+    let refused = |family: &str, model_type: &str, device, precision| {
+        let mut policy = Policy {
+            datasets: vec!["notes".into()],
+            modes: vec![PrivacyMode::None],
+            model_families: vec![family.into()],
+            transformers_model_types: vec![model_type.into()],
+            max_parameters: 100_000_000,
+            max_memory_mib: 16 << 10,
+            max_disk_mib: 4096,
+            max_rounds: 100,
+            min_colluders: 0,
+            min_corrupt_fraction: 0.0,
+            ..crate::fixtures::policy()
+        };
+        (policy.machine.compute.device, policy.machine.compute.precision) = (device, precision);
+        policy.check(&job).err().map(|refusal| refusal.text).unwrap_or_default()
+    };
+    let (gpu, full) = (Device::Cuda, Precision::Full);
+    assert_eq!(refused("pretrained", "llama", gpu, full), "model family transformers");
+    assert_eq!(
+        refused("transformers", "t5", gpu, full),
+        "model type llama is not in transformers_model_types"
+    );
+    assert_eq!(refused("transformers", "llama", gpu, full), "");
+    assert!(
+        refused("transformers", "llama", Device::Cpu, Precision::Mixed).contains("MiB of memory")
+    );
+    assert_eq!(refused("transformers", "llama", Device::Cpu, Precision::FourBit), "");
+    let unlisted = EXAMPLE.replace("model_families = [", "model_families = [\"transformers\", ");
+    assert!(matches!(Policy::parse(&unlisted), Err(PolicyError::NoModelTypes)));
 }

@@ -10,7 +10,8 @@ use std::process::ExitCode;
 
 use tributary_data::Assets;
 use tributary_torch::{configure, first_pass, sandbox, trainer, version, with_threads};
-use tributary_training::remote::{Backend, Network, serve};
+use tributary_training::remote::{Backend, Confinement, Network, serve};
+use tributary_training::trainers::has_cuda;
 use tributary_training::{Compute, Trainer, TrainerError};
 
 #[derive(Default)]
@@ -21,11 +22,15 @@ struct Torch {
 impl Backend for Torch {
     fn start(&mut self, compute: &Compute, assets: &Assets) -> Result<(String, String), String> {
         version::check()?;
+        // A GPU's libraries start threads when the device is opened, and these must be restricted too.
+        let gpu = has_cuda(compute.device).then(|| Confinement::new(true));
+        let early = gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;
         let device = configure(compute).map_err(|e| e.to_string())?;
         self.assets = assets.clone();
+        // On the CPU libtorch reads what it wants to know of the machine in this pass, and needs no file afterwards.
         first_pass().map_err(|e| e.to_string())?;
-        let on_processor = !device.starts_with("CUDA");
-        let sandbox = sandbox::enter(assets.folder(), on_processor)?;
+        let files = early.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;
+        let sandbox = sandbox::filter_calls(&files)?;
         watch().map_err(|e| e.to_string())?;
         Ok((device, sandbox))
     }

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use tributary_job::json;
 use tributary_job::spec::ModelSpec;
 
+use super::adapters::AdapterRequest;
+use super::confinement::Confinement;
 use crate::cache::CacheStatus;
 use crate::compute::Compute;
 use crate::trainer::TrainerError;
@@ -25,6 +27,12 @@ pub(super) struct Start {
     pub(super) compute: Compute,
     /// The folder of base models; the only files that it will ever read.
     pub(super) assets: Option<PathBuf>,
+    /// What the transformers trainer gives up.
+    #[serde(default)]
+    pub(super) confinement: Confinement,
+    /// Which of the visible GPUs the transformers trainer uses.
+    #[serde(default)]
+    pub(super) gpu: usize,
 }
 
 /// The answer to [`Start`].
@@ -36,6 +44,9 @@ pub(super) enum Started {
         device: String,
         /// What it has given up, in words.
         sandbox: String,
+        /// The GPUs that the transformers trainer can use.
+        #[serde(default)]
+        gpus: usize,
     },
     /// It cannot work, and why.
     Failed(String),
@@ -51,6 +62,18 @@ pub struct Network {
     pub inputs: usize,
     /// Logits.
     pub outputs: usize,
+    /// The same model as the transformers trainer reads it; absent for the libtorch trainer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adapters: Option<Box<AdapterRequest>>,
+}
+
+/// The most memory that a trainer program has used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    /// Resident bytes of the process.
+    pub host_bytes: u64,
+    /// Bytes reserved on its GPU, if it uses one and can tell.
+    pub gpu_bytes: Option<u64>,
 }
 
 /// One call; its numbers follow in the order of the fields.
@@ -95,6 +118,8 @@ pub(super) enum Method {
     EventLosses,
     NextLogits,
     CacheStatus,
+    /// Only the transformers trainer is asked this.
+    Usage,
 }
 
 /// What a call gives; its numbers follow.
@@ -120,6 +145,9 @@ pub(super) enum Answer {
         length: usize,
     },
     Cache(Option<CacheStatus>),
+    Usage(Usage),
+    /// The call goes on, and another answer follows. The caller's time limit starts again.
+    Progress,
     Refused(Refusal),
 }
 

@@ -8,6 +8,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use tributary_job::ParameterLayout;
+use tributary_job::family::transformers;
 use tributary_job::spec::ModelSpec;
 
 use crate::batch::{Batch, Rows};
@@ -18,13 +19,16 @@ use crate::trainer::{
     check_parameters,
 };
 
-use super::call::{Answer, Call, Method, Network, Refusal};
+use super::call::{Answer, Call, Method, Network, Refusal, Usage};
 use super::descent::Packed;
 use super::program::Process;
 use super::{NAME, frame};
 
 /// What the L2 norm of a sum may exceed its bound by: more than all roundings on the way.
 const SLACK: f64 = 1e-3;
+
+/// Frames of a call besides one report of progress for each row.
+const MAX_LOADING_REPORTS: usize = 16;
 
 /// A network at a trainer program.
 #[derive(Debug)]
@@ -55,6 +59,7 @@ enum Response {
     Numbers(Vec<f32>),
     Losses(Vec<f64>),
     Cache(Option<CacheStatus>),
+    Usage(Usage),
 }
 
 impl RemoteTrainer {
@@ -68,17 +73,40 @@ impl RemoteTrainer {
         inputs: usize,
         outputs: usize,
     ) -> Result<Self, TrainerError> {
-        let network = Network { model: model.clone(), inputs, outputs };
+        Self::open_network(
+            process,
+            Network { model: model.clone(), inputs, outputs, adapters: None },
+        )
+    }
+
+    /// As [`Self::open`], for either trainer program.
+    ///
+    /// # Errors
+    /// Why there is none, or why the process cannot work.
+    pub fn open_network(process: Arc<Process>, network: Network) -> Result<Self, TrainerError> {
+        let (inputs, outputs) = (network.inputs, network.outputs);
+        let planned = ParameterLayout::of(&network.model, inputs, outputs).total();
         let mut new =
             Self { process, network, dimension: 0, outputs, window_tokens: 0, writes_cache: true };
         let rows = Rows::new(&[], inputs.max(1))?;
-        let planned = ParameterLayout::of(model, inputs, outputs).total();
         match new.ask(Arguments::of(Method::Open, &[], rows))? {
             Response::Opened { dimension, outputs: logits, window_tokens }
                 if dimension == planned && logits == outputs =>
             {
                 Ok(Self { dimension, window_tokens, ..new })
             }
+            _ => Err(foreign()),
+        }
+    }
+
+    /// The most memory that the transformers trainer has used.
+    ///
+    /// # Errors
+    /// From the program; the libtorch trainer cannot tell.
+    pub fn usage(&mut self) -> Result<Usage, TrainerError> {
+        let rows = Rows::new(&[], self.network.inputs.max(1))?;
+        match self.ask(Arguments::of(Method::Usage, &[], rows))? {
+            Response::Usage(usage) => Ok(usage),
             _ => Err(foreign()),
         }
     }
@@ -107,13 +135,21 @@ impl RemoteTrainer {
             frame::write(stream, &call(threads), &numbers)?;
             self.read(stream, rows.len())
         });
-        let given = given.map_err(|message| TrainerError::Backend { trainer: NAME, message })?;
-        given.map_err(|refusal| refusal.into_error(NAME))
+        let trainer = self.name();
+        let given = given.map_err(|message| TrainerError::Backend { trainer, message })?;
+        given.map_err(|refusal| refusal.into_error(trainer))
     }
 
     /// The answer about so many rows. Its length is checked before memory is taken for it.
     fn read(&self, stream: &mut impl Read, rows: usize) -> io::Result<Result<Response, Refusal>> {
-        let answer = frame::read::<Answer>(stream)?.ok_or(ErrorKind::UnexpectedEof)?;
+        let mut answer = Answer::Progress;
+        // One report for each row, and a few for loading the model: a program cannot keep a call alive for ever.
+        for _ in 0..rows + MAX_LOADING_REPORTS {
+            answer = frame::read::<Answer>(stream)?.ok_or(ErrorKind::UnexpectedEof)?;
+            if answer != Answer::Progress {
+                break;
+            }
+        }
         let within = |length: usize, most: usize| match length <= most {
             true => Ok(length),
             false => Err(io::Error::new(ErrorKind::InvalidData, "an answer that is too long")),
@@ -123,6 +159,10 @@ impl RemoteTrainer {
             Answer::Opened { dimension, outputs, window_tokens } => {
                 Response::Opened { dimension, outputs, window_tokens }
             }
+            Answer::Progress => {
+                return Err(io::Error::new(ErrorKind::InvalidData, "more progress than work"));
+            }
+            Answer::Usage(usage) => Response::Usage(usage),
             Answer::Cache(status) => Response::Cache(status),
             Answer::Sum { length, non_finite, within: inside } => {
                 let sum = frame::numbers(stream, within(length, self.dimension)?)?;
@@ -194,7 +234,7 @@ fn foreign() -> TrainerError {
 
 impl Trainer for RemoteTrainer {
     fn name(&self) -> &'static str {
-        NAME
+        if self.network.adapters.is_some() { transformers::NAME } else { NAME }
     }
 
     fn dimension(&self) -> usize {
@@ -261,6 +301,9 @@ impl Trainer for RemoteTrainer {
         batches: &mut dyn Batches,
     ) -> Result<bool, TrainerError> {
         check_parameters(self.dimension, parameters)?;
+        if self.network.adapters.is_some() {
+            return Ok(false);
+        }
         loop {
             let Packed { values, labels, lengths, is_cut } =
                 Packed::next(batches, self.network.inputs)?;

@@ -7,6 +7,12 @@ use std::path::{Path, PathBuf};
 /// The program's name.
 pub const PROGRAM: &str = "tributary-trainer";
 
+/// The name of the trainer program that is written in Python.
+pub const TRANSFORMERS_PROGRAM: &str = "tributary-transformers-trainer";
+
+/// Names that program where it is not beside the running one.
+const TRANSFORMERS_VARIABLE: &str = "TRIBUTARY_TRANSFORMERS_TRAINER";
+
 /// The library that every libtorch has.
 const LIBRARY: &str = "libtorch_cpu.so";
 
@@ -34,19 +40,46 @@ pub(super) fn program(named: Option<&Path>) -> Result<PathBuf, String> {
         let missing = || format!("there is no trainer program {}", path.display());
         return if there { Ok(path.to_owned()) } else { Err(missing()) };
     }
-    let own = std::env::current_exe().map_err(|e| format!("where this program lies: {e}"))?;
-    let folders = own.ancestors().skip(1);
-    // Cargo puts tests and examples one folder below the programs.
-    let below = |folder: &Path| folder.ends_with("deps") || folder.ends_with("examples");
-    let most = if own.parent().is_some_and(below) { 2 } else { 1 };
-    let found = folders.take(most).map(|folder| folder.join(PROGRAM)).find(|path| path.is_file());
-    found.ok_or_else(|| {
+    let own = own_path()?;
+    beside(&own, PROGRAM).ok_or_else(|| {
         format!(
             "this model needs {PROGRAM}, which lies beside {}. In a clone `cargo xtask setup --libtorch-only` brings \
              libtorch, and then `pip install .` or `cargo build --release -p tributary-torch` makes the program",
             own.display()
         )
     })
+}
+
+/// The transformers trainer: the one named, that of `TRIBUTARY_TRANSFORMERS_TRAINER`, or that beside the running program.
+///
+/// # Errors
+/// Where it was looked for, and how to install it.
+pub fn transformers_program(named: Option<&Path>) -> Result<PathBuf, String> {
+    let variable = std::env::var_os(TRANSFORMERS_VARIABLE).filter(|value| !value.is_empty());
+    if let Some(path) = named.or(variable.as_deref().map(Path::new)) {
+        return program(Some(path));
+    }
+    let own = own_path()?;
+    beside(&own, TRANSFORMERS_PROGRAM).ok_or_else(|| {
+        format!(
+            "this model needs {TRANSFORMERS_PROGRAM}, which is not beside {}. Install it with `pip install \
+             \"tributary-federated[transformers]\"`, and set {TRANSFORMERS_VARIABLE} to its path if that is another \
+             environment",
+            own.display()
+        )
+    })
+}
+
+fn own_path() -> Result<PathBuf, String> {
+    std::env::current_exe().map_err(|e| format!("where this program lies: {e}"))
+}
+
+/// The program of this name in the folder of `own`.
+fn beside(own: &Path, name: &str) -> Option<PathBuf> {
+    // Cargo puts tests and examples one folder below the programs.
+    let below = |folder: &Path| folder.ends_with("deps") || folder.ends_with("examples");
+    let most = if own.parent().is_some_and(below) { 2 } else { 1 };
+    own.ancestors().skip(1).take(most).map(|folder| folder.join(name)).find(|path| path.is_file())
 }
 
 impl Libtorch {

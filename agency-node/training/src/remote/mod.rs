@@ -3,14 +3,19 @@
 //! A library of that size can crash, leak or run out of memory; this way that ends a child, and not the process
 //! with keys and budget. [`RemoteTrainer`] asks, [`serve`] answers for any trainer. Knows no tensor library.
 
+mod adapters;
 mod call;
 mod client;
+mod confinement;
 mod descent;
 mod find;
 mod frame;
 mod program;
+#[cfg(test)]
+mod python_tests;
 mod queue;
 mod server;
+mod split;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -18,11 +23,14 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-pub use call::Network;
+pub use adapters::AdapterRequest;
+pub use call::{Network, Usage};
 pub use client::RemoteTrainer;
-pub use find::PROGRAM;
-pub use program::{Process, Program, Running, replace_this};
+pub use confinement::Confinement;
+pub use find::{PROGRAM, TRANSFORMERS_PROGRAM, transformers_program};
+pub use program::{Library, Process, Program, Running, replace_this};
 pub use server::{Backend, serve};
+pub use split::SplitTrainer;
 
 /// [`Trainer::name`](crate::Trainer::name) of what runs behind the socket.
 const NAME: &str = "torch";

@@ -13,9 +13,10 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
-use crate::compute::{Compute, Device, Precision};
+use crate::compute::{Compute, Device, Precision, has_cuda};
 
 use super::call::{Start, Started, VERSION};
+use super::confinement::Confinement;
 use super::find::{self, Libtorch};
 use super::frame;
 use super::queue::Queue;
@@ -33,36 +34,62 @@ const FORGOTTEN: u32 = 1000;
 /// Longest time for the program to load libtorch and to look at this machine.
 const START: Duration = Duration::from_secs(60);
 
+/// The same for the transformers trainer, which imports thousands of Python files, often from a network file system.
+const PYTHON_START: Duration = Duration::from_secs(600);
+
 /// Longest time to wait for the end of a program that was killed.
 const END: Duration = Duration::from_secs(5);
+
+/// Which of the two trainer programs is meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Library {
+    /// [`find::PROGRAM`].
+    Libtorch,
+    /// [`find::TRANSFORMERS_PROGRAM`].
+    Transformers {
+        /// Which of the visible GPUs it uses, if any.
+        gpu: usize,
+    },
+}
 
 /// What a trainer program is started with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Program {
-    /// The program; `None`: [`find::PROGRAM`] beside the running one.
+    /// Which program it is.
+    pub library: Library,
+    /// Its file; `None` for the one beside the running program.
     pub path: Option<PathBuf>,
     /// What it may use of this machine.
     pub compute: Compute,
     /// The folder of base models.
     pub assets: Option<PathBuf>,
-    /// Longest time for one call.
+    /// Longest time without an answer or a report of progress.
     pub patience: Duration,
 }
 
 impl Program {
     /// Whether there is a program to start.
     pub fn is_installed(&self) -> bool {
-        find::program(self.path.as_deref()).is_ok()
+        self.find().is_ok()
+    }
+
+    fn find(&self) -> Result<PathBuf, String> {
+        match self.library {
+            Library::Libtorch => find::program(self.path.as_deref()),
+            Library::Transformers { .. } => find::transformers_program(self.path.as_deref()),
+        }
     }
 }
 
 /// What a running program said about itself.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Running {
     /// What it computes on.
     pub device: String,
     /// What it has given up.
     pub sandbox: String,
+    /// The GPUs that the transformers trainer can use.
+    pub gpus: usize,
 }
 
 /// Processes of one program, each of which answers one call after the other. One, if nothing else is said.
@@ -111,12 +138,13 @@ impl Process {
     #[cfg(test)]
     pub(super) fn connected(stream: UnixStream) -> Self {
         let program = Program {
+            library: Library::Libtorch,
             path: Some("/no/such/program".into()),
             compute: Compute::default(),
             assets: None,
             patience: Duration::from_secs(60),
         };
-        let says = Running { device: String::new(), sandbox: String::new() };
+        let says = Running::default();
         let alive = Some(Alive { child: None, stream, _life: None, says });
         let first = Mutex::new(State { alive, lost: Default::default(), answers: 0 });
         Self { first, ..Self::new(program) }
@@ -204,31 +232,40 @@ impl State {
 
 impl Alive {
     fn start(program: &Program) -> Result<Self, String> {
-        let path = find::program(program.path.as_deref())?;
-        let libtorch = Libtorch::of(&path);
+        let path = program.find()?;
+        let (libtorch, gpu, limit) = match program.library {
+            Library::Libtorch => (Libtorch::of(&path), 0, START.min(program.patience)),
+            // PyTorch finds its own libraries.
+            Library::Transformers { gpu } => (None, gpu, PYTHON_START),
+        };
         let failed = |error: io::Error| format!("cannot start {}: {error}", path.display());
         let (mut stream, theirs) = UnixStream::pair().map_err(failed)?;
         let (life, end) = UnixStream::pair().map_err(failed)?;
         let mut command = command(&path, &program.compute, libtorch.as_ref());
+        if program.library != Library::Libtorch {
+            // Kubernetes' device plugins name the folder of the GPU's driver there.
+            command.envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
+        }
         command.stdin(OwnedFd::from(theirs)).stdout(OwnedFd::from(end)).stderr(Stdio::inherit());
         let child = command.spawn().map_err(failed)?;
         // Its ends of the sockets are still open in here: with them it could never be seen to have ended.
         drop(command);
-        let start =
-            Start { version: VERSION, compute: program.compute, assets: program.assets.clone() };
+        let (compute, assets) = (program.compute, program.assets.clone());
+        let confinement = Confinement::new(has_cuda(compute.device));
+        let start = Start { version: VERSION, compute, assets, confinement, gpu };
         let wait = |stream: &UnixStream, time| {
             stream.set_read_timeout(Some(time)).and_then(|()| stream.set_write_timeout(Some(time)))
         };
-        let answer = wait(&stream, START.min(program.patience))
+        let answer = wait(&stream, limit)
             .and_then(|()| frame::write(&mut stream, &start, &[]))
             .and_then(|()| frame::read::<Started>(&mut stream))
             .and_then(|answer| answer.ok_or_else(|| ErrorKind::UnexpectedEof.into()))
             .and_then(|answer| wait(&stream, program.patience).map(|()| answer));
-        let says = Running { device: String::new(), sandbox: String::new() };
+        let says = Running::default();
         let alive = Self { child: Some(child), stream, _life: Some(life), says };
         match answer {
-            Ok(Started::Ready { device, sandbox }) => {
-                Ok(Self { says: Running { device, sandbox }, ..alive })
+            Ok(Started::Ready { device, sandbox, gpus }) => {
+                Ok(Self { says: Running { device, sandbox, gpus }, ..alive })
             }
             Ok(Started::Failed(problem)) => {
                 alive.end();
@@ -238,7 +275,9 @@ impl Alive {
                 let status = alive.end();
                 // What the dynamic linker leaves with when a library is missing.
                 Err(match status.and_then(|status| status.code()) {
-                    Some(127) => find::missing(libtorch.as_ref()),
+                    Some(127) if program.library == Library::Libtorch => {
+                        find::missing(libtorch.as_ref())
+                    }
                     _ => format!("{} {}", path.display(), ended(status, &error)),
                 })
             }
@@ -312,8 +351,8 @@ fn ended(status: Option<ExitStatus>, error: &io::Error) -> String {
     }
     match status.map(|status| (status.signal(), status.code())) {
         Some((Some(9), _)) => {
-            "was killed, most likely because memory ran out: lower `microbatch` in \
-             node.toml or the job, or give this machine more memory"
+            "was killed, most likely because memory ran out: lower `microbatch` or `precision` in \
+             node.toml, or give this machine more memory"
                 .into()
         }
         Some((Some(6), _)) => {

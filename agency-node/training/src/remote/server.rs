@@ -47,7 +47,7 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
     let started = if start.version == VERSION {
         let assets = start.assets.map_or_else(Assets::none, Assets::new);
         match backend.start(&start.compute, &assets) {
-            Ok((device, sandbox)) => Started::Ready { device, sandbox },
+            Ok((device, sandbox)) => Started::Ready { device, sandbox, gpus: 0 },
             Err(problem) => Started::Failed(problem),
         }
     } else {
@@ -171,6 +171,12 @@ impl Arguments {
                 single(moved)
             }
             Method::CacheStatus => (Answer::Cache(trainer.cache_status()?), Numbers::None),
+            Method::Usage => {
+                return Err(TrainerError::Unsupported {
+                    trainer: trainer.name(),
+                    what: "report memory",
+                });
+            }
             Method::Predict => single(trainer.predict(parameters, rows)?),
             Method::NextLogits => single(trainer.next_logits(parameters, rows)?),
             Method::WindowLosses => {

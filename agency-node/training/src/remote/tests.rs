@@ -22,7 +22,7 @@ impl Backend for Plain {
     }
 
     fn make(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError> {
-        let Network { model, inputs, outputs } = network;
+        let Network { model, inputs, outputs, .. } = network;
         match model {
             ModelSpec::Encoder(model) => {
                 crate::reference::text_trainer(model, *inputs, *outputs, &self.0, NonZeroUsize::MIN)
@@ -53,7 +53,13 @@ fn served(assets: Assets) -> Arc<Process> {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
     thread::spawn(move || serve(theirs, &mut Plain(assets)));
     let version = call::VERSION;
-    let start = call::Start { version, compute: Compute::default(), assets: None };
+    let start = call::Start {
+        version,
+        compute: Compute::default(),
+        assets: None,
+        confinement: Confinement::default(),
+        gpu: 0,
+    };
     frame::write(&mut ours, &start, &[]).unwrap();
     let started = frame::read::<call::Started>(&mut ours).unwrap();
     assert!(matches!(started, Some(call::Started::Ready { .. })));
@@ -72,7 +78,13 @@ fn conforms() {
 fn another_version_is_refused_in_words() {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
     thread::spawn(move || serve(theirs, &mut Plain(Assets::none())));
-    let start = call::Start { version: 999, compute: Compute::default(), assets: None };
+    let start = call::Start {
+        version: 999,
+        compute: Compute::default(),
+        assets: None,
+        confinement: Confinement::default(),
+        gpu: 0,
+    };
     frame::write(&mut ours, &start, &[]).unwrap();
     let answer = frame::read::<call::Started>(&mut ours).unwrap();
     assert!(matches!(answer, Some(call::Started::Failed(why)) if why.contains("999")));
@@ -119,5 +131,21 @@ fn a_peer_that_ends_or_talks_nonsense_is_an_error_with_its_reason() {
         let error = RemoteTrainer::open(process, &model, 1, 1).unwrap_err().to_string();
         // The call is made once more, by a program that is not there.
         assert!(error.contains("/no/such/program"), "{error}");
+    }
+}
+
+/// Every frame restarts the socket's time limit, so a program may not send them without end.
+#[test]
+fn reports_of_progress_precede_an_answer_and_are_limited() {
+    for (reports, is_accepted) in [(3, true), (100, false)] {
+        let process = with_peer(move |mut stream| {
+            let _: call::Call = frame::read(&mut stream).unwrap().unwrap();
+            let opened = call::Answer::Opened { dimension: 2, outputs: 1, window_tokens: 0 };
+            for answer in std::iter::repeat_n(call::Answer::Progress, reports).chain([opened]) {
+                let _ = frame::write(&mut stream, &answer, &[]);
+            }
+        });
+        let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
+        assert_eq!(RemoteTrainer::open(process, &model, 1, 1).is_ok(), is_accepted);
     }
 }

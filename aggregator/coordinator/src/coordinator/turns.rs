@@ -125,6 +125,18 @@ impl Coordinator {
         }
     }
 
+    /// A node that the attempt waits for says that it is still computing. The phase gets the time for training again, up to
+    /// [`PATIENCE`] times in all, so that a node cannot hold up a round for longer than a slow upload could.
+    pub(super) fn still_computing(&mut self, now: Now, node: NodeIndex) {
+        let train = self.timeouts.train;
+        let Stage::Running(attempt) = &mut self.stage else { return };
+        let is_awaited = attempt.round.waiting_for().contains(node) && !attempt.gone.contains(node);
+        if is_awaited && attempt.phase == ServerPhase::Training {
+            let limit = attempt.phase_started.saturating_add(train.saturating_mul(PATIENCE));
+            attempt.deadline = attempt.deadline.max(limit.min(now.millis.saturating_add(train)));
+        }
+    }
+
     /// Time passes for the running attempt: a deadline, or uploads that bring nothing.
     pub(super) fn round_tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.end_pauses(now, effects);

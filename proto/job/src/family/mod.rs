@@ -11,6 +11,7 @@ mod mlp;
 mod none;
 pub mod pretrained;
 mod transformer;
+pub mod transformers;
 pub mod trees;
 
 use schemars::JsonSchema;
@@ -30,6 +31,7 @@ pub use encoder::{
 pub use graph::Graph;
 pub use mlp::Mlp;
 pub use pretrained::Pretrained;
+pub use transformers::Transformers;
 pub use trees::Trees;
 
 /// Model family with its size.
@@ -45,6 +47,7 @@ pub enum ModelSpec {
     Graph(Graph),
     Trees(Trees),
     Pretrained(Pretrained),
+    Transformers(Box<Transformers>),
     /// That of a question, which trains none.
     #[default]
     #[serde(skip)]
@@ -73,6 +76,8 @@ pub enum TrainedBy<'a> {
     Trees(&'a Trees),
     /// The trainer program.
     Program,
+    /// The transformers trainer, a Python program.
+    Transformers,
     /// There is nothing to train.
     Nobody,
 }
@@ -108,7 +113,7 @@ pub struct AdapterExport<'a> {
     pub lora: &'a LoraSpec,
     /// The base's name and commit, where the job knows them.
     pub base: Option<(&'a str, Option<&'a str>)>,
-    /// What transformers load the base for, in PEFT's words.
+    /// What transformers load the base for, in PEFT's words; empty where PEFT has no word for it.
     pub task: &'static str,
     /// Whether the base keeps its maps transposed.
     pub transposed: bool,
@@ -247,7 +252,31 @@ impl ModelSpec {
             Self::Graph(model) => model,
             Self::Trees(model) => model,
             Self::Pretrained(model) => model,
+            Self::Transformers(model) => model.as_ref(),
             Self::None => &none::NoModel,
+        }
+    }
+
+    /// The base's name, commit, licence and files, for the families that pin a whole model folder.
+    pub fn base_files(&self) -> Option<pretrained::BaseFiles<'_>> {
+        let (name, revision, licence, files) = match self {
+            Self::Pretrained(Pretrained { base, resolved, .. }) => {
+                (base, &resolved.revision, &resolved.licence, &resolved.files)
+            }
+            Self::Transformers(model) => {
+                let resolved = &model.resolved;
+                (&model.base, &resolved.revision, &resolved.licence, &resolved.files)
+            }
+            _ => return None,
+        };
+        Some(pretrained::BaseFiles { name, revision, licence, files })
+    }
+
+    /// Whether it is a pretrained model that learns to write texts.
+    pub fn tunes_language_model(&self) -> bool {
+        match self {
+            Self::Transformers(model) => !model.task().has_head(),
+            other => matches!(other, Self::Pretrained(_)),
         }
     }
 

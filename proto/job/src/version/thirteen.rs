@@ -1,6 +1,6 @@
 //! The job features that need manifest version 13. Each is an entry of [`ALL`].
 
-use crate::spec::{BoundsFrom, TextSpec};
+use crate::spec::{BoundsFrom, ModelSpec, TextSpec};
 
 use super::feature::Feature;
 use crate::family::trees::Method;
@@ -40,5 +40,18 @@ pub(super) static ALL: &[Feature] = &[
         what: "a chosen token between whole texts",
         lacks: "the one there would end texts with another token than the base expects; delete data.text.end to go on \
             without an update",
+    },
+    Feature {
+        is_in: |spec| matches!(spec.model, ModelSpec::Transformers(_)),
+        field: "model.family",
+        what: "models for the transformers trainer",
+        lacks: "the one there has no transformers trainer",
+    },
+    Feature {
+        is_in: |spec| matches!(&spec.model, ModelSpec::Pretrained(model) if model.has_long_texts(&spec.data)),
+        field: "data.text.context",
+        what: "a context of this length with a vocabulary of this size",
+        lacks: "the one there refuses a context of this length with this base; lower data.text.context to go on without an \
+            update",
     },
 ];

@@ -28,18 +28,21 @@ impl Base {
             return None;
         }
         let (name, revision, licence) = match &job.spec().model {
-            ModelSpec::Pretrained(model) => {
-                (&model.base, &model.resolved.revision, &model.resolved.licence)
-            }
             ModelSpec::Encoder(model) => {
                 let origin = model.origin.as_ref()?;
                 (&origin.name, &origin.revision, &origin.licence)
             }
-            _ => return None,
+            other => other.base_files().map(|base| (base.name, base.revision, base.licence))?,
         };
-        let text = job.spec().data.text.as_ref()?;
+        let text = job.spec().data.text.as_ref();
         let (name, revision, licence) = (name.clone(), revision.clone(), licence.clone());
-        Some(Self { name, revision, licence, prompt: prompt(text), end: text.end.clone() })
+        Some(Self {
+            name,
+            revision,
+            licence,
+            prompt: text.and_then(prompt),
+            end: text.and_then(|text| text.end.clone()),
+        })
     }
 
     /// The rows of the card's section on the model.

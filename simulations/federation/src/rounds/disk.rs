@@ -45,6 +45,10 @@ impl Disk {
                 };
                 self.job = Some(new);
             }
+            Record::Released { entry, job } => {
+                self.book.push(entry);
+                _ = self.job.take_if(|stored| stored.hash == job);
+            }
             Record::Epoch { job, secret } => {
                 if let Some(stored) = self.job_mut(&job) {
                     stored.epoch = Some(secret);

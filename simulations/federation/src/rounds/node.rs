@@ -195,7 +195,7 @@ impl VirtualNode {
             aggregator: node_setup.aggregator,
             policy: node_setup.policy.clone(),
             datasets: BTreeMap::from([(node_setup.dataset.clone(), source)]),
-            trainers: Box::new(move |model, data| {
+            trainers: Box::new(move |model, data, _| {
                 NewTrainer::Made(
                     trainers::make(trainer, (model, data), &assets)
                         .map_err(|e| MakeTrainerError::Factory(e.to_string())),
@@ -236,6 +236,11 @@ pub fn policy_for(job: &Job) -> Policy {
         datasets: vec![spec.dataset.clone()],
         modes: PrivacyMode::ALL.to_vec(),
         model_families: vec![spec.model.policy_word().into()],
+        transformers_model_types: tributary_training::trainers::transformers::model_types(
+            &spec.model,
+            None,
+        ),
+        machine: tributary_training::trainers::Machine::default(),
         graphs: spec.model.family().own_network().map(|network| vec![network.hash()]),
         max_epsilon_per_job: f64::MAX,
         max_delta: spec.privacy.delta,

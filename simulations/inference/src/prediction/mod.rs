@@ -105,7 +105,10 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     }
     let beside = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let of_run = beside.and_then(results_folder::assets);
-    let assets = assets.as_deref().or(of_run.as_deref()).or(beside);
+    let base = model.model.base_files().filter(|_| assets.is_none() && of_run.is_none());
+    let base = base.map(tributary_scenario_loader::pretrained::folder_of);
+    let base = base.transpose().map_err(SimulationError::Settings)?;
+    let assets = assets.as_deref().or(of_run.as_deref()).or(base.as_deref()).or(beside);
     let assets = Assets::new(assets.unwrap_or(Path::new(".")));
     let spec = what_is_read(&model);
     let formats = format.after(&format_of_run(beside.unwrap_or(Path::new(".")), table));

@@ -23,8 +23,10 @@ impl Points {
     pub(super) fn of(model: &ModelSpec) -> Self {
         let [writing, labels] = FEW_POINTS;
         let few = match model {
-            ModelSpec::Pretrained(_) => Some(writing),
-            ModelSpec::Encoder(Encoder { base: Some(_), .. }) => Some(labels),
+            _ if model.tunes_language_model() => Some(writing),
+            ModelSpec::Encoder(Encoder { base: Some(_), .. }) | ModelSpec::Transformers(_) => {
+                Some(labels)
+            }
             _ => None,
         };
         Self { few }

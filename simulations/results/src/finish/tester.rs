@@ -33,6 +33,7 @@ pub(super) fn has_base(model: &ModelSpec) -> bool {
     matches!(
         model,
         ModelSpec::Pretrained(_)
+            | ModelSpec::Transformers(_)
             | ModelSpec::Encoder(Encoder { base: Some(_), .. })
             | ModelSpec::Graph(Graph { base: Some(_), .. })
     )

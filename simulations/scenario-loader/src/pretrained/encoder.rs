@@ -29,7 +29,7 @@ pub(super) fn kind(config: &Json) -> Option<EncoderKind> {
 }
 
 /// Refuses what is not computed here.
-fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
+pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
     for (field, known) in
         [("hidden_act", "gelu"), ("activation", "gelu"), ("position_embedding_type", "absolute")]
     {

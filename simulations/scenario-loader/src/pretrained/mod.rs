@@ -10,6 +10,7 @@ mod network;
 mod template;
 #[cfg(test)]
 mod tests;
+mod transformers;
 
 use std::path::{Path, PathBuf};
 
@@ -18,8 +19,9 @@ use toml::{Table, Value};
 use tributary_data::Vocabulary;
 use tributary_data::assets::file_sha256;
 use tributary_hub_client::{CONFIG, HubError, Model, TOKENIZER, read_json, weights};
-use tributary_job::family::pretrained::{DecoderNetwork, PublicFile, Resolved};
-use tributary_job::family::{LoraTarget, Pretrained};
+use tributary_job::family::LoraTarget;
+use tributary_job::family::pretrained::{BaseFiles, DecoderNetwork, PublicFile, Resolved};
+use tributary_job::family::transformers::Task;
 
 use tributary_federation::error::{SimulationError, read_text};
 
@@ -63,30 +65,34 @@ pub fn find(job: &Path, tell: &mut dyn FnMut(&str)) -> Result<Option<Found>, Sim
     let Some(name) = name_of_base(&table).map(str::to_owned) else { return Ok(None) };
     let folder = beside.join(&name);
     let wanted = if folder.is_dir() { folder.to_string_lossy().into_owned() } else { name.clone() };
-    let pinned = pinned(&table).map_err(refuse)?;
-    let revision = pinned.as_ref().and_then(|pinned| pinned.revision.as_deref());
+    let pinned = table.get("model").and_then(|model| model.get("resolved"));
+    let revision = pinned.and_then(|pinned| pinned.get("revision")?.as_str());
+    let inspector = transformers::Inspector::new(&table);
+    // Before any weights are fetched. A pinned job has been described already.
+    let is_known = |config: &Json| {
+        if pinned.is_none() && inspector.is_needed(config) {
+            inspector.describe(config)?;
+        }
+        Ok(())
+    };
     let found = tributary_hub_client::find((&wanted, revision), &store(), &is_known, tell);
     let model = found.map_err(|error| refuse(format!("model.base: {error}")))?;
-    let told = complete(&mut table, &model, &wanted, pinned, tell)
+    let told = complete(&mut table, &model, &wanted, &inspector, tell)
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;
     let text = toml::to_string(&table).map_err(|error| refuse(error.to_string()))?;
     Ok(Some(Found { text, folder: model.folder, told: format!("{name}: {told}") }))
 }
 
-/// What an earlier `simulate pin` has written into a job.
-fn pinned(job: &Table) -> Result<Option<Resolved>, String> {
-    let section = job.get("model").and_then(|model| model.get("resolved"));
-    section
-        .map(|section| section.clone().try_into())
-        .transpose()
-        .map_err(|e| format!("model.resolved: {e}"))
+/// What an earlier `simulate pin` has written into a job's section `model`.
+fn pinned<T: serde::de::DeserializeOwned>(section: &Table) -> Result<Option<T>, String> {
+    let read = section.get("resolved").map(|resolved| resolved.clone().try_into());
+    read.transpose().map_err(|e| format!("model.resolved: {e}"))
 }
 
 /// Refuses a base whose files are not the pinned ones.
-fn check_pinned(pinned: &Resolved, found: &Resolved, folder: &Path) -> Result<(), String> {
-    let only_pinned = pinned.files.iter().find(|file| !found.files.contains(file));
-    let Some(file) =
-        only_pinned.or_else(|| found.files.iter().find(|file| !pinned.files.contains(file)))
+fn check_pinned(pinned: &[PublicFile], found: &[PublicFile], folder: &Path) -> Result<(), String> {
+    let only_pinned = pinned.iter().find(|file| !found.contains(file));
+    let Some(file) = only_pinned.or_else(|| found.iter().find(|file| !pinned.contains(file)))
     else {
         return Ok(());
     };
@@ -101,9 +107,9 @@ fn check_pinned(pinned: &Resolved, found: &Resolved, folder: &Path) -> Result<()
 ///
 /// # Errors
 /// If it cannot be had.
-pub fn folder_of(model: &Pretrained) -> Result<PathBuf, String> {
-    let base = (model.base.as_str(), model.resolved.revision.as_deref());
-    let found = tributary_hub_client::find(base, &store(), &is_known, &mut |text| {
+pub fn folder_of(base: BaseFiles<'_>) -> Result<PathBuf, String> {
+    let base = (base.name.as_str(), base.revision.as_deref());
+    let found = tributary_hub_client::find(base, &store(), &|_| Ok(()), &mut |text| {
         eprintln!("note: {text}")
     });
     found.map(|model| model.folder).map_err(|error| error.to_string())
@@ -114,14 +120,6 @@ fn name_of_base(job: &Table) -> Option<&str> {
     let base = job.get("model")?.as_table()?.get("base")?.as_str()?;
     let is_hash = base.len() == 64 && base.bytes().all(|byte| byte.is_ascii_hexdigit());
     (!is_hash).then_some(base)
-}
-
-/// Whether a model of these settings can be a base.
-fn is_known(config: &Json) -> Result<(), String> {
-    match encoder::kind(config) {
-        Some(_) => Ok(()),
-        None => DecoderNetwork::describe(config).map(drop),
-    }
 }
 
 /// Where models are kept that were fetched here.
@@ -136,10 +134,9 @@ fn complete(
     job: &mut Table,
     model: &Model,
     name: &str,
-    pinned: Option<Resolved>,
+    inspector: &transformers::Inspector,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, String> {
-    let is_pinned = pinned.is_some();
     let said = |error: HubError| error.to_string();
     let config = read_json(&model.folder.join(CONFIG)).map_err(said)?;
     let mode = job.get("privacy").and_then(|privacy| privacy.get("mode")?.as_str());
@@ -147,7 +144,14 @@ fn complete(
     let text = job.get("data").and_then(|data| data.get("text"));
     let are_pairs = text.is_some_and(|text| text.get("pair").is_some());
     let section = job.get_mut("model").and_then(Value::as_table_mut).ok_or("is in no section")?;
+    let is_pinned = section.contains_key("resolved");
+    let mut base = None;
     let told = match encoder::kind(&config) {
+        _ if inspector.is_needed(&config) => {
+            let (pinned, told) = inspector.complete(section, model, (&config, name), is_private)?;
+            base = Some(pinned);
+            told
+        }
         Some(kind) => {
             if are_pairs {
                 section.entry("pairs").or_insert(true.into());
@@ -155,13 +159,20 @@ fn complete(
             encoder::usual_adapters(section, is_private && !are_pairs);
             encoder::describe(section, model, (kind, &config), name)?
         }
-        None => decoder(section, model, (&config, name), is_private, pinned)?,
+        None => decoder(section, model, (&config, name), is_private)?,
     };
+    let task = base.as_ref().map(|base| base.architecture.task);
+    if task == Some(Task::ImageClassification) {
+        choose_optimiser(job);
+        return Ok(told);
+    }
     // Of an encoder fewer than its table has.
-    let positions = section.get("positions").and_then(Value::as_integer).or_else(|| {
-        let fields = ["n_positions", "max_position_embeddings"];
-        fields.iter().find_map(|field| config.get(*field)?.as_i64())
-    });
+    let positions = base.as_ref().map(transformers::max_context);
+    let positions =
+        positions.or(section.get("positions").and_then(Value::as_integer)).or_else(|| {
+            let fields = ["n_positions", "max_position_embeddings"];
+            fields.iter().find_map(|field| config.get(*field)?.as_i64())
+        });
     let data = job.entry("data").or_insert_with(|| Table::new().into());
     let text =
         data.as_table_mut().and_then(|data| data.get_mut("text")).and_then(Value::as_table_mut);
@@ -169,12 +180,21 @@ fn complete(
     let usual = if text.contains_key("messages") { CONVERSATION_CONTEXT } else { CONTEXT };
     let context = i64::from(usual).min(positions.unwrap_or(i64::MAX));
     text.entry("context").or_insert(context.into());
+    if task == Some(Task::Seq2seq) && text.get("chat").is_some_and(Value::is_str) {
+        // The encoder reads the prompt by itself, so nothing has to separate it from the answer.
+        text.remove("chat");
+    }
     chat::apply(text, &model.folder)?;
+    if base.as_ref().is_some_and(|base| base.alphabet.is_some()) {
+        text.entry("tokenizer").or_insert(transformers::alphabet(&model.folder)?.0.into());
+        choose_optimiser(job);
+        return Ok(told);
+    }
     let path = model.folder.join(TOKENIZER);
     let has_tokenizer = text.contains_key("tokenizer") || text.contains_key("tokeniser");
     if !has_tokenizer || is_pinned {
         let vocabulary = Vocabulary::from_file(&path).map_err(|error| error.to_string())?;
-        let is_decoder = encoder::kind(&config).is_none();
+        let is_decoder = task.map_or(encoder::kind(&config).is_none(), |task| !task.has_head());
         let end = end_token::unusual_end(&model.folder, &config, &vocabulary)?;
         match end.filter(|_| is_decoder && !text.contains_key("end")) {
             // A pinned job is simulated as it would be submitted.
@@ -228,15 +248,8 @@ fn adapters(section: &mut Table, usual: i64) -> Result<(), String> {
     Ok(())
 }
 
-fn decoder(
-    section: &mut Table,
-    model: &Model,
-    (config, name): (&Json, &str),
-    is_private: bool,
-    pinned: Option<Resolved>,
-) -> Result<String, String> {
-    let network =
-        DecoderNetwork::describe(config).map_err(|problem| format!("its {CONFIG}: {problem}"))?;
+/// A base's `config.json` and weights, with their hashes.
+fn public_files(model: &Model) -> Result<Vec<PublicFile>, String> {
     let names = weights(&model.folder).map_err(|error| error.to_string())?;
     let file = |name: String| -> Result<PublicFile, String> {
         let path = model.folder.join(&name);
@@ -244,28 +257,37 @@ fn decoder(
         let sha256 = file_sha256(&path).map_err(|error| error.to_string())?;
         Ok(PublicFile { name, bytes, sha256 })
     };
-    let files =
-        [CONFIG.to_owned()].into_iter().chain(names).map(file).collect::<Result<Vec<_>, _>>()?;
-    let bytes: u64 = files.iter().map(|file| file.bytes).sum();
-    let told = format!(
+    [CONFIG.to_owned()].into_iter().chain(names).map(file).collect()
+}
+
+/// A base's size, licence and commit, in words.
+fn summary(model: &Model, parameters: u64, files: &[PublicFile]) -> String {
+    format!(
         "{} million parameters, {} MB{}{}",
-        network.numbers() / 1_000_000,
-        bytes / 1_000_000,
+        parameters / 1_000_000,
+        files.iter().map(|file| file.bytes).sum::<u64>() / 1_000_000,
         model.licence.as_ref().map_or(String::new(), |licence| format!(", licence {licence}")),
         model.revision.as_ref().map_or(String::new(), |commit| format!(
             ", commit {}",
             &commit[..12.min(commit.len())]
         )),
-    );
-    let resolved = Resolved {
-        revision: model.revision.clone(),
-        licence: model.licence.clone(),
-        network,
-        files,
-    };
-    pinned.iter().try_for_each(|pinned| check_pinned(pinned, &resolved, &model.folder))?;
-    let resolved =
-        Value::try_from(pinned.unwrap_or(resolved)).map_err(|error| error.to_string())?;
+    )
+}
+
+fn decoder(
+    section: &mut Table,
+    model: &Model,
+    (config, name): (&Json, &str),
+    is_private: bool,
+) -> Result<String, String> {
+    let network =
+        DecoderNetwork::describe(config).map_err(|problem| format!("its {CONFIG}: {problem}"))?;
+    let (files, pinned) = (public_files(model)?, pinned::<Resolved>(section)?);
+    let told = summary(model, network.numbers(), &files);
+    pinned.iter().try_for_each(|pinned| check_pinned(&pinned.files, &files, &model.folder))?;
+    let (revision, licence) = (model.revision.clone(), model.licence.clone());
+    let resolved = pinned.unwrap_or(Resolved { revision, licence, network, files });
+    let resolved = Value::try_from(resolved).map_err(|error| error.to_string())?;
     let [usual, with_noise] = RANK;
     adapters(section, if is_private { with_noise } else { usual })?;
     section.insert("family".into(), "pretrained".into());

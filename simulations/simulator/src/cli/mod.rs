@@ -307,11 +307,11 @@ pub struct TrainingArgs {
         value_parser =
             PossibleValuesParser::new(TrainerKind::NAMES).try_map(|name| name.parse::<TrainerKind>()))]
     pub trainer: TrainerKind,
-    /// Where libtorch computes networks; `auto` takes a CUDA device if there is one.
+    /// Where trainer programs compute; `auto` takes a CUDA device if there is one.
     #[arg(long, value_name = "DEVICE", default_value = "auto",
         value_parser = PossibleValuesParser::new(Device::NAMES).try_map(|name| name.parse::<Device>()))]
     pub device: Device,
-    /// Precision of matrix products; `mixed` is bfloat16 where the hardware has it.
+    /// Precision of matrix products; `mixed` is bfloat16 where the hardware has it, and `4bit` also quantises a pretrained base.
     #[arg(long, value_name = "PRECISION", default_value = "full",
         value_parser =
             PossibleValuesParser::new(Precision::NAMES).try_map(|name| name.parse::<Precision>()))]

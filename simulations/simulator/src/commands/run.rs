@@ -63,7 +63,8 @@ pub fn run(args: &RunArgs) -> Result<()> {
     {
         eprintln!("warning: {warning}");
     }
-    trainers::check(trainer, &scenario.job.model).map_err(anyhow::Error::msg)?;
+    trainers::check(trainer, (&scenario.job.model, &scenario.job.data))
+        .map_err(anyhow::Error::msg)?;
     // Nothing is known to be wrong: only now results of an earlier run make room.
     let data = folder.begin(data, &scenario.inputs())?;
     folder.note_assets(&data.assets())?;

@@ -67,7 +67,7 @@ fn check(
     if one.cell.what != TrainingMethod::Federated {
         return Ok(());
     }
-    trainers::check(trainer, &job.model).map_err(SimulationError::Trainer)?;
+    trainers::check(trainer, (&job.model, &job.data)).map_err(SimulationError::Trainer)?;
     let (mode, place) = (job.privacy.mode, Arc::as_ptr(&one.source));
     let read = serde_json::to_string(&(&job.agencies, &job.data, mode.is_private()));
     let read = read.map_err(SimulationError::settings)?;

@@ -244,7 +244,7 @@ impl Brief {
             study: spec.study.as_ref().map(study),
             project: spec.project.clone(),
             question: spec.query.as_ref().map_or_else(Vec::new, QuerySpec::in_words),
-            work: work(job, declared),
+            work: work(job, declared, from.policy),
             data: Data {
                 dataset: spec.dataset.clone(),
                 version: from.version.clone(),
@@ -269,7 +269,7 @@ impl Brief {
     }
 }
 
-fn work(job: &Job, declared: u64) -> Work {
+fn work(job: &Job, declared: u64, policy: &Policy) -> Work {
     let (spec, plan) = (job.spec(), job.plan());
     Work {
         model: subject::model(spec),
@@ -282,7 +282,7 @@ fn work(job: &Job, declared: u64) -> Work {
         local_steps: plan.main().local_steps,
         gate: subject::gate(spec),
         papers: subject::papers(spec),
-        memory_mib: resources::memory_mib(job, declared),
+        memory_mib: resources::memory_mib(job, declared, policy),
         seconds_a_round: resources::seconds_a_round(job, declared),
     }
 }

@@ -10,7 +10,7 @@ use tributary_data::Assets;
 use tributary_hub_client::{Client, TOKENIZER, WEIGHTS, cached_file, copy, is_name};
 use tributary_job::Job;
 use tributary_job::family::pretrained::PublicFile;
-use tributary_job::family::{Encoder, Graph, Pretrained};
+use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::{ModelSpec, TokenizerSpec};
 
 use crate::commands::Dir;
@@ -30,9 +30,6 @@ struct Base<'a> {
 impl<'a> Base<'a> {
     fn of(job: &'a Job) -> Option<Self> {
         let (name, revision, licence, mut files) = match &job.spec().model {
-            ModelSpec::Pretrained(Pretrained { base, resolved, .. }) => {
-                (base, &resolved.revision, &resolved.licence, resolved.files.clone())
-            }
             ModelSpec::Encoder(Encoder { base: Some(sha256), origin: Some(origin), .. }) => {
                 let (name, sha256) = (WEIGHTS.to_owned(), sha256.clone());
                 let file = PublicFile { name, bytes: origin.bytes, sha256 };
@@ -41,7 +38,10 @@ impl<'a> Base<'a> {
             ModelSpec::Graph(Graph { base: Some(base), .. }) => {
                 (&base.name, &base.revision, &base.licence, vec![base.file.clone()])
             }
-            _ => return None,
+            other => {
+                let base = other.base_files()?;
+                (base.name, base.revision, base.licence, base.files.to_vec())
+            }
         };
         if let Some(TokenizerSpec::File { sha256, .. }) =
             job.spec().data.text.as_ref().map(|text| &text.tokenizer)

@@ -4,6 +4,7 @@
 //! stay at the agencies are trained on this agency's records without any noise.
 
 pub(crate) mod base;
+mod trial;
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +22,7 @@ use crate::data_dir::DataDir;
 use crate::engine::AgencyModel;
 use crate::state::storage::{Change, ModelRow, Storage};
 
-/// Export this agency's model of a job; bring the pretrained one that a job needs.
+/// Export this agency's model of a job; bring the pretrained one that a job needs, and try it here.
 #[derive(Debug, Subcommand)]
 pub enum Model {
     /// Write the model of a job as safetensors, with its provenance in the metadata: the newest certified
@@ -52,6 +53,18 @@ pub enum Model {
         #[arg(long, value_name = "FOLDER")]
         from: Option<PathBuf>,
     },
+    /// Run a job's model on made-up records, and report memory, seconds per round and agreement with the CPU.
+    ///
+    /// It uses the trainer, device and precision of node.toml, reads no dataset and spends no budget. The base model must have
+    /// been fetched.
+    Try {
+        #[command(flatten)]
+        dir: Dir,
+        #[command(flatten)]
+        job: JobArgument,
+        #[command(flatten)]
+        options: trial::Options,
+    },
     /// Delete the tensors that this agency kept for itself in a job that is over.
     #[command(mut_arg("job", or_job_name))]
     Forget {
@@ -69,6 +82,7 @@ impl Model {
             Self::Fetch { dir, job, from } => {
                 base::fetch(&dir, job.as_str(), from.as_deref()).await
             }
+            Self::Try { dir, job, options } => trial::run(&dir, job.as_str(), &options).await,
             Self::Forget { dir, job } => forget(&dir.open()?, job.as_str()).await,
         }
     }

@@ -37,6 +37,7 @@ impl Subject {
             | ModelSpec::Encoder(_)
             | ModelSpec::Trees(_)
             | ModelSpec::Pretrained(_)
+            | ModelSpec::Transformers(_)
             | ModelSpec::None => {
                 panic!("the suite has no oracle for {}", model.family().name())
             }

@@ -3,6 +3,8 @@
 //! They are named as PEFT names them around a model of transformers. Knows sizes, names and initial values; not what is
 //! computed.
 
+use serde::{Deserialize, Serialize};
+
 use super::network::{DecoderKind, DecoderNetwork};
 use crate::family::{LoraSpec, LoraTarget};
 use crate::model::layout::ParameterLayout;
@@ -11,7 +13,7 @@ use crate::model::layout::ParameterLayout;
 pub const PREFIX: &str = "base_model.model";
 
 /// A linear map of the base that has an adapter.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdaptedMap {
     /// Its name in the base.
     pub name: String,

@@ -67,7 +67,30 @@ pub struct PublicFile {
     pub sha256: String,
 }
 
+/// A base whose whole folder a job pins.
+#[derive(Debug, Clone, Copy)]
+pub struct BaseFiles<'a> {
+    /// Its name on the model hub, or its folder.
+    pub name: &'a String,
+    /// The commit on the model hub.
+    pub revision: &'a Option<String>,
+    /// The licence that its card states.
+    pub licence: &'a Option<String>,
+    /// `config.json` and the weights.
+    pub files: &'a [PublicFile],
+}
+
 impl PublicFile {
+    /// Whether it holds weights.
+    pub fn is_weights(&self) -> bool {
+        self.name.ends_with(".safetensors")
+    }
+
+    /// Whether it is the model's configuration.
+    pub fn is_config(&self) -> bool {
+        self.name == "config.json"
+    }
+
     /// Whether its name leads nowhere else, and its length and hash can be some.
     pub(super) fn check(&self, field: &str) -> Result<(), SpecError> {
         let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
@@ -103,43 +126,50 @@ pub(super) fn shown(name: &str, sha256: &str) -> String {
 impl Resolved {
     /// The files with weights.
     pub fn weights(&self) -> impl Iterator<Item = &PublicFile> {
-        self.files.iter().filter(|file| file.name.ends_with(".safetensors"))
+        self.files.iter().filter(|file| file.is_weights())
     }
 
     /// The file that says how it is built.
     pub fn config(&self) -> Option<&PublicFile> {
-        self.files.iter().find(|file| file.name == "config.json")
+        self.files.iter().find(|file| file.is_config())
     }
 
     fn check(&self) -> Result<(), SpecError> {
-        let refuse = |problem: String| Err(SpecError::new("model.resolved", problem));
-        if self.files.len() > MAX_FILES
-            || self.weights().next().is_none()
-            || self.config().is_none()
-        {
-            return refuse(format!(
-                "needs config.json and weights, at most {MAX_FILES} files in all"
-            ));
-        }
-        let (revision, licence) = (self.revision.as_deref(), self.licence.as_deref());
-        check_about("model.resolved", "", revision, licence)?;
-        for file in &self.files {
-            let is_known = file.name == "config.json" || file.name.ends_with(".safetensors");
-            let is_once = self.files.iter().filter(|other| other.name == file.name).count() == 1;
-            if !(is_known && is_once) {
-                let name = &file.name;
-                return refuse(format!("{name:?} is no file of a base, or stands there twice"));
-            }
-            file.check("model.resolved.files")?;
-        }
-        self.network.check().or_else(refuse)
+        check_files(&self.files, self.revision.as_deref(), self.licence.as_deref())?;
+        self.network.check().map_err(|problem| SpecError::new("model.resolved", problem))
     }
+}
+
+/// Checks that a base consists of `config.json` and weights in safetensors format, and of nothing that could hold code.
+pub(super) fn check_files(
+    files: &[PublicFile],
+    revision: Option<&str>,
+    licence: Option<&str>,
+) -> Result<(), SpecError> {
+    let is_whole =
+        files.iter().any(PublicFile::is_weights) && files.iter().any(PublicFile::is_config);
+    let problem = format!("needs config.json and weights, at most {MAX_FILES} files in all");
+    require(is_whole && files.len() <= MAX_FILES, "model.resolved", problem)?;
+    check_about("model.resolved", "", revision, licence)?;
+    for file in files {
+        let is_once = files.iter().filter(|other| other.name == file.name).count() == 1;
+        let problem = format!("{:?} is no file of a base, or stands there twice", file.name);
+        require((file.is_config() || file.is_weights()) && is_once, "model.resolved", problem)?;
+        file.check("model.resolved.files")?;
+    }
+    Ok(())
 }
 
 impl Pretrained {
     /// Texts computed at a time.
     pub fn rows_at_once(&self) -> u32 {
         self.microbatch.unwrap_or(1)
+    }
+
+    /// Whether a single text has more logits than manifests before version 13 allow for a microbatch.
+    pub fn has_long_texts(&self, data: &DataSpec) -> bool {
+        let context = data.text.as_ref().map_or(0, |text| text.context);
+        check_memory(1, context, self.resolved.network.vocabulary).is_err()
     }
 }
 
@@ -180,6 +210,10 @@ impl Family for Pretrained {
         let tokens = text.tokenizer.vocabulary();
         let problem = format!("{tokens} tokens, the base has vectors for {}", network.vocabulary);
         require(tokens <= network.vocabulary, "data.text.tokenizer.vocabulary", problem)?;
+        // Whether one text fits depends on device and precision, so each node decides that for itself.
+        if self.rows_at_once() == 1 {
+            return Ok(());
+        }
         check_memory(self.rows_at_once(), text.context, network.vocabulary)
     }
 

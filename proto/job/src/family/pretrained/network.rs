@@ -144,6 +144,16 @@ impl DecoderNetwork {
         }
     }
 
+    /// The values of `model_type` that these sizes and choices can stem from.
+    pub fn model_types(&self) -> &'static [&'static str] {
+        match self.kind {
+            DecoderKind::Gpt2 => &["gpt2"],
+            DecoderKind::Llama if self.head_norm => &["qwen3"],
+            DecoderKind::Llama if self.query_bias && !self.output_bias => &["qwen2"],
+            DecoderKind::Llama => &["llama", "mistral"],
+        }
+    }
+
     /// Numbers that it has.
     pub fn numbers(&self) -> u64 {
         let Self { layers, width, heads, key_value_heads, head_width, hidden, .. } = *self;

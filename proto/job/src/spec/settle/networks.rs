@@ -48,27 +48,37 @@ struct Adapters {
     rounds: f64,
     /// Adam's first learning rate.
     rate: f32,
+    /// Adam's momentum.
+    momentum: f32,
     /// Clip norm where there is noise.
     clip: f64,
 }
 
 /// To write texts: without noise, and with it. The clip norm is below next to all gradients: each counts alike then, whatever
-/// its length, and Adam scales the sum (Bu et al. 2022, "Automatic clipping").
+/// its length, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the number of steps limits
+/// the result more than the noise does, so batches are moderate and momentum is short (`accuracy.md` compares the settings).
 const WRITING: [Adapters; 2] = [
-    Adapters { batch: 16.0, passes: 1.0, rounds: 20.0, rate: 3e-3, clip: CLIP_NORM },
-    Adapters { batch: 512.0, passes: 1.0, rounds: 12.0, rate: 1e-2, clip: 0.05 },
+    Adapters { batch: 16.0, passes: 1.0, rounds: 20.0, rate: 3e-3, momentum: 0.9, clip: CLIP_NORM },
+    Adapters { batch: 256.0, passes: 1.0, rounds: 24.0, rate: 1e-2, momentum: 0.5, clip: 0.05 },
 ];
 
 /// To tell labels.
 const LABELS: [Adapters; 2] = [
-    Adapters { batch: 64.0, passes: 3.0, rounds: 100.0, rate: 5e-3, clip: CLIP_NORM },
-    Adapters { batch: 512.0, passes: 10.0, rounds: 60.0, rate: 5e-3, clip: 1.0 },
+    Adapters {
+        batch: 64.0,
+        passes: 3.0,
+        rounds: 100.0,
+        rate: 5e-3,
+        momentum: 0.9,
+        clip: CLIP_NORM,
+    },
+    Adapters { batch: 512.0, passes: 10.0, rounds: 60.0, rate: 5e-3, momentum: 0.9, clip: 1.0 },
 ];
 
 /// To tell whether two texts belong together, which a base for search does already: more would be learned by heart.
 const PAIRS: [Adapters; 2] = [
-    Adapters { batch: 64.0, passes: 1.0, rounds: 40.0, rate: 2e-3, clip: CLIP_NORM },
-    Adapters { batch: 512.0, passes: 3.0, rounds: 20.0, rate: 2e-3, clip: 0.05 },
+    Adapters { batch: 64.0, passes: 1.0, rounds: 40.0, rate: 2e-3, momentum: 0.9, clip: CLIP_NORM },
+    Adapters { batch: 512.0, passes: 3.0, rounds: 20.0, rate: 2e-3, momentum: 0.9, clip: 0.05 },
 ];
 
 /// Most rounds of adapters.
@@ -87,7 +97,9 @@ pub(super) fn usual(job: &JobSpec, records: u64) -> UsualSettings {
     let adapters = match &job.model {
         ModelSpec::Encoder(model) if model.pairs => Some(&PAIRS),
         ModelSpec::Encoder(model) if model.trains_adapters() => Some(&LABELS),
-        ModelSpec::Pretrained(_) => Some(&WRITING),
+        ModelSpec::Transformers(model) if model.trains_head_alone() => None,
+        ModelSpec::Transformers(model) if model.task().has_head() => Some(&LABELS),
+        ModelSpec::Pretrained(_) | ModelSpec::Transformers(_) => Some(&WRITING),
         _ => None,
     };
     if let Some(adapters) = adapters.filter(|_| training.local.is_none()) {
@@ -98,6 +110,7 @@ pub(super) fn usual(job: &JobSpec, records: u64) -> UsualSettings {
         // A regression on what the frozen model makes of a text.
         ModelSpec::Encoder(model) if model.trains_head_alone() => of_tables(job, records),
         ModelSpec::Graph(model) if model.trains_head_alone() => of_tables(job, records),
+        ModelSpec::Transformers(model) if model.trains_head_alone() => of_tables(job, records),
         other => of_family(other.family().name()),
     };
     if !privacy.mode.is_private() {
@@ -168,7 +181,8 @@ fn of_tables(job: &JobSpec, records: f64) -> UsualSettings {
 
 fn of_adapters(job: &JobSpec, records: f64, [plain, noisy]: &[Adapters; 2]) -> UsualSettings {
     let is_private = job.privacy.mode.is_private();
-    let Adapters { batch, passes, rounds, rate, clip } = if is_private { noisy } else { plain };
+    let Adapters { batch, passes, rounds, rate, momentum, clip } =
+        if is_private { noisy } else { plain };
     let is_adaptive = job.open.step || job.training.has_second_moment();
     let rate = if is_adaptive { *rate } else { PLAIN_RATE };
     let rounds = (passes * records / batch).clamp(*rounds, MAX_ADAPTER_ROUNDS).round();
@@ -178,7 +192,7 @@ fn of_adapters(job: &JobSpec, records: f64, [plain, noisy]: &[Adapters; 2]) -> U
         rounds: rounds as u32,
         learning_rate: rate,
         final_learning_rate: Some(rate / 3.0),
-        momentum: 0.9,
+        momentum: *momentum,
         optimiser: OptimiserKind::Adam,
         clip_norm: *clip,
         sampling_rate: short((batch / records).min(1.0)),

@@ -1,6 +1,9 @@
 //! Makes the trainer that a model's family names, for nodes and simulations alike.
 
-use std::path::Path;
+mod footprint;
+mod machine;
+pub mod transformers;
+
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -9,9 +12,13 @@ use serde::{Deserialize, Serialize};
 use tributary_job::family::{FAMILIES_OF_DEVICE, FAMILIES_OF_PROGRAM, ModelSpec, TrainedBy};
 use tributary_job::spec::DataSpec;
 
+pub use crate::compute::has_cuda;
+pub use footprint::Footprint;
+pub use machine::Machine;
+
 use crate::compute::{Compute, Device};
 use crate::reference::{ReferenceTrainer, image_trainer, text_trainer};
-use crate::remote::{PROGRAM, Process, RemoteTrainer};
+use crate::remote::{PROGRAM, Process, RemoteTrainer, TRANSFORMERS_PROGRAM};
 use crate::survival::cox::CoxTrainer;
 use crate::trainer::Trainer;
 use crate::trees::TreesTrainer;
@@ -27,17 +34,20 @@ pub enum TrainerKind {
     Auto,
     /// Nothing but this program itself: no model that needs libtorch.
     Reference,
+    /// As `auto`, but the transformers trainer tunes every pretrained language model that the policy allows it.
+    Transformers,
 }
 
 impl TrainerKind {
     /// What can be written for it; `torch` means `auto`.
-    pub const NAMES: [&str; 3] = ["auto", "reference", "torch"];
+    pub const NAMES: [&str; 4] = ["auto", "reference", "torch", "transformers"];
 
     /// Its name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Auto => "auto",
             Self::Reference => "reference",
+            Self::Transformers => "transformers",
         }
     }
 }
@@ -49,7 +59,8 @@ impl FromStr for TrainerKind {
         match name {
             "auto" | "torch" => Ok(Self::Auto),
             "reference" => Ok(Self::Reference),
-            _ => Err(format!("{name:?} is not a trainer: auto or reference")),
+            "transformers" => Ok(Self::Transformers),
+            _ => Err(format!("{name:?} is not a trainer: auto, reference or transformers")),
         }
     }
 }
@@ -63,17 +74,15 @@ pub fn needs_program(model: &ModelSpec) -> bool {
 pub fn families_of_program(kind: TrainerKind, device: Device) -> Vec<&'static str> {
     match kind {
         TrainerKind::Reference => Vec::new(),
-        TrainerKind::Auto if has_cuda(device) => {
-            [&FAMILIES_OF_PROGRAM[..], &FAMILIES_OF_DEVICE[..]].concat()
-        }
-        TrainerKind::Auto => FAMILIES_OF_PROGRAM.to_vec(),
+        _ if has_cuda(device) => [&FAMILIES_OF_PROGRAM[..], &FAMILIES_OF_DEVICE[..]].concat(),
+        _ => FAMILIES_OF_PROGRAM.to_vec(),
     }
 }
 
 /// Whether [`make`] takes a while for a model: it reads a base model, or starts [`PROGRAM`].
 pub fn takes_long(model: &ModelSpec, device: Device) -> bool {
     match model.family().trained_by() {
-        TrainedBy::Texts(_) | TrainedBy::Program => true,
+        TrainedBy::Texts(_) | TrainedBy::Program | TrainedBy::Transformers => true,
         TrainedBy::Images(_) => has_cuda(device),
         TrainedBy::Reference | TrainedBy::Cox(_) | TrainedBy::Trees(_) | TrainedBy::Nobody => false,
     }
@@ -88,12 +97,14 @@ pub fn name_of(model: &ModelSpec) -> &'static str {
         TrainedBy::Images(_) => "images",
         TrainedBy::Texts(_) => "texts",
         TrainedBy::Program => "torch",
+        TrainedBy::Transformers => "transformers",
         TrainedBy::Nobody => "none",
     }
 }
 
 /// The trainer for a model of such data, with what `compute` allows. A base model is among
-/// the assets. `process` is asked for only where the family needs the program.
+/// the assets. `process` is asked for only where the family needs the program. Callers first ask
+/// [`Machine::uses_transformers`], and then use [`transformers::open`] instead.
 ///
 /// # Errors
 /// A model that does not fit the data, or one that is not trained here, with what to do.
@@ -139,6 +150,9 @@ pub fn make(
             let trainer = RemoteTrainer::open(process(), model, inputs, outputs);
             Ok(Box::new(trainer.map_err(|e| e.to_string())?))
         }
+        TrainedBy::Transformers => Err(format!(
+            "this model needs {TRANSFORMERS_PROGRAM}, which `trainer = \"auto\"` or `--trainer auto` allows"
+        )),
         TrainedBy::Nobody => Err("there is no model to train".to_owned()),
     }
 }
@@ -155,15 +169,6 @@ fn bytes_per_thread(model: &ModelSpec, inputs: usize, outputs: usize) -> u64 {
     };
     let parameters = model.parameters(inputs, outputs).unwrap_or(u64::MAX);
     parameters.saturating_mul(12).saturating_add(record)
-}
-
-/// Whether a model is to be computed on a CUDA device, which libtorch alone can do.
-pub fn has_cuda(device: Device) -> bool {
-    match device {
-        Device::Cpu => false,
-        Device::Cuda => true,
-        Device::Auto => Path::new("/dev/nvidiactl").exists(),
-    }
 }
 
 #[cfg(test)]

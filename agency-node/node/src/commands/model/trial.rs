@@ -1,0 +1,240 @@
+//! `agency-node model try`: runs a job's model on made-up records with this node's trainer, device and precision.
+//!
+//! It reads no dataset, so nothing that it prints depends on a record.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::{Context, ensure};
+use tributary_engine::computed_rows_per_round;
+use tributary_job::spec::DataSpec;
+use tributary_job::{Job, JobSpec};
+use tributary_render::{Section, in_lines};
+use tributary_training::compute::{Device, Precision, has_cuda};
+use tributary_training::remote::{Process, Usage};
+use tributary_training::{Batch, Rows, Trainer, trainers};
+
+use crate::commands::Dir;
+use crate::commands::support::context::CommandContext;
+use crate::policy::{Policy, resources};
+use crate::trainers::{Trainers, in_words};
+
+/// The relative difference from the CPU above which a trial fails: in full precision, in bfloat16, and with a 4-bit base,
+/// which is a slightly different model.
+const TOLERANCES: [f64; 3] = [1e-2, 0.25, 1.0];
+
+/// Options of `model try`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// Made-up records that are timed. Each fills the job's context.
+    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=4096))]
+    records: u16,
+    /// Skip the comparison with the CPU, which loads the base a second time in 32-bit floats.
+    #[arg(long)]
+    no_compare: bool,
+}
+
+/// What one configuration computed.
+struct Measured {
+    place: String,
+    loading_seconds: f64,
+    seconds_per_record: f64,
+    usage: Vec<Usage>,
+    /// The clipped gradient of the first record.
+    gradient: Vec<f64>,
+}
+
+pub(super) async fn run(dir: &Dir, job: &str, options: &Options) -> anyhow::Result<()> {
+    let directory = dir.open()?;
+    let context = CommandContext::open(dir).await?;
+    let job = context.read(&context.request(job).await?)?;
+    let spec = job.spec();
+    ensure!(
+        spec.query.is_none() && spec.model.family().forest().is_none(),
+        "{} trains no network, so there is nothing to try",
+        spec.name
+    );
+    let policy = &context.policy;
+    let trainers = directory.trainers(&context.config, context.config.trainer, policy);
+    let declared = job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
+    let declared = declared.map_or(0, |entry| entry.declared_records);
+    tokio::task::block_in_place(|| report(&job, declared, (&trainers, policy), options))
+}
+
+fn report(
+    job: &Job,
+    declared: u64,
+    (trainers, policy): (&Trainers, &Policy),
+    options: &Options,
+) -> anyhow::Result<()> {
+    let measured = measure(job, trainers, policy, usize::from(options.records))?;
+    let rows = computed_rows_per_round(job, declared);
+    let seconds = measured.seconds_per_record * rows as f64;
+    let gib = |bytes: u64| format!("{:.2} GiB", bytes as f64 / f64::from(1 << 30));
+    let host: u64 = measured.usage.iter().map(|usage| usage.host_bytes).sum();
+    let gpu = measured.usage.iter().filter_map(|usage| usage.gpu_bytes).max();
+    let estimate = resources::memory_mib(job, declared, policy) << 20;
+    let facts = [
+        ("trainer", measured.place.clone()),
+        ("loading the model", format!("{:.1} s", measured.loading_seconds)),
+        ("peak memory of the trainer", if host > 0 { gib(host) } else { String::new() }),
+        ("peak memory of a GPU", gpu.map(gib).unwrap_or_default()),
+        ("memory that the policy counts", gib(estimate)),
+        ("seconds per record", format!("{:.3}", measured.seconds_per_record)),
+        ("seconds per round", format!("{seconds:.1}, for {rows} records that fill the context")),
+    ];
+    let refusal =
+        policy.check(job).err().map(|refusal| format!("the policy refuses this job: {refusal}"));
+    let title = format!("Trial of {} on made-up records", job.spec().name);
+    print!("{}", in_lines(&[Section::new(title).facts(facts).warn(refusal)]));
+    compare(job, (trainers, policy), &measured.gradient, options)
+}
+
+/// Compares a gradient with that of the CPU in full precision.
+fn compare(
+    job: &Job,
+    (trainers, policy): (&Trainers, &Policy),
+    gradient: &[f64],
+    options: &Options,
+) -> anyhow::Result<()> {
+    let mut reference = Trainers { processes: Some(NonZeroUsize::MIN), ..trainers.clone() };
+    let own = trainers.program.compute;
+    let compute = &mut reference.program.compute;
+    (compute.device, compute.precision, compute.threads) =
+        (Device::Cpu, Precision::Full, NonZeroUsize::MIN);
+    let on_cpu = Policy { machine: reference.machine(), ..policy.clone() };
+    let needed = resources::memory_mib(job, 0, &on_cpu);
+    let is_same = !has_cuda(own.device) && own.precision == Precision::Full;
+    if options.no_compare {
+        return Ok(());
+    }
+    if needed > policy.max_memory_mib && !is_same {
+        println!(
+            "\nNot compared with the CPU: that needs {needed} MiB of main memory, and the policy's max_memory_mib is {}.",
+            policy.max_memory_mib
+        );
+        return Ok(());
+    }
+    let expected = measure(job, &reference, policy, 0).context("on the CPU")?.gradient;
+    let squares = |values: &mut dyn Iterator<Item = f64>| values.map(|v| v * v).sum::<f64>();
+    let difference = squares(&mut gradient.iter().zip(&expected).map(|(a, b)| a - b));
+    let relative = (difference / squares(&mut expected.iter().copied())).sqrt();
+    println!(
+        "\nA record's gradient differs by {relative:.1e} (relative L2 norm) from that of one CPU thread in full precision."
+    );
+    let tolerance = match own.precision {
+        Precision::Full => TOLERANCES[0],
+        Precision::Mixed => TOLERANCES[1],
+        Precision::FourBit => TOLERANCES[2],
+    };
+    ensure!(
+        relative <= tolerance,
+        "that is more than the {tolerance} expected at this precision: try `precision = \"full\"` or `device = \"cpu\"` in node.toml"
+    );
+    Ok(())
+}
+
+/// Loads the model as the daemon would, and computes one record and then `records` more.
+fn measure(
+    job: &Job,
+    trainers: &Trainers,
+    policy: &Policy,
+    records: usize,
+) -> anyhow::Result<Measured> {
+    let JobSpec { model, data, .. } = job.spec();
+    let hint = || format!("`agency-node model fetch {}` brings the base", job.hash());
+    let assets = trainers.assets_for(model, data).with_context(hint)?;
+    let (allowed, begun) = (policy.allowed_model_types(), Instant::now());
+    if trainers.machine().uses_transformers((model, data), Some(allowed)) {
+        let opened = trainers.open_transformers((model, data), &assets, allowed);
+        let (mut trainer, running) = opened.map_err(anyhow::Error::msg)?;
+        let mut measured = time(job, &mut trainer, records, begun)?;
+        measured.place = format!("transformers {}", in_words(&running));
+        measured.usage = trainer.parts().map(|part| part.usage()).collect::<Result<_, _>>()?;
+        return Ok(measured);
+    }
+    let process = Arc::new(Process::new(trainers.program.clone()));
+    let made = trainers::make(trainers.kind, (model, data), &trainers.compute(), &assets, || {
+        process.clone()
+    });
+    let mut trainer = made.map_err(anyhow::Error::msg)?;
+    let mut measured = time(job, trainer.as_mut(), records, begun)?;
+    if process.id().is_some() {
+        measured.place =
+            format!("libtorch {}", in_words(&process.running().map_err(anyhow::Error::msg)?));
+    }
+    let host_bytes = peak_resident_bytes(process.id().unwrap_or_else(std::process::id));
+    measured.usage = vec![Usage { host_bytes: host_bytes.unwrap_or(0), gpu_bytes: None }];
+    Ok(measured)
+}
+
+fn time(
+    job: &Job,
+    trainer: &mut dyn Trainer,
+    records: usize,
+    begun: Instant,
+) -> anyhow::Result<Measured> {
+    let loading_seconds = begun.elapsed().as_secs_f64();
+    let data = &job.spec().data;
+    // Adapters start at zero, where half of their gradient would be zero too.
+    let initial = job.plan().whole().initial_parameters(1);
+    let parameters: Vec<f32> =
+        (0..).zip(initial).map(|(i, v)| v + 0.002 * (spread(i) - 0.5)).collect();
+    let mut sum = |rows: std::ops::Range<usize>| {
+        let values: Vec<f32> = rows.clone().flat_map(|row| made_up_row(data, row)).collect();
+        let labels: Vec<f32> = rows.map(|row| (row % 2) as f32).collect();
+        let batch = Batch::new(Rows::new(&values, data.input_width())?, &labels)?;
+        trainer.clipped_gradient_sum(&parameters, &batch, 1.0)
+    };
+    // The first record also warms up the device.
+    let first = sum(0..1)?;
+    ensure!(
+        first.non_finite == 0,
+        "the gradient of a made-up record is not finite with these settings"
+    );
+    let timed = Instant::now();
+    sum(1..1 + records)?;
+    Ok(Measured {
+        place: "built in, on the CPU".to_owned(),
+        loading_seconds,
+        seconds_per_record: timed.elapsed().as_secs_f64() / records.max(1) as f64,
+        usage: Vec::new(),
+        gradient: first.sum,
+    })
+}
+
+/// A row that fills the model's input: features in `[0, 1)`, or tokens. The first half of a row with a prompt, and the second
+/// half of a pair of texts, are marked as only read.
+fn made_up_row(data: &DataSpec, row: usize) -> Vec<f32> {
+    let width = data.input_width();
+    let value = |place: usize| {
+        let value = spread((row * width + place) as u64);
+        let Some(text) = &data.text else { return value };
+        let token = (value * text.tokenizer.vocabulary() as f32) as u32;
+        let token = token.min(text.tokenizer.vocabulary() - 1);
+        let is_read = if place < width / 2 {
+            text.has_answers() || text.conversation.is_some()
+        } else {
+            text.pair.is_some()
+        };
+        match is_read {
+            _ if text.pair.is_some() && place >= 2 * (width / 2) => tributary_data::PADDING,
+            true => tributary_data::only_read(token),
+            false => token as f32,
+        }
+    };
+    (0..width).map(value).collect()
+}
+
+/// Evenly spread values in `[0, 1)`: multiples of the golden ratio.
+fn spread(index: u64) -> f32 {
+    (index.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as f32 / 16_777_216.0
+}
+
+/// `VmHWM` of a process, on Linux.
+fn peak_resident_bytes(process: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+    line.split_whitespace().next()?.parse::<u64>().ok().map(|kib| kib << 10)
+}

@@ -1,0 +1,406 @@
+//! The transformers trainer as a real, sandboxed process: against the libtorch trainer, against plain PEFT, and against the
+//! conformance suite.
+//!
+//! Needs a Python with torch, transformers, peft and bitsandbytes: see `hugging_face.rs`.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::num::NonZeroUsize;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tributary_data::{Assets, PADDING, only_read};
+use tributary_job::family::transformers::{Architecture, PinnedBase, Pixels, Task};
+use tributary_job::family::{ImageShape, LoraSpec, LoraTarget, ModelSpec, Transformers};
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, TextSpec, TokenizerSpec};
+use tributary_job::{JobSpec, Normalisation, ParameterLayout};
+use tributary_model_files::description::ModelDescription;
+use tributary_model_files::export::write_model;
+use tributary_model_files::hugging_face::write_config;
+use tributary_training::compute::Precision;
+use tributary_training::remote::{
+    AdapterRequest, Library, Network, Process, Program, RemoteTrainer,
+};
+use tributary_training::trainers::{Footprint, transformers};
+use tributary_training::{Batch, Compute, Rows, Trainer, conformance};
+
+use crate::hugging_face::python;
+use crate::pretrained::{TOKENS, files_in, on, told};
+
+const CONTEXT: usize = 20;
+
+type Change<'a> = &'a dyn Fn(&mut AdapterRequest);
+
+/// A folder with the small models of both scripts and a launcher of the trainer, and the architectures of the models.
+struct Fixture {
+    python: PathBuf,
+    folder: PathBuf,
+    architectures: Value,
+}
+
+fn package() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../python/src").canonicalize().unwrap()
+}
+
+fn run_script(python: &Path, what: &str, folder: &Path) -> Value {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/second_trainer.py");
+    let mut command = Command::new(python);
+    let output =
+        command.arg(script).arg(what).arg(folder).env("PYTHONPATH", package()).output().unwrap();
+    assert!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+fn fixture() -> Option<&'static Fixture> {
+    static FIXTURE: OnceLock<Option<Fixture>> = OnceLock::new();
+    let make = || {
+        let python = python()?;
+        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("second-trainer");
+        let _ = std::fs::remove_dir_all(&folder);
+        std::fs::create_dir_all(&folder).unwrap();
+        let launcher = format!(
+            "#!/bin/sh\nPYTHONPATH='{}' exec '{}' -m tributary.transformers_trainer\n",
+            package().display(),
+            python.display()
+        );
+        std::fs::write(folder.join("trainer"), launcher).unwrap();
+        std::fs::set_permissions(folder.join("trainer"), PermissionsExt::from_mode(0o755)).unwrap();
+        told(&python, "make", &folder);
+        let architectures = run_script(&python, "make", &folder);
+        Some(Fixture { python, folder, architectures })
+    };
+    FIXTURE.get_or_init(make).as_ref()
+}
+
+impl Fixture {
+    fn program(&self, compute: Compute) -> Program {
+        Program {
+            library: Library::Transformers { gpu: 0 },
+            path: Some(self.folder.join("trainer")),
+            compute,
+            assets: Some(self.folder.clone()),
+            patience: Duration::from_secs(300),
+        }
+    }
+
+    fn process(&self, compute: Compute) -> Arc<Process> {
+        Arc::new(Process::new(self.program(compute)))
+    }
+
+    fn network(
+        &self,
+        name: &str,
+        (model, data): &(ModelSpec, DataSpec),
+        compute: &Compute,
+    ) -> Network {
+        transformers::network((model, data), compute, &Assets::new(self.folder.join(name)), None)
+            .unwrap()
+    }
+
+    /// A job on one of the models of `second_trainer.py`.
+    fn job(&self, name: &str, layers: Option<u32>) -> (ModelSpec, DataSpec) {
+        let architecture: Architecture =
+            serde_json::from_value(self.architectures[name].clone()).unwrap();
+        let (task, base) = (architecture.task, self.folder.join(name));
+        let image = (task == Task::ImageClassification).then_some(ImageShape {
+            height: 8,
+            width: 8,
+            channels: 3,
+        });
+        let pixels =
+            image.map(|_| Pixels { height: 8, width: 8, mean: vec![0.5; 3], std: vec![0.25; 3] });
+        let files = files_in(&base);
+        let model = ModelSpec::Transformers(Box::new(Transformers {
+            base: base.to_str().unwrap().to_owned(),
+            lora: LoraSpec { rank: 3, alpha: 6.0, targets: LoraTarget::ALL.to_vec(), layers },
+            image,
+            resolved: PinnedBase {
+                revision: None,
+                licence: None,
+                files,
+                architecture,
+                alphabet: None,
+                pixels,
+            },
+        }));
+        let data = data(task);
+        model.validate().and(model.family().validate_for(&data)).unwrap();
+        (model, data)
+    }
+
+    /// A job on one of the decoders that the libtorch trainer knows too.
+    fn decoder_job(&self, name: &str) -> (ModelSpec, DataSpec) {
+        (ModelSpec::Pretrained(on(&self.folder.join(name), &LoraTarget::ALL)), data(Task::Causal))
+    }
+}
+
+fn data(task: Task) -> DataSpec {
+    let values = LabelValues::Classes(["a", "b", "c"].map(String::from).into());
+    let label = if task.has_head() {
+        LabelSpec { values, ..LabelSpec::binary("y", "1", "0") }
+    } else {
+        LabelSpec::next_token()
+    };
+    if task == Task::ImageClassification {
+        return DataSpec::new(
+            label,
+            vec![FeatureSpec::Block { prefix: "p".into(), count: 192, min: 0.0, max: 1.0 }],
+        );
+    }
+    let text = TextSpec {
+        column: "t".into(),
+        context: CONTEXT as u32,
+        tokenizer: TokenizerSpec::File { sha256: "0".repeat(64), vocabulary: TOKENS as u32 },
+        masked: false,
+        prompt: (!task.has_head()).then(|| "{q}".into()),
+        end: None,
+        pair: None,
+        conversation: None,
+        prefers_answer: false,
+    };
+    DataSpec { text: Some(text), ..DataSpec::new(label, Vec::new()) }
+}
+
+/// Six records of different lengths with their labels.
+fn records(data: &DataSpec) -> (Vec<Vec<f32>>, Vec<f32>) {
+    let width = data.input_width();
+    let row = |number: usize| {
+        let value = |place: usize| {
+            let token = (3 + (place * 7 + number * 11) % (TOKENS - 4)) as u32;
+            match data.text {
+                None => token as f32 / TOKENS as f32,
+                Some(_) if place >= width - 2 * number => PADDING,
+                Some(_) if !data.has_label() && place <= number => only_read(token),
+                Some(_) => token as f32,
+            }
+        };
+        (0..width).map(value).collect()
+    };
+    ((0..6).map(row).collect(), (0..6).map(|number| (number % 3) as f32).collect())
+}
+
+fn layout((model, data): &(ModelSpec, DataSpec)) -> ParameterLayout {
+    ParameterLayout::of(model, data.input_width(), data.output_width())
+}
+
+/// Adapters away from zero.
+fn parameters(job: &(ModelSpec, DataSpec)) -> Vec<f32> {
+    let initial = layout(job).initial_parameters(1);
+    initial.iter().enumerate().map(|(i, value)| value + 0.05 * (i as f32).cos()).collect()
+}
+
+/// The clipped sum of [`records`], in units of one, two and three records.
+fn clipped(trainer: &mut dyn Trainer, job: &(ModelSpec, DataSpec), clip_norm: f64) -> Vec<f64> {
+    let (rows, labels) = records(&job.1);
+    let values = rows.concat();
+    let rows = Rows::new(&values, job.1.input_width()).unwrap();
+    let batch = Batch::with_units(rows, &labels, &[1, 2, 3]).unwrap();
+    trainer.clipped_gradient_sum(&parameters(job), &batch, clip_norm).unwrap().sum
+}
+
+fn relative_error(found: &[f64], expected: &[f64]) -> f64 {
+    let squares: f64 = found.iter().zip(expected).map(|(a, b)| (a - b).powi(2)).sum();
+    (squares / expected.iter().map(|value| value * value).sum::<f64>()).sqrt()
+}
+
+#[test]
+fn both_trainers_compute_the_same_sums_losses_and_logits() {
+    let Some(fixture) = fixture() else { return };
+    let process = fixture.process(Compute::default());
+    let sandbox = process.running().unwrap().sandbox;
+    assert!(sandbox.starts_with("no network, no other programs"), "{sandbox}");
+    for name in ["gpt2", "llama", "llama3", "mistral", "qwen2", "qwen3"] {
+        let job = fixture.decoder_job(name);
+        let network = fixture.network(name, &job, &Compute::default());
+        let mut second = RemoteTrainer::open_network(process.clone(), network).unwrap();
+        let assets = Assets::new(fixture.folder.join(name));
+        let mut first = tributary_torch::trainer(&job.0, CONTEXT + 1, TOKENS, &assets).unwrap();
+        for clip_norm in [0.01, 1e6] {
+            let error = relative_error(
+                &clipped(&mut second, &job, clip_norm),
+                &clipped(first.as_mut(), &job, clip_norm),
+            );
+            println!("{name}, clip norm {clip_norm}: {error:.1e}");
+            assert!(error < 1e-5, "{name}: {error}");
+        }
+        let (values, parameters) = (records(&job.1).0.concat(), parameters(&job));
+        let [found, expected] = [&mut second as &mut dyn Trainer, first.as_mut()].map(|trainer| {
+            let losses = trainer
+                .token_losses(&parameters, Rows::new(&values, CONTEXT + 1).unwrap())
+                .unwrap();
+            let logits =
+                trainer.next_logits(&parameters, Rows::new(&[5.0, 9.0, 4.0], 3).unwrap()).unwrap();
+            (losses, logits.into_iter().map(f64::from).collect::<Vec<_>>())
+        });
+        assert_eq!((found.0.tokens, found.0.right), (expected.0.tokens, expected.0.right));
+        assert!(
+            (found.0.nats / expected.0.nats - 1.0).abs() < 1e-5
+                && relative_error(&found.1, &expected.1) < 1e-4
+        );
+    }
+}
+
+#[test]
+fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released_files() {
+    let Some(fixture) = fixture() else { return };
+    let process = fixture.process(Compute::default());
+    for (name, architecture) in fixture.architectures.as_object().unwrap() {
+        let job = fixture.job(name, None);
+        let [plain, recomputed] = [false, true].map(|checkpointing| {
+            let compute = Compute { checkpointing: Some(checkpointing), ..Compute::default() };
+            let network = fixture.network(name, &job, &compute);
+            let opened = RemoteTrainer::open_network(process.clone(), network);
+            clipped(&mut opened.map_err(|error| format!("{name}: {error}")).unwrap(), &job, 1e9)
+        });
+        assert_eq!(plain, recomputed, "{name}: checkpointing changes no bit");
+        let (layout, (rows, labels), parameters) =
+            (layout(&job), records(&job.1), parameters(&job));
+        let (model, data) = job;
+        let normalisation = Normalisation::identity(0);
+        let description = ModelDescription {
+            personal: Vec::new(),
+            agency: None,
+            job: None,
+            data,
+            model,
+            normalisation,
+        };
+        let adapters = fixture.folder.join(name).join("adapters");
+        std::fs::create_dir(&adapters).unwrap();
+        let path = adapters.join("model.safetensors");
+        write_model(&path, &layout, &parameters, &description.to_metadata().unwrap()).unwrap();
+        write_config(&path, &description.model, &description.data).unwrap().unwrap();
+        let names: Vec<_> = layout.tensors().iter().map(|tensor| &tensor.name).collect();
+        let case = json!({"task": architecture["task"], "names": names, "rows": rows, "labels": labels, "sum": plain});
+        std::fs::write(adapters.join("case.json"), case.to_string()).unwrap();
+    }
+    for (name, error) in run_script(&fixture.python, "check", &fixture.folder).as_object().unwrap()
+    {
+        println!("{name}: {error}");
+        assert!(error.as_f64().unwrap() < 1e-4, "{name}: {error}");
+    }
+}
+
+/// The suite's rows are numbers, so it runs on a model of images. Clipping is the same code for every task.
+#[test]
+fn the_conformance_suite_holds_with_adapters_and_for_a_head_alone() {
+    let Some(fixture) = fixture() else { return };
+    let process = fixture.process(Compute::default());
+    for layers in [1, 0] {
+        let job = fixture.job("vit", Some(layers));
+        let network = fixture.network("vit", &job, &Compute::default());
+        let make = |_: &ModelSpec, _, _| -> Box<dyn Trainer> {
+            Box::new(RemoteTrainer::open_network(process.clone(), network.clone()).unwrap())
+        };
+        conformance::suite_without_oracle(
+            &make,
+            &[(job.0.clone(), network.inputs, network.outputs)],
+        );
+    }
+}
+
+#[test]
+fn a_bad_text_costs_only_itself() {
+    let Some(fixture) = fixture() else { return };
+    let job = fixture.job("qwen3_moe", None);
+    let network = fixture.network("qwen3_moe", &job, &Compute::default());
+    let mut trainer =
+        RemoteTrainer::open_network(fixture.process(Compute::default()), network).unwrap();
+    let mut sum = |rows: &[&[f32]]| {
+        let (values, labels) = (rows.concat(), vec![0.0; rows.len()]);
+        let batch = Batch::new(Rows::new(&values, CONTEXT + 1).unwrap(), &labels).unwrap();
+        trainer.clipped_gradient_sum(&parameters(&job), &batch, 0.01).unwrap()
+    };
+    let good = records(&job.1).0;
+    let expected = sum(&[&good[0], &good[4]]).sum;
+    for value in [TOKENS as f32, 0.5, f32::NAN, f32::INFINITY, -1e9, PADDING] {
+        let mut bad = good[1].clone();
+        bad[5] = value;
+        let found = sum(&[&good[0], &bad, &[PADDING; CONTEXT + 1], &good[4]]);
+        assert_eq!((&found.sum, found.non_finite), (&expected, 1), "{value}");
+    }
+}
+
+#[test]
+fn lower_precisions_and_two_processes_stay_close_and_keep_the_clip_norm() {
+    let Some(fixture) = fixture() else { return };
+    let job = fixture.decoder_job("qwen3");
+    let sum = |precision, processes| {
+        let compute = Compute { precision, ..Compute::default() };
+        let network = fixture.network("qwen3", &job, &compute);
+        let opened =
+            transformers::open(&fixture.program(compute), NonZeroUsize::new(processes), &network);
+        let (mut trainer, _) = opened.unwrap();
+        assert_eq!(
+            trainer
+                .parts()
+                .map(|part| part.usage().unwrap())
+                .filter(|usage| usage.host_bytes > 0)
+                .count(),
+            processes
+        );
+        clipped(&mut trainer, &job, 0.01)
+    };
+    let expected = sum(Precision::Full, 1);
+    for (precision, processes, errors) in [
+        (Precision::Full, 2, 0.0..1e-12),
+        (Precision::Mixed, 1, 1e-4..0.05),
+        (Precision::FourBit, 1, 0.05..0.6),
+    ] {
+        let found = sum(precision, processes);
+        let error = relative_error(&found, &expected);
+        println!("{precision:?} in {processes} processes: {error:.1e}");
+        assert!(errors.contains(&error), "{precision:?}: {error}");
+        assert!(found.iter().map(|value| value * value).sum::<f64>().sqrt() <= 0.03);
+    }
+}
+
+#[test]
+fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
+    let Some(fixture) = fixture() else { return };
+    let (process, job) = (fixture.process(Compute::default()), fixture.job("olmo2", None));
+    let other = fixture.folder.join("gpt2/model.safetensors");
+    let outside = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
+    let is_locked = process.running().unwrap().sandbox.contains("no files");
+    let changes: [(Change<'_>, &str); 5] = [
+        (&|request| request.model_types = vec!["llama".into()], "transformers_model_types"),
+        (&|request| request.base_parameters /= 2, "the job states"),
+        (&|request| request.maps[0].name = "lm_head".into(), "no linear map lm_head"),
+        (&|request| request.weights = vec![other.clone()], "missing or misshapen"),
+        (
+            &|request| request.config.clone_from(&outside),
+            if is_locked { "Permission denied" } else { "JSON" },
+        ),
+    ];
+    for (change, expected) in changes {
+        let mut network = fixture.network("olmo2", &job, &Compute::default());
+        change(network.adapters.as_mut().unwrap());
+        let error = RemoteTrainer::open_network(process.clone(), network).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn eight_billion_parameters_at_2048_tokens_stay_within_the_plan_and_24_gb() {
+    let Some(python) = python() else { return };
+    let job = include_str!("../../../proto/job/src/family/transformers/llama-8b.toml");
+    let JobSpec { model, data, .. } = JobSpec::from_toml(job).unwrap();
+    let measured = run_script(&python, "large", Path::new("."));
+    let architecture: Architecture =
+        serde_json::from_value(measured["architecture"].clone()).unwrap();
+    assert!(
+        matches!(&model, ModelSpec::Transformers(own) if own.resolved.architecture == architecture)
+    );
+    assert_eq!(measured["dimension"].as_u64(), model.parameters(0, 0));
+    let compute = Compute { precision: Precision::Mixed, ..Compute::default() };
+    let planned = Footprint::new((&model, &data), &compute).unwrap().total_bytes();
+    let tensors =
+        measured["weight_bytes"].as_u64().unwrap() + measured["pass_bytes"].as_u64().unwrap();
+    println!("tensors: {tensors} bytes; planned: {planned} bytes");
+    // The plan also covers a gibibyte for the runtime.
+    assert!(tensors + (1 << 30) < planned && planned < 24_000_000_000);
+}

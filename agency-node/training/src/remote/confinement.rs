@@ -1,0 +1,145 @@
+//! What a trainer program must give up before it sees a record. Both trainer programs apply these lists.
+//!
+//! The libtorch trainer links them. The transformers trainer receives them in its first frame.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+#[cfg(target_os = "linux")]
+mod calls {
+    /// System calls that fail with "not permitted": those that reach other programs, machines or processes' memory, and those
+    /// that would get around the other restrictions.
+    pub(super) const REFUSED: [libc::c_long; 48] = [
+        libc::SYS_socket,
+        libc::SYS_connect,
+        libc::SYS_bind,
+        libc::SYS_listen,
+        libc::SYS_accept,
+        libc::SYS_accept4,
+        libc::SYS_execve,
+        libc::SYS_execveat,
+        libc::SYS_ptrace,
+        libc::SYS_process_vm_readv,
+        libc::SYS_process_vm_writev,
+        libc::SYS_pidfd_getfd,
+        libc::SYS_io_uring_setup,
+        libc::SYS_io_uring_enter,
+        libc::SYS_io_uring_register,
+        libc::SYS_bpf,
+        libc::SYS_perf_event_open,
+        libc::SYS_userfaultfd,
+        libc::SYS_keyctl,
+        libc::SYS_add_key,
+        libc::SYS_request_key,
+        libc::SYS_mount,
+        libc::SYS_umount2,
+        libc::SYS_pivot_root,
+        libc::SYS_chroot,
+        libc::SYS_setns,
+        libc::SYS_unshare,
+        libc::SYS_open_by_handle_at,
+        libc::SYS_init_module,
+        libc::SYS_finit_module,
+        libc::SYS_delete_module,
+        libc::SYS_kexec_load,
+        libc::SYS_reboot,
+        libc::SYS_kill,
+        libc::SYS_tkill,
+        libc::SYS_pidfd_send_signal,
+        libc::SYS_rt_sigqueueinfo,
+        libc::SYS_rt_tgsigqueueinfo,
+        // Landlock says nothing of a file's owner, mode and attributes, and older kernels nothing of its length.
+        libc::SYS_truncate,
+        libc::SYS_fchmod,
+        libc::SYS_fchmodat,
+        libc::SYS_fchown,
+        libc::SYS_fchownat,
+        libc::SYS_setxattr,
+        libc::SYS_lsetxattr,
+        libc::SYS_fsetxattr,
+        // `fchmodat2` and `setxattrat`, which have these numbers on every architecture.
+        452,
+        463,
+    ];
+
+    /// Older forms of some of them, where there are any.
+    #[cfg(target_arch = "x86_64")]
+    pub(super) const OLDER: [libc::c_long; 3] =
+        [libc::SYS_chmod, libc::SYS_chown, libc::SYS_lchown];
+    #[cfg(not(target_arch = "x86_64"))]
+    pub(super) const OLDER: [libc::c_long; 0] = [];
+
+    /// System calls whose first argument is a process, which must be the calling one.
+    pub(super) const OWN: [libc::c_long; 2] = [libc::SYS_tgkill, libc::SYS_prlimit64];
+}
+
+/// Other systems have no such filter, and a trainer program says that it is not confined.
+#[cfg(not(target_os = "linux"))]
+mod calls {
+    pub(super) const REFUSED: [i64; 0] = [];
+    pub(super) const OLDER: [i64; 0] = [];
+    pub(super) const OWN: [i64; 0] = [];
+}
+
+/// Shared libraries, which are loaded when they are first needed, and what they read about the processor.
+const LIBRARIES: [&str; 13] = [
+    "/lib",
+    "/lib64",
+    "/usr/lib",
+    "/usr/lib64",
+    "/usr/local/lib",
+    "/etc/ld.so.cache",
+    "/dev/urandom",
+    "/proc/self",
+    "/proc/cpuinfo",
+    "/proc/meminfo",
+    "/sys/devices/system/cpu",
+    "/sys/devices/system/node",
+    "/sys/fs/cgroup",
+];
+
+/// What NVIDIA's driver and libraries read besides.
+const GPU_READABLE: [&str; 9] = [
+    "/usr/local/cuda",
+    "/usr/local/nvidia",
+    "/proc/driver",
+    "/proc/devices",
+    "/proc/modules",
+    "/proc/sys/vm",
+    "/sys/bus/pci",
+    "/sys/devices",
+    "/sys/module",
+];
+
+/// The restrictions of a trainer program.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confinement {
+    /// Numbers of the system calls that are refused.
+    pub refused_calls: Vec<i64>,
+    /// Numbers of the system calls that may only be aimed at the process itself.
+    pub own_calls: Vec<i64>,
+    /// System files and folders that a program may read if it loads libraries while it works.
+    pub readable: Vec<PathBuf>,
+    /// Files that it may also write and control: the GPU's device files.
+    pub devices: Vec<PathBuf>,
+}
+
+impl Confinement {
+    /// The restrictions on this machine, for a program that computes on a GPU or on the CPU.
+    pub fn new(uses_gpu: bool) -> Self {
+        let mut readable: Vec<PathBuf> = LIBRARIES.map(PathBuf::from).into();
+        let mut devices = vec![PathBuf::from("/dev/null")];
+        if uses_gpu {
+            readable.extend(GPU_READABLE.map(PathBuf::from));
+            let files = std::fs::read_dir("/dev").into_iter().flatten().flatten();
+            let nvidia =
+                files.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"nvidia"));
+            devices.extend(nvidia.map(|file| file.path()));
+            // The driver names its threads by writing to their `comm` files.
+            devices.push("/proc/self/task".into());
+        }
+        let refused_calls = [&calls::REFUSED[..], &calls::OLDER[..]].concat();
+        Self { refused_calls, own_calls: calls::OWN.into(), readable, devices }
+    }
+}

@@ -1,0 +1,89 @@
+//! What the transformers trainer does before it imports PyTorch. These tests need only a Python.
+
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::{Confinement, Library, Process, Program};
+use crate::Compute;
+
+fn python_folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../python").canonicalize().unwrap()
+}
+
+/// The interpreter itself: `python3` may be a script that looks for it.
+fn python() -> Option<String> {
+    let found = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output();
+    if found.is_err() {
+        println!("skipped: there is no python3");
+    }
+    Some(String::from_utf8(found.ok()?.stdout).unwrap().trim().to_owned())
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_sandbox_leaves_base_models_libraries_and_devices_and_nothing_else() {
+    let Some(python) = python() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("assets")).unwrap();
+    for file in ["assets/base", "key", "device"] {
+        std::fs::write(folder.path().join(file), "x").unwrap();
+    }
+    let mut confinement = Confinement::new(true);
+    confinement.devices.push(folder.path().join("device"));
+    let mut command = Command::new(python);
+    command.arg("-B").arg(python_folder().join("tests/confined.py")).arg(folder.path());
+    command.env("PYTHONPATH", python_folder().join("src")).env("OMP_NUM_THREADS", "1");
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(json!(confinement).to_string().as_bytes()).unwrap();
+    let found: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).unwrap();
+    assert_eq!((&found["calls"], &found["tried"]), (&json!(true), &json!(14)));
+    let possible = found["possible"].as_array().unwrap();
+    if found["files"] == true {
+        assert_eq!(*possible, ["base", "device", "import"]);
+    } else {
+        println!("skipped in part: this kernel has no Landlock");
+        for action in ["mode", "socket", "thread's socket", "program", "signal"] {
+            assert!(!possible.contains(&json!(action)), "{action}");
+        }
+    }
+}
+
+#[test]
+fn missing_python_packages_are_named_with_the_command_that_installs_them() {
+    let Some(python) = python() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("trainer");
+    // `-S` hides every installed package.
+    let source = python_folder().join("src");
+    let script = format!(
+        "#!/bin/sh\nPYTHONPATH='{}' exec '{python}' -B -S -m tributary.transformers_trainer\n",
+        source.display()
+    );
+    // Written by another process: a file that any thread of this one holds open for writing could not be executed.
+    assert!(
+        Command::new("sh")
+            .args(["-c", "printf %s \"$1\" > \"$0\""])
+            .arg(&path)
+            .arg(script)
+            .status()
+            .unwrap()
+            .success()
+    );
+    std::fs::set_permissions(&path, PermissionsExt::from_mode(0o755)).unwrap();
+    let (library, compute) = (Library::Transformers { gpu: 0 }, Compute::default());
+    let program = Program {
+        library,
+        path: Some(path),
+        compute,
+        assets: None,
+        patience: Duration::from_secs(60),
+    };
+    let problem = Process::new(program).running().unwrap_err();
+    assert!(problem.contains("torch, transformers, peft"), "{problem}");
+    assert!(problem.contains("pip install \"tributary-federated[transformers]\""), "{problem}");
+}

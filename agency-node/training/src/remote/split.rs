@@ -1,0 +1,200 @@
+//! Splits the gradient sums of a batch over several trainers, one for each GPU.
+//!
+//! GPUs round differently. If a unit's position decided which one computes it, adding one record could move others to another
+//! GPU and change their gradients, which the sensitivity does not cover. So a hash of the unit's own values decides.
+
+use crate::batch::{Batch, Rows};
+use crate::trainer::{ClippedSum, TokenLosses, Trainer, TrainerError};
+
+/// Several trainers of one model. Everything but gradient sums is computed by the first.
+#[derive(Debug)]
+pub struct SplitTrainer<T> {
+    first: T,
+    others: Vec<T>,
+}
+
+/// The units of a batch that one trainer computes, in their order.
+#[derive(Default)]
+struct Share {
+    values: Vec<f32>,
+    labels: Vec<f32>,
+    lengths: Vec<u32>,
+}
+
+impl<T: Trainer> SplitTrainer<T> {
+    /// Combines trainers of the same model.
+    pub fn new(first: T, others: Vec<T>) -> Self {
+        Self { first, others }
+    }
+
+    /// All trainers.
+    pub fn parts(&mut self) -> impl Iterator<Item = &mut T> {
+        std::iter::once(&mut self.first).chain(&mut self.others)
+    }
+
+    /// Runs `sum` on every trainer's share at the same time, and adds the results in a fixed order.
+    fn add_shares(
+        &mut self,
+        batch: &Batch<'_>,
+        sum: impl Fn(&mut T, &Batch<'_>) -> Result<ClippedSum, TrainerError> + Sync,
+    ) -> Result<ClippedSum, TrainerError> {
+        if self.others.is_empty() {
+            return sum(&mut self.first, batch);
+        }
+        let (shares, width) = (shares(batch, 1 + self.others.len()), batch.rows().width());
+        let (mut total, trainer) = (ClippedSum::zeros(self.first.sum_len()), self.first.name());
+        let compute = |trainer: &mut T, share: &Share| {
+            let rows = Rows::new(&share.values, width)?;
+            let own = match batch.units() {
+                Some(_) => Batch::with_units(rows, &share.labels, &share.lengths)?,
+                None => Batch::new(rows, &share.labels)?,
+            };
+            sum(trainer, &own)
+        };
+        let results: Vec<_> = std::thread::scope(|scope| {
+            let start = |(trainer, share)| scope.spawn(move || compute(trainer, share));
+            let threads: Vec<_> = self.parts().zip(&shares).map(start).collect();
+            threads.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
+        });
+        for result in results {
+            let failed = |_| TrainerError::Backend { trainer, message: "a thread failed".into() };
+            let part = result.map_err(failed)??;
+            total.sum.iter_mut().zip(&part.sum).for_each(|(sum, value)| *sum += value);
+            total.non_finite += part.non_finite;
+            total.within += part.within;
+        }
+        Ok(total)
+    }
+}
+
+fn shares(batch: &Batch<'_>, count: usize) -> Vec<Share> {
+    let mut shares: Vec<Share> = (0..count).map(|_| Share::default()).collect();
+    let (mut values, mut labels, width) =
+        (batch.rows().values(), batch.labels(), batch.rows().width());
+    let single = vec![1; batch.len()];
+    for length in batch.units().unwrap_or(&single) {
+        let unit = values.split_off(..*length as usize * width).unwrap_or_default();
+        let share = &mut shares[(hash(unit) % count as u64) as usize];
+        share.values.extend(unit);
+        share.labels.extend(labels.split_off(..*length as usize).unwrap_or_default());
+        share.lengths.push(*length);
+    }
+    shares
+}
+
+/// FNV-1a over the values' bits, with the high half folded in, because tokens as f32 have zeros in their low bits.
+fn hash(values: &[f32]) -> u64 {
+    let bytes = values.iter().flat_map(|value| value.to_le_bytes());
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, step);
+    hash ^ (hash >> 32)
+}
+
+impl<T: Trainer> Trainer for SplitTrainer<T> {
+    fn name(&self) -> &'static str {
+        self.first.name()
+    }
+
+    fn dimension(&self) -> usize {
+        self.first.dimension()
+    }
+
+    fn outputs(&self) -> usize {
+        self.first.outputs()
+    }
+
+    fn window_tokens(&self) -> usize {
+        self.first.window_tokens()
+    }
+
+    /// A model whose trainer has a cache is never split.
+    fn cache_status(&mut self) -> Result<Option<crate::cache::CacheStatus>, TrainerError> {
+        self.first.cache_status()
+    }
+
+    fn allow_cache_writes(&mut self, allowed: bool) {
+        self.first.allow_cache_writes(allowed);
+    }
+
+    fn clipped_gradient_sum(
+        &mut self,
+        parameters: &[f32],
+        batch: &Batch<'_>,
+        clip_norm: f64,
+    ) -> Result<ClippedSum, TrainerError> {
+        self.add_shares(batch, |trainer, own| {
+            trainer.clipped_gradient_sum(parameters, own, clip_norm)
+        })
+    }
+
+    fn gradient_sum(
+        &mut self,
+        parameters: &[f32],
+        batch: &Batch<'_>,
+    ) -> Result<Vec<f64>, TrainerError> {
+        let plain = |trainer: &mut T, own: &Batch<'_>| {
+            Ok(ClippedSum { sum: trainer.gradient_sum(parameters, own)?, non_finite: 0, within: 0 })
+        };
+        Ok(self.add_shares(batch, plain)?.sum)
+    }
+
+    fn predict(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        self.first.predict(parameters, rows)
+    }
+
+    fn window_losses(
+        &mut self,
+        parameters: &[f32],
+        windows: Rows<'_>,
+    ) -> Result<Vec<TokenLosses>, TrainerError> {
+        self.first.window_losses(parameters, windows)
+    }
+
+    fn next_logits(
+        &mut self,
+        parameters: &[f32],
+        texts: Rows<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        self.first.next_logits(parameters, texts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::family::{Mlp, ModelSpec};
+
+    use super::*;
+    use crate::ReferenceTrainer;
+
+    #[test]
+    fn a_unit_goes_to_the_same_trainer_in_any_company_and_shares_are_even() {
+        let values: Vec<f32> = (0..1200).map(|token| token as f32).collect();
+        let (labels, lengths) = (vec![0.0; 600], vec![2; 300]);
+        let from = |unit: usize| {
+            let rows = Rows::new(&values[4 * unit..], 2).unwrap();
+            shares(&Batch::with_units(rows, &labels[2 * unit..], &lengths[unit..]).unwrap(), 2)
+        };
+        for (all, fewer) in from(0).iter().zip(&from(1)) {
+            assert!(all.values.ends_with(&fewer.values));
+            assert!((120..180).contains(&all.lengths.len()), "{}", all.lengths.len());
+        }
+    }
+
+    #[test]
+    fn split_sums_equal_those_of_one_trainer() {
+        let model = ModelSpec::Mlp(Mlp { hidden: vec![3] });
+        let make = || ReferenceTrainer::new(&model, 2, 1);
+        let (mut one, mut three) = (make(), SplitTrainer::new(make(), vec![make(), make()]));
+        let values: Vec<f32> = (0..80).map(|i| (i as f32).sin()).collect();
+        let labels: Vec<f32> = (0..40).map(|i| (i % 2) as f32).collect();
+        let parameters: Vec<f32> = (0..one.dimension()).map(|i| (i as f32).cos()).collect();
+        let rows = Rows::new(&values, 2).unwrap();
+        for batch in [Batch::new(rows, &labels), Batch::with_units(rows, &labels, &[4; 10])] {
+            let batch = batch.unwrap();
+            let expected = one.clipped_gradient_sum(&parameters, &batch, 0.7).unwrap();
+            let found = three.clipped_gradient_sum(&parameters, &batch, 0.7).unwrap();
+            assert_eq!(found.within, expected.within);
+            assert!(found.sum.iter().zip(&expected.sum).all(|(a, b)| (a - b).abs() < 1e-9));
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Which trainer a machine uses for a model, and how much of its main memory that takes.
+
+use std::num::NonZeroUsize;
+
+use tributary_job::family::Memory;
+use tributary_job::spec::{DataSpec, ModelSpec};
+
+use super::TrainerKind;
+use super::footprint::Footprint;
+use super::transformers::model_types;
+use crate::compute::{Compute, Precision, has_cuda};
+
+/// The libtorch trainer first allocates a base in 32-bit floats and keeps all activations. From this many parameters on, the
+/// transformers trainer is preferred.
+const LARGE_BASE: u64 = 2_000_000_000;
+
+/// Main memory of a transformers trainer whose model is on a GPU: Python, CUDA's libraries, and tensors on their way.
+const HOST_BYTES_PER_GPU: u64 = 4 << 30;
+
+/// A machine's settings for training. They are not part of any job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Machine {
+    /// What may train.
+    pub kind: TrainerKind,
+    /// Device, precision and threads.
+    pub compute: Compute,
+    /// Whether the libtorch trainer is installed.
+    pub has_libtorch: bool,
+    /// Whether the transformers trainer is installed.
+    pub has_transformers: bool,
+    /// Processes of the transformers trainer for one job; `None` for one on each GPU, or one on the CPU.
+    pub processes: Option<NonZeroUsize>,
+}
+
+impl Default for Machine {
+    /// One thread of the CPU, with the libtorch trainer.
+    fn default() -> Self {
+        let (kind, compute) = (TrainerKind::Auto, Compute::default());
+        Self { kind, compute, has_libtorch: true, has_transformers: false, processes: None }
+    }
+}
+
+impl Machine {
+    /// Whether the transformers trainer trains this model. `allowed` are the model types that it may train; `None` for all.
+    pub fn uses_transformers(
+        &self,
+        (model, data): (&ModelSpec, &DataSpec),
+        allowed: Option<&[String]>,
+    ) -> bool {
+        let ModelSpec::Pretrained(decoder) = model else {
+            return matches!(model, ModelSpec::Transformers(_))
+                && self.kind != TrainerKind::Reference;
+        };
+        let needs_it = !self.has_libtorch
+            || self.compute.precision == Precision::FourBit
+            || decoder.resolved.network.numbers() >= LARGE_BASE
+            || decoder.has_long_texts(data);
+        let is_wanted = match self.kind {
+            TrainerKind::Reference => false,
+            TrainerKind::Auto => self.has_transformers && needs_it,
+            TrainerKind::Transformers => true,
+        };
+        is_wanted && !model_types(model, allowed).is_empty()
+    }
+
+    /// What training a model takes of main memory. A GPU's memory is checked by the trainer, before the job is accepted.
+    pub fn memory(
+        &self,
+        (model, data): (&ModelSpec, &DataSpec),
+        allowed: Option<&[String]>,
+    ) -> Memory {
+        let usual = model.family().memory(data);
+        let on_gpu = has_cuda(self.compute.device);
+        let footprint = Footprint::new((model, data), &self.compute);
+        let Some(footprint) = footprint.filter(|_| self.uses_transformers((model, data), allowed))
+        else {
+            return usual;
+        };
+        let each = if on_gpu { HOST_BYTES_PER_GPU } else { footprint.total_bytes() };
+        let processes = self.processes.map_or(1, NonZeroUsize::get) as u64;
+        Memory { microbatch: Some(0), frozen: each.saturating_mul(processes), ..usual }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tributary_job::family::Pretrained;
+    use tributary_job::family::pretrained::{DecoderNetwork, Resolved};
+
+    use super::*;
+    use crate::compute::Device;
+    use crate::trainers::footprint::tests::large_job;
+
+    #[test]
+    fn libtorch_stays_the_default_where_it_serves() {
+        let job = large_job();
+        let ModelSpec::Transformers(large) = &job.model else { panic!() };
+        let decoder = |width: u32| {
+            let config = json!({"model_type": "qwen2", "hidden_size": width, "num_attention_heads": 4,
+                "num_hidden_layers": 28, "intermediate_size": 4 * width, "vocab_size": 1000, "max_position_embeddings": 4096});
+            let resolved = Resolved {
+                network: DecoderNetwork::describe(&config).unwrap(),
+                ..Resolved::default()
+            };
+            ModelSpec::Pretrained(Pretrained {
+                base: "b".into(),
+                lora: large.lora.clone(),
+                microbatch: None,
+                resolved,
+            })
+        };
+        let both = Machine { has_transformers: true, ..Machine::default() };
+        let uses = |machine: Machine, width, allowed: &str| {
+            machine.uses_transformers((&decoder(width), &job.data), Some(&[allowed.to_owned()]))
+        };
+        assert!(!uses(both, 512, "qwen2") && uses(both, 4096, "qwen2"));
+        assert!(!uses(Machine::default(), 4096, "qwen2"), "not installed");
+        assert!(uses(Machine { has_libtorch: false, ..both }, 512, "qwen2"));
+        let preferred = Machine { kind: TrainerKind::Transformers, ..both };
+        assert!(uses(preferred, 512, "qwen2"));
+        assert!(!uses(preferred, 512, "llama"), "the policy does not list its type");
+        let reference = Machine { kind: TrainerKind::Reference, ..both };
+        assert!(!reference.uses_transformers((&job.model, &job.data), None));
+    }
+
+    #[test]
+    fn main_memory_follows_device_precision_and_processes() {
+        let job = large_job();
+        let gib = |device, precision, processes| {
+            let compute = Compute { device, precision, ..Compute::default() };
+            let machine =
+                Machine { compute, processes: NonZeroUsize::new(processes), ..Machine::default() };
+            machine.memory((&job.model, &job.data), None).frozen >> 30
+        };
+        assert!(gib(Device::Cpu, Precision::Full, 1) > 32);
+        assert!((16..23).contains(&gib(Device::Cpu, Precision::Mixed, 1)));
+        assert_eq!(gib(Device::Cuda, Precision::Full, 2), 8);
+    }
+}

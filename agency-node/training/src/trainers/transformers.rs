@@ -1,0 +1,115 @@
+//! Opens a job's model in the transformers trainer, in one process or in one for each GPU.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use tributary_data::Assets;
+use tributary_job::family::pretrained::PublicFile;
+use tributary_job::family::transformers::Task;
+use tributary_job::spec::{DataSpec, ModelSpec};
+
+use super::footprint::Footprint;
+use crate::compute::Compute;
+use crate::remote::{
+    AdapterRequest, Library, Network, Process, Program, RemoteTrainer, Running, SplitTrainer,
+};
+use crate::trainer::KEPT_BYTES;
+
+/// The model types that a job's base can have and that are among `allowed`; `None` allows all.
+pub fn model_types(model: &ModelSpec, allowed: Option<&[String]>) -> Vec<String> {
+    let possible = match model {
+        ModelSpec::Pretrained(model) => model.resolved.network.model_types().to_vec(),
+        ModelSpec::Transformers(model) => vec![model.resolved.architecture.model_type.as_str()],
+        _ => Vec::new(),
+    };
+    let possible = possible.into_iter().map(str::to_owned);
+    possible.filter(|name| allowed.is_none_or(|allowed| allowed.contains(name))).collect()
+}
+
+/// Describes a model to the trainer. The base's files are found among the assets by their hashes.
+///
+/// # Errors
+/// A missing file, or a family that this trainer does not serve.
+pub fn network(
+    (model, data): (&ModelSpec, &DataSpec),
+    compute: &Compute,
+    assets: &Assets,
+    allowed: Option<&[String]>,
+) -> Result<Network, String> {
+    let unserved = || format!("the transformers trainer has no family {:?}", model.family().name());
+    let (lora, task, maps, own) = match model {
+        ModelSpec::Pretrained(decoder) => {
+            let (network, lora) = (&decoder.resolved.network, &decoder.lora);
+            let maps =
+                lora.blocks(network.layers).flat_map(|block| network.adapted(block, &lora.targets));
+            (lora, Task::Causal, maps.collect(), None)
+        }
+        ModelSpec::Transformers(own) => (&own.lora, own.task(), own.adapted_maps(), Some(own)),
+        _ => return Err(unserved()),
+    };
+    let footprint = Footprint::new((model, data), compute).ok_or_else(unserved)?;
+    let files = model.base_files().ok_or_else(unserved)?.files;
+    let find =
+        |file: &PublicFile| assets.find("base model", &file.sha256).map_err(|e| e.to_string());
+    let request = AdapterRequest {
+        task,
+        model_types: model_types(model, allowed),
+        config: find(files.iter().find(|file| file.is_config()).ok_or_else(unserved)?)?,
+        weights: files
+            .iter()
+            .filter(|file| file.is_weights())
+            .map(find)
+            .collect::<Result<_, _>>()?,
+        base_parameters: footprint.base_parameters,
+        maps,
+        rank: lora.rank,
+        alpha: lora.alpha,
+        alphabet: own.and_then(|own| own.resolved.alphabet.clone()),
+        image: own.and_then(|own| own.image),
+        pixels: own.and_then(|own| own.resolved.pixels.clone()),
+        checkpointing: footprint.checkpointing,
+        device_bytes: footprint.total_bytes(),
+        cache_bytes: KEPT_BYTES,
+    };
+    let (inputs, outputs) = (data.input_width(), data.output_width());
+    Ok(Network { model: model.clone(), inputs, outputs, adapters: Some(Box::new(request)) })
+}
+
+/// Starts `processes` trainers, by default one for each GPU or one on the CPU, and loads the model in each. They share the
+/// program's threads. Returns them with what the first one says about itself.
+///
+/// # Errors
+/// Why the program cannot work or refuses the model, and what to do.
+pub fn open(
+    program: &Program,
+    processes: Option<NonZeroUsize>,
+    network: &Network,
+) -> Result<(SplitTrainer<RemoteTrainer>, Running), String> {
+    // The outputs of a frozen base are cached in one process, where a node can fill the cache in table order.
+    let has_cache = network.adapters.as_ref().is_some_and(|request| request.maps.is_empty());
+    let processes = if has_cache { Some(NonZeroUsize::MIN) } else { processes };
+    let share = program.compute.threads.get() / processes.map_or(1, NonZeroUsize::get);
+    let threads = NonZeroUsize::new(share).unwrap_or(NonZeroUsize::MIN);
+    let start = |gpu| {
+        let (library, compute) =
+            (Library::Transformers { gpu }, Compute { threads, ..program.compute });
+        Arc::new(Process::new(Program { library, compute, ..program.clone() }))
+    };
+    let load =
+        |process| RemoteTrainer::open_network(process, network.clone()).map_err(|e| e.to_string());
+    let first = start(0);
+    let mut running = first.running()?;
+    let count = processes.map_or(running.gpus.max(1), NonZeroUsize::get);
+    if running.gpus > 0 && count > running.gpus {
+        return Err(format!(
+            "trainer_processes is {count}, but only {} GPUs are visible",
+            running.gpus
+        ));
+    }
+    let first = load(first)?;
+    let others = (1..count).map(|gpu| load(start(gpu))).collect::<Result<_, _>>()?;
+    if count > 1 {
+        running.device = format!("{} (the first of {count} processes)", running.device);
+    }
+    Ok((SplitTrainer::new(first, others), running))
+}

@@ -1,0 +1,107 @@
+//! What a base reads besides the tokens of a tokenizer file, and whether a job's data fit its task.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Task, Transformers};
+use crate::family::{bounded, check_no_text};
+use crate::spec::{DataSpec, FeatureSpec, SpecError, TextSpec, TokenizerSpec, require};
+
+/// Largest side of an image that a base may expect, in pixels.
+const MAX_IMAGE_SIDE: u32 = 2048;
+
+/// The base's token numbers for a job whose tokens are characters.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Alphabet {
+    /// The base's token for each character of `data.text.tokenizer.characters`, and last for every other character. A
+    /// character with -1 is left out, as white space in a sequence is.
+    pub tokens: Vec<i32>,
+    /// The token before each text.
+    pub first: u32,
+    /// The token after each text.
+    pub last: u32,
+}
+
+/// How a base expects its images.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Pixels {
+    /// Rows of pixels.
+    pub height: u32,
+    /// Pixels in a row.
+    pub width: u32,
+    /// For each channel, what is subtracted from values between 0 and 1.
+    pub mean: Vec<f64>,
+    /// For each channel, what they are then divided by.
+    pub std: Vec<f64>,
+}
+
+/// Checks that the data are what the model's task reads.
+pub(super) fn check(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> {
+    let problem = "this base was pinned to learn a label: name one in data.label, or pin the original job again";
+    require(!model.task().has_head() || data.has_label(), "data.label", problem)?;
+    let problem =
+        "this base was pinned to write texts: leave the label out, or pin the original job again";
+    require(model.task().has_head() || !data.has_label(), "data.label", problem)?;
+    if model.task() == Task::ImageClassification {
+        return check_images(model, data);
+    }
+    require(model.image.is_none(), "model.image", "this base reads texts, not images")?;
+    let Some(text) = &data.text else {
+        return Err(SpecError::new("data.text", "this base reads text: say which column"));
+    };
+    let has_prompt = text.prompt.is_some() && text.conversation.is_none();
+    let problem = "an encoder-decoder learns the answer to a prompt: set `prompt` and `answer`. For whole texts or \
+                   conversations choose a decoder";
+    require(model.task() != Task::Seq2seq || has_prompt, "data.text", problem)?;
+    check_tokens(model, text)
+}
+
+fn check_tokens(model: &Transformers, text: &TextSpec) -> Result<(), SpecError> {
+    let (architecture, alphabet) = (&model.resolved.architecture, &model.resolved.alphabet);
+    let most = architecture.positions.saturating_sub(if alphabet.is_some() { 2 } else { 0 });
+    let problem = format!("{}: the base reads {most} tokens at most", text.context);
+    require(text.context <= most, "data.text.context", problem)?;
+    let (tokens, known) = (text.tokenizer.vocabulary(), architecture.vocabulary);
+    let Some(alphabet) = alphabet else {
+        let problem = format!("{tokens} tokens, the base has embeddings for {known}");
+        return require(tokens <= known, "data.text.tokenizer.vocabulary", problem);
+    };
+    let mut numbers = alphabet.tokens.iter().map(|token| i64::from(*token));
+    let fits = matches!(text.tokenizer, TokenizerSpec::Characters { .. })
+        && model.task() == Task::TextClassification
+        && alphabet.tokens.len() == tokens as usize
+        && alphabet.first.max(alphabet.last) < known
+        && numbers.all(|token| (-1..i64::from(known)).contains(&token));
+    let problem = "does not fit the job's characters or the base: pin the original job again";
+    require(fits, "model.resolved.alphabet", problem)
+}
+
+fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> {
+    check_no_text(data, &model.resolved.architecture.model_type, "the pixels of images")?;
+    let problem = "this base reads images: give their size, such as { height = 28, width = 28 }";
+    let image = model.image.ok_or_else(|| SpecError::new("model.image", problem))?;
+    let problem = "pixels are features of kind \"block\", whose bounds scale them to [0, 1]";
+    let is_block = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { .. });
+    require(data.features.iter().all(is_block), "data.features", problem)?;
+    let sides = [image.height, image.width, image.channels].map(u128::from);
+    let (values, found) = (sides.iter().product::<u128>(), data.input_width() as u128);
+    let problem = format!(
+        "{values} values, but the features are {found}: list every pixel, row by row, with its channels together"
+    );
+    require(values == found, "model.image", problem)?;
+    let field = "model.resolved.pixels";
+    let pixels =
+        model.resolved.pixels.as_ref().ok_or_else(|| SpecError::new(field, "is missing"))?;
+    bounded(field, pixels.height, MAX_IMAGE_SIDE)?;
+    bounded(field, pixels.width, MAX_IMAGE_SIDE)?;
+    let channels = pixels.mean.len();
+    let is_usable = (1..=64).contains(&channels)
+        && pixels.std.len() == channels
+        && pixels.mean.iter().all(|mean| mean.is_finite())
+        && pixels.std.iter().all(|std| std.is_finite() && *std > 0.0);
+    require(is_usable, field, "needs a mean and a positive deviation for each channel")?;
+    let problem = format!("the base reads {channels} channels; images have that many, or one");
+    require([1, channels].contains(&(image.channels as usize)), "model.image", problem)
+}

@@ -1,0 +1,60 @@
+//! Layouts and refusals of jobs for the transformers trainer.
+
+use super::*;
+use crate::spec::{JobSpec, ModelSpec};
+use crate::version::Version;
+
+const JOB: &str = include_str!("llama-8b.toml");
+
+fn changed(from: &str, to: &str) -> Result<JobSpec, String> {
+    assert!(JOB.contains(from), "{from} is not in the job");
+    JobSpec::from_toml(&JOB.replacen(from, to, 1)).map_err(|error| error.to_string())
+}
+
+fn tensor_names(job: &JobSpec) -> Vec<String> {
+    let layout = ParameterLayout::of(&job.model, job.data.input_width(), job.data.output_width());
+    assert_eq!(job.model.parameters(0, job.data.output_width()), Some(layout.total() as u64));
+    layout.tensors().iter().map(|tensor| tensor.name.clone()).collect()
+}
+
+#[test]
+fn a_base_of_eight_billion_has_the_adapters_that_peft_counts() {
+    let job = JobSpec::from_toml(JOB).unwrap();
+    assert_eq!(job.model.parameters(0, 0), Some(20_971_520));
+    let names = tensor_names(&job);
+    assert_eq!(names.len(), 448);
+    assert_eq!(names[3], "base_model.model.model.layers.1.self_attn.q_proj.lora_B.weight");
+    assert_eq!(Version::known_for(&job, &[1000; 3], false, 12), Version::THIRTEEN);
+    let ModelSpec::Transformers(model) = &job.model else { panic!() };
+    assert!(model.in_words(0).contains("pretrained llama model"));
+}
+
+#[test]
+fn targets_and_layers_select_maps() {
+    let all = r#"["query", "key", "value", "output", "up", "down"]"#;
+    let job = changed(all, "[\"up\"], layers = 1").unwrap();
+    let names = tensor_names(&job);
+    let maps: Vec<_> =
+        names.iter().filter_map(|name| name.strip_suffix(".lora_A.weight")).collect();
+    let block = "base_model.model.model.layers.31.mlp";
+    assert_eq!(maps, [format!("{block}.gate_proj"), format!("{block}.up_proj")]);
+}
+
+#[test]
+fn jobs_that_do_not_fit_their_base_are_refused() {
+    for (from, to, expected) in [
+        ("\"down\"] }", "\"down\"], layers = 0 }", "nothing to train"),
+        ("self_attn.k_proj", "self_attn.q_proj", "listed twice"),
+        ("self_attn.k_proj", ".*", "not the name of a map"),
+        ("model_type = \"llama\"", "model_type = \"../x\"", "not a model type"),
+        ("model.safetensors", "pytorch_model.bin", "needs config.json and weights"),
+        ("task = \"causal\"", "task = \"seq2seq\"", "answer to a prompt"),
+        ("task = \"causal\"", "task = \"text_classification\"", "learn a label"),
+        ("positions = 131072", "positions = 1024", "reads 1024 tokens at most"),
+        ("\nvocabulary = 128256", "\nvocabulary = 1000", "embeddings for 1000"),
+        ("linear_parameters = 6979321856", "linear_parameters = 9979321856", "impossible"),
+    ] {
+        let error = changed(from, to).unwrap_err();
+        assert!(error.contains(expected), "{to}: {error}");
+    }
+}

@@ -1,0 +1,201 @@
+"""Reads a ``config.json`` without running any code that it names, and describes the model on PyTorch's meta device."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import re
+from typing import Any
+
+import torch
+import transformers
+from transformers.pytorch_utils import Conv1D
+
+from .protocol import Refusal
+
+MODEL_CLASSES = {
+    "causal": transformers.MODEL_FOR_CAUSAL_LM_MAPPING,
+    "seq2seq": transformers.MODEL_FOR_SEQ_TO_SEQ_CAUSAL_LM_MAPPING,
+    "text_classification": transformers.MODEL_MAPPING,
+    "image_classification": transformers.MODEL_MAPPING,
+}
+
+#: Settings that name code, kernels or further files, or that change the form of a model's outputs.
+IGNORED_SETTINGS = re.compile(r"_.*|auto_map|.*_implementation|fusion_config|transformers_weights|return_dict|torchscript")
+
+#: Maps that get no adapters: routers and experts of a mixture, and the parts of a language model for images and sound.
+SKIPPED_MAPS = re.compile(r"router|\.gate$|expert_gate$|\.experts\.|vision_|audio_|multi_modal")
+
+#: The targets of ``model.lora.targets`` by the end of a map's name. The first match counts.
+TARGETS = {
+    r"qkv_proj|qkv|c_attn|query_key_value|Wqkv": ["query", "key", "value"],
+    r"q_proj|query_proj|query|q_lin|q": ["query"],
+    r"k_proj|key_proj|key|k_lin|k": ["key"],
+    r"v_proj|value_proj|value|v_lin|v": ["value"],
+    r"o_proj|out_proj|out_lin|o|attention\.output\.dense|attention\.dense|attn\.(c_proj|dense|Wo)": ["output"],
+    r"(gate_up|gate|up)_proj|intermediate\.dense|wi(_[01])?|Wi|fc1|c_fc|lin1|dense_h_to_4h": ["up"],
+    r"down_proj|output\.dense|wo|Wo|fc2|c_proj|lin2|dense_4h_to_h": ["down"],
+}
+
+#: Positions of a model that states no limit, such as T5 with its relative positions.
+UNLIMITED_POSITIONS = 1 << 24
+
+
+def read_config(text: str) -> Any:
+    """The configuration of a model type that transformers implements itself."""
+    try:
+        settings = _without_code(json.loads(text))
+        model_type = settings["model_type"]
+        is_known = model_type in transformers.CONFIG_MAPPING
+    except (ValueError, KeyError, TypeError):
+        raise Refusal("config.json is not a JSON object with a model_type") from None
+    if not is_known:
+        raise Refusal(
+            f"model_type is {json.dumps(model_type)}, which transformers {transformers.__version__} does not implement. "
+            "Code that comes with a model is never run: choose another base"
+        )
+    if settings.get("quantization_config"):
+        raise Refusal('this base is stored quantised: choose the original one, and set precision = "4bit" at the nodes')
+    try:
+        return transformers.CONFIG_MAPPING[model_type].from_dict(settings)
+    except Exception as error:
+        raise Refusal(f"config.json is not valid for {model_type}: {one_line(error)}") from error
+
+
+def choose_task(config: Any, has_labels: bool) -> str:
+    """What a job with or without labels uses the model for."""
+    kind, name = type(config), config.model_type
+    if has_labels:
+        reads = model_class(config, "text_classification").main_input_name
+        if config.is_encoder_decoder or reads not in ("input_ids", "pixel_values"):
+            raise Refusal(f"{name} is not an encoder of texts or images, so it cannot learn a label: choose another base")
+        return "text_classification" if reads == "input_ids" else "image_classification"
+    task = "seq2seq" if config.is_encoder_decoder else "causal"
+    # An encoder with a language modelling head would see the tokens that it has to predict.
+    sees_ahead = task == "causal" and kind in transformers.MODEL_FOR_MASKED_LM_MAPPING
+    if kind not in MODEL_CLASSES[task] or (sees_ahead and not getattr(config, "is_decoder", False)):
+        raise Refusal(f"{name} does not write texts: name a label in data.label, or choose a decoder or T5")
+    return task
+
+
+def model_class(config: Any, task: str) -> Any:
+    """transformers' own class for a model and a task."""
+    if type(config) not in MODEL_CLASSES[task]:
+        raise Refusal(f"transformers has no {config.model_type} model for the task {task}")
+    found = MODEL_CLASSES[task][type(config)]
+    return found[0] if isinstance(found, (tuple, list)) else found
+
+
+def constructor_options(model: Any) -> dict[str, bool]:
+    """Leaves out an encoder's pooler, which the head does not use and many checkpoints lack."""
+    return {"add_pooling_layer": False} if "add_pooling_layer" in inspect.signature(model.__init__).parameters else {}
+
+
+def empty_model(config: Any, task: str) -> Any:
+    """The model with the shapes of its tensors, and no memory."""
+    model = model_class(config, task)
+    try:
+        with torch.device("meta"):
+            return model(config, **constructor_options(model))
+    except Exception as error:
+        raise Refusal(f"transformers cannot build this {config.model_type} model: {one_line(error)}") from error
+
+
+def linear_maps(model: Any) -> dict[str, tuple[int, int]]:
+    """Inputs and outputs of the linear maps in a model's blocks, by name."""
+    maps = {}
+    for name, module in model.named_modules():
+        if block_of(name) and not SKIPPED_MAPS.search(name):
+            if isinstance(module, torch.nn.Linear):
+                maps[name] = (module.in_features, module.out_features)
+            elif isinstance(module, Conv1D):
+                maps[name] = (module.nx, module.nf)
+    return maps
+
+
+def block_of(name: str) -> re.Match[str] | None:
+    """The name of the block that a module is in, with the block's number as its group."""
+    return re.match(r".*?\.(\d+)(?=\.)", name)
+
+
+def describe(config: Any, task: str) -> dict[str, Any]:
+    """The section ``model.resolved.architecture`` of a job."""
+    model, sizes = empty_model(config, task), config.get_text_config()
+    maps, layers = linear_maps(model), 1
+    groups: dict[tuple[str, int, int], list[int]] = {}
+    for name, sides in maps.items():
+        if block := block_of(name):
+            pattern = f"{name[:block.start(1)]}{{}}{name[block.end(1):]}"
+            groups.setdefault((pattern, *sides), []).append(int(block[1]))
+            layers = max(layers, int(block[1]) + 1)
+    width = output_width(config)
+    hidden = _size(sizes, "moe_intermediate_size", "intermediate_size", "d_ff", "ffn_dim", "n_inner") or 4 * width
+    reads_images = task == "image_classification"
+    return {
+        "model_type": config.model_type,
+        "task": task,
+        "parameters": count_parameters(model),
+        "linear_parameters": sum(inputs * outputs for inputs, outputs in maps.values()),
+        "layers": layers,
+        "width": width,
+        "hidden": hidden * (_size(sizes, "num_experts_per_tok") or 1),
+        "heads": _size(sizes, "num_attention_heads") or 1,
+        # T5 adds a bias to every score.
+        "dense_attention": task == "seq2seq" or not model._supports_sdpa,
+        "vocabulary": 0 if reads_images else model.get_input_embeddings().weight.shape[0],
+        "positions": _patches(config) if reads_images else _positions(model, sizes),
+        "maps": [
+            {"name": name, "targets": _targets(name), "inputs": inputs, "outputs": outputs, "blocks": blocks}
+            for (name, inputs, outputs), blocks in groups.items()
+        ],
+    }
+
+
+def count_parameters(model: Any) -> int:
+    """All parameters; tied ones count once."""
+    return sum(parameter.numel() for parameter in model.parameters())
+
+
+def output_width(config: Any) -> int:
+    """The width of the last block's output."""
+    width = _size(config.get_text_config(), "hidden_size", "hidden_sizes", "d_model")
+    if not width:
+        raise Refusal(f"config.json of this {config.model_type} model states no hidden_size")
+    return width
+
+
+def one_line(error: Exception) -> str:
+    """A library's message as one line of bounded length."""
+    return " ".join(str(error).split())[:400] or type(error).__name__
+
+
+def _without_code(value: Any) -> Any:
+    if not isinstance(value, dict):
+        return value
+    return {key: _without_code(inner) for key, inner in value.items() if not IGNORED_SETTINGS.fullmatch(key)}
+
+
+def _size(config: Any, *names: str) -> int:
+    """The first of these settings that the model has, or 0. Of a list with a value for each stage, the largest."""
+    for name in names:
+        value = getattr(config, name, None)
+        value = max(value, default=None) if isinstance(value, (list, tuple)) else value
+        if isinstance(value, int) and value > 0:
+            return value
+    return 0
+
+
+def _targets(name: str) -> list[str]:
+    return next((targets for end, targets in TARGETS.items() if re.search(rf"\.({end})$", name)), [])
+
+
+def _positions(model: Any, config: Any) -> int:
+    for name, module in model.named_modules():
+        # RoBERTa and its relatives count positions from the padding token's number on.
+        if name.endswith(".position_embeddings") and getattr(module, "padding_idx", None) is not None:
+            return int(module.num_embeddings - module.padding_idx - 1)
+    return min(_size(config, "max_position_embeddings") or UNLIMITED_POSITIONS, UNLIMITED_POSITIONS)
+
+
+def _patches(config: Any) -> int:
+    return ((_size(config, "image_size") or 224) // (_size(config, "patch_size") or 16)) ** 2 + 1

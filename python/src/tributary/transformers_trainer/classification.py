@@ -1,0 +1,128 @@
+"""A linear head on the mean of a base's outputs over a text, a protein or an image, one record at a time."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from typing import Any
+
+import torch
+
+from .adapted_model import AdaptedModel
+from .language import made_up_tokens, read_tokens
+
+#: What an entry of the cache takes besides its values: the key, and Python's objects.
+ENTRY_BYTES = 200
+
+
+class OutputCache:
+    """The frozen base's output for each record, where only the head is trained. Entries are never evicted.
+
+    Which records it holds shows in a round's duration, so the caller decides which calls may add some.
+    """
+
+    def __init__(self, max_bytes: int) -> None:
+        self.is_writable = False
+        self._free_bytes, self._misses, self._rejected = max_bytes, 0, 0
+        self._outputs: dict[bytes, bytes] = {}
+
+    def get(self, key: bytes) -> torch.Tensor | None:
+        """A record's output, if the cache holds it."""
+        if key not in self._outputs:
+            self._misses += 1
+            return None
+        return torch.frombuffer(bytearray(self._outputs[key]), dtype=torch.float32)
+
+    def add(self, key: bytes, output: torch.Tensor) -> None:
+        """Stores an output, if writing is allowed and there is room."""
+        size = 4 * output.numel() + ENTRY_BYTES
+        if self.is_writable and size > self._free_bytes:
+            self._rejected += 1
+        elif self.is_writable:
+            self._outputs[key] = output.cpu().numpy().tobytes()
+            self._free_bytes -= size
+
+    def status(self) -> dict[str, int]:
+        """The counters that the caller asks for."""
+        return {"entries": len(self._outputs), "misses": self._misses, "rejected": self._rejected}
+
+
+class ClassificationTask:
+    """One logit with binary cross-entropy, or one for each class with softmax cross-entropy."""
+
+    def __init__(self, model: AdaptedModel, request: Mapping[str, Any], inputs: int) -> None:
+        self.model, self._inputs = model, inputs
+        self._image, self._pixels, self._alphabet = request["image"], request["pixels"], request["alphabet"]
+        self.cache = None if request["maps"] else OutputCache(request["cache_bytes"])
+        self._vocabulary = 0
+        if self._alphabet:
+            self._vocabulary = len(self._alphabet["tokens"])
+        elif not self._image:
+            self._vocabulary = model.base.get_input_embeddings().weight.shape[0]
+
+    def made_up_record(self, is_long: bool, seed: int) -> tuple[torch.Tensor, float]:
+        """A row and a label for the self-check. A long one takes as much memory as any record can."""
+        if self._image:
+            return torch.rand(self._inputs, generator=torch.Generator().manual_seed(seed)), 1.0
+        return made_up_tokens(self._inputs if is_long else 8, self._vocabulary, seed), 1.0
+
+    def gradient(self, row: torch.Tensor, label: float) -> torch.Tensor | None:
+        """The gradient of the cross-entropy; ``None`` for a bad row, or a label that is not a class."""
+        weight, bias = self.model.head
+        mean = self._mean_output(row)
+        if mean is None or not (label.is_integer() and 0 <= label < max(len(bias), 2)):
+            return None
+        logits = torch.nn.functional.linear(mean, weight, bias)
+        by_logits = _probabilities(logits.detach())
+        if len(bias) == 1:
+            by_logits -= label
+        else:
+            by_logits[int(label)] -= 1
+        if self.cache:
+            # The same without the cost of autograd, which exceeds that of the arithmetic here.
+            return torch.cat([torch.outer(by_logits, mean).reshape(-1), by_logits])
+        return self.model.gradient(logits, by_logits)
+
+    def predict(self, row: torch.Tensor) -> torch.Tensor:
+        """The probability of the positive class, or of every class. A bad row gets that of the bias alone."""
+        weight, bias = self.model.head
+        mean = self._mean_output(row)
+        return _probabilities(bias if mean is None else torch.nn.functional.linear(mean, weight, bias))
+
+    def _mean_output(self, row: torch.Tensor) -> torch.Tensor | None:
+        """``[width]``, as 32-bit floats."""
+        key = hashlib.sha256(row.numpy().tobytes()).digest()
+        if self.cache and (cached := self.cache.get(key)) is not None:
+            return cached.to(self.model.device.name)
+        inputs = self._pixel_values(row) if self._image else self._input_ids(row)
+        if inputs is None:
+            return None
+        states = self.model.base(inputs[None].to(self.model.device.name)).last_hidden_state[0].float()
+        # A convolutional network gives [width, rows, columns], and a transformer [positions, width].
+        mean: torch.Tensor = states.mean(dim=(1, 2) if states.dim() == 3 else 0)
+        if self.cache:
+            self.cache.add(key, mean)
+        return mean
+
+    def _input_ids(self, row: torch.Tensor) -> torch.Tensor | None:
+        record = read_tokens(row, self._vocabulary)
+        if record is None or not len(record[0]):
+            return None
+        if not self._alphabet:
+            return record[0]
+        tokens = torch.tensor(self._alphabet["tokens"])[record[0]]
+        return torch.cat([torch.tensor([self._alphabet["first"]]), tokens[tokens >= 0], torch.tensor([self._alphabet["last"]])])
+
+    def _pixel_values(self, row: torch.Tensor) -> torch.Tensor | None:
+        """``[channels, height, width]`` as the base expects them, of values in ``[0, 1]`` with the channels last."""
+        if not bool(row.isfinite().all()):
+            return None
+        image = row.view(1, self._image["height"], self._image["width"], -1).permute(0, 3, 1, 2)
+        size = (self._pixels["height"], self._pixels["width"])
+        image = torch.nn.functional.interpolate(image, size, mode="bilinear", antialias=True)[0]
+        mean, std = (torch.tensor(self._pixels[name])[:, None, None] for name in ("mean", "std"))
+        return ((image - mean) / std).to(self.model.device.dtype)
+
+
+def _probabilities(logits: torch.Tensor) -> torch.Tensor:
+    return torch.sigmoid(logits) if len(logits) == 1 else torch.softmax(logits, dim=0)

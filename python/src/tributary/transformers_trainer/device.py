@@ -1,0 +1,83 @@
+"""The device, precision and threads that a node has chosen."""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import peft
+import torch
+import transformers
+
+from .protocol import Refusal
+
+PRECISIONS = {"full": "32-bit floats", "mixed": "bfloat16", "4bit": "bfloat16 on a 4-bit base"}
+
+
+@dataclass(frozen=True)
+class Device:
+    """Where and how this process computes."""
+
+    #: A device of PyTorch, such as ``cpu`` or ``cuda:1``.
+    name: str
+    #: A key of ``PRECISIONS``.
+    precision: str
+    threads: int = 1
+    visible_gpus: int = 0
+
+    @property
+    def is_gpu(self) -> bool:
+        """Whether it is a CUDA device."""
+        return self.name.startswith("cuda")
+
+    @property
+    def dtype(self) -> torch.dtype:
+        """The type of the base's weights and activations. Adapters are always 32-bit floats."""
+        return torch.float32 if self.precision == "full" else torch.bfloat16
+
+    def describe(self) -> str:
+        """Device, precision and library versions, for the node's log."""
+        threads = f"the CPU, {self.threads} thread{'s' * (self.threads > 1)}"
+        place = f"CUDA device {self.name[5:]} ({torch.cuda.get_device_name(self.name)})" if self.is_gpu else threads
+        versions = f"torch {torch.__version__}, transformers {transformers.__version__}, PEFT {peft.__version__}"
+        return f"{place}, in {PRECISIONS[self.precision]} ({versions})"
+
+    def check_room(self, needed_bytes: int) -> None:
+        """Refuses a model that is estimated not to fit into the GPU. The node's policy limits main memory."""
+        if not self.is_gpu:
+            return
+        torch.cuda.empty_cache()
+        # The estimate includes the CUDA context, which is in use already.
+        free = torch.cuda.mem_get_info(self.name)[0] + (1 << 29)
+        if needed_bytes > free:
+            raise Refusal(
+                f"the model needs about {needed_bytes / 2**30:.1f} GiB in {PRECISIONS[self.precision]}, and the GPU has "
+                f'{free / 2**30:.1f} GiB free: set precision to "mixed" or "4bit", or use a shorter data.text.context'
+            )
+
+    def peak_memory(self) -> dict[str, int | None]:
+        """The most bytes that this process has held, in main memory and on its GPU."""
+        status = Path("/proc/self/status")
+        lines = status.read_text(encoding="utf-8").splitlines() if status.exists() else []
+        host = next((int(line.split()[1]) << 10 for line in lines if line.startswith("VmHWM:")), 0)
+        return {"host_bytes": host, "gpu_bytes": torch.cuda.max_memory_reserved(self.name) if self.is_gpu else None}
+
+
+def open_device(compute: Mapping[str, Any], gpu: int) -> Device:
+    """Opens GPU number ``gpu`` or the CPU, as ``compute`` allows, and loads what cannot be loaded in the full sandbox."""
+    gpus = 0 if compute["device"] == "cpu" else torch.cuda.device_count()
+    if compute["device"] == "cuda" and not gpus:
+        raise Refusal('device "cuda": PyTorch finds no GPU. Check the driver and the service\'s devices, or choose "auto"')
+    device = Device(f"cuda:{gpu}" if gpus else "cpu", compute["precision"], compute["threads"], gpus)
+    torch.set_num_threads(device.threads)
+    if device.is_gpu:
+        torch.cuda.set_device(device.name)
+        torch.use_deterministic_algorithms(True)
+        square = torch.ones(8, 8, device=device.name, requires_grad=True)
+        (square @ square).sum().backward()
+    if device.precision == "4bit":
+        importlib.import_module("bitsandbytes")
+    return device

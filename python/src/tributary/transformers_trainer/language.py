@@ -1,0 +1,110 @@
+"""Losses and gradients of language models, one record at a time.
+
+A row holds ``t`` for a token that is learned, ``-2 - t`` for one that is only read, and then -1 as padding. Padding is never
+computed, so a record's numbers depend on that record alone.
+"""
+
+from __future__ import annotations
+
+import inspect
+
+import torch
+
+from .adapted_model import AdaptedModel
+from .protocol import Refusal
+
+PADDING = -1.0
+
+#: Positions whose logits are held as 32-bit floats at a time.
+POSITIONS_AT_ONCE = 128
+
+
+def read_tokens(row: torch.Tensor, vocabulary: int) -> tuple[torch.Tensor, torch.Tensor] | None:
+    """A row's tokens, and which of them are learned; ``None`` if it holds anything else than tokens and then padding."""
+    values = row[: int((row != PADDING).sum())]
+    tokens = torch.where(values < 0, -2 - values, values)
+    if not bool(((tokens >= 0) & (tokens < vocabulary) & (tokens == tokens.floor())).all()):
+        return None
+    return tokens.long(), values >= 0
+
+
+def made_up_tokens(count: int, vocabulary: int, seed: int) -> torch.Tensor:
+    """Random tokens for a self-check, as a row's values."""
+    return torch.randint(vocabulary, (count,), generator=torch.Generator().manual_seed(seed)).float()
+
+
+class LanguageTask:
+    """A decoder, or an encoder-decoder whose encoder reads the prompt."""
+
+    def __init__(self, model: AdaptedModel, inputs: int, vocabulary: int) -> None:
+        self.model, self.context, self.vocabulary = model, inputs - 1, vocabulary
+        config = model.base.config
+        self._has_encoder = bool(config.is_encoder_decoder)
+        self._selects_logits = "logits_to_keep" in inspect.signature(model.base.forward).parameters
+        if vocabulary > model.base.get_input_embeddings().weight.shape[0]:
+            raise Refusal(f"the tokenizer has {vocabulary} tokens, and the base has fewer embeddings")
+
+    def made_up_record(self, is_long: bool, seed: int) -> tuple[torch.Tensor, float]:
+        """A row and a label for the self-check. A long one takes as much memory as any record can."""
+        row = made_up_tokens(self.context + 1 if is_long else 8, self.vocabulary, seed)
+        row[0] = -2 - row[0]
+        return row, 0.0
+
+    def gradient(self, row: torch.Tensor, label: float) -> torch.Tensor | None:
+        """The gradient of the learned tokens' summed cross-entropy over the context's length; ``None`` for a bad row."""
+        del label
+        record = read_tokens(row, self.vocabulary)
+        if record is None:
+            return None
+        if not self._has_targets(record[1]):
+            return torch.zeros_like(self.model.values)
+        return self.gradient_of_logits(*self.predictions(*record))
+
+    def gradient_of_logits(self, logits: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:
+        """Backpropagates softmax minus one-hot. In chunks this takes a third of the memory of ``cross_entropy``."""
+        by_logits = torch.empty_like(logits)
+        for own, wanted, out in zip(*(tensor.split(POSITIONS_AT_ONCE) for tensor in (logits.detach(), targets, by_logits))):
+            probabilities = torch.softmax(own, dim=1, dtype=torch.float32)
+            probabilities[torch.arange(len(wanted), device=wanted.device), wanted] -= 1
+            out.copy_(probabilities.div_(self.context))
+        return self.model.gradient(logits, by_logits)
+
+    def losses(self, row: torch.Tensor) -> tuple[float, float, float]:
+        """The summed cross-entropy in nats, the number of learned tokens, and how many of them were the most probable."""
+        record = read_tokens(row, self.vocabulary)
+        if record is None or not self._has_targets(record[1]):
+            return 0.0, 0.0, 0.0
+        logits, targets = self.predictions(*record)
+        chunks = zip(logits.split(POSITIONS_AT_ONCE), targets.split(POSITIONS_AT_ONCE))
+        nats = sum(float(torch.nn.functional.cross_entropy(own.float(), wanted, reduction="sum")) for own, wanted in chunks)
+        return nats, float(len(targets)), float((logits.argmax(dim=1) == targets).sum())
+
+    def next_logits(self, row: torch.Tensor) -> torch.Tensor:
+        """The logits of the token after a text, over the tokenizer's tokens."""
+        record = read_tokens(row, self.vocabulary)
+        if record is None or not len(record[0]):
+            raise Refusal("a text is empty or has other tokens than the tokenizer")
+        tokens, is_learned = record
+        # Any token can stand for the one that is asked for.
+        is_learned = torch.cat([is_learned & self._has_encoder, torch.tensor([True])])
+        return self.predictions(torch.cat([tokens, tokens[:1]]), is_learned)[0][-1, : self.vocabulary].float()
+
+    def _has_targets(self, is_learned: torch.Tensor) -> bool:
+        return bool((is_learned if self._has_encoder else is_learned[1:]).any())
+
+    def predictions(self, tokens: torch.Tensor, is_learned: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+        """Logits ``[learned tokens, embeddings]``, and the tokens that they should predict."""
+        base, device = self.model.base, self.model.device.name
+        if self._has_encoder:
+            config, answer = base.config, tokens[is_learned]
+            # T5's tokenizer ends every input with this token.
+            prompt = torch.cat([tokens[~is_learned], torch.tensor(config.eos_token_id).reshape(-1)[:1]])
+            start = getattr(config, "decoder_start_token_id", None)
+            shifted = torch.cat([torch.tensor([config.pad_token_id if start is None else start]), answer[:-1]])
+            outputs = base(input_ids=prompt[None].to(device), decoder_input_ids=shifted[None].to(device), use_cache=False)
+            return outputs.logits[0], answer.to(device)
+        places = is_learned[1:].nonzero()[:, 0]
+        read, targets = tokens[None, : int(places[-1]) + 1].to(device), tokens[1:][places].to(device)
+        if self._selects_logits:
+            return base(input_ids=read, logits_to_keep=places.to(device), use_cache=False).logits.squeeze(0), targets
+        return base(input_ids=read, use_cache=False).logits[0, places.to(device)], targets

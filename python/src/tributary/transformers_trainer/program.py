@@ -1,0 +1,144 @@
+"""The trainer's command line and start-up: the sandbox, then the libraries, then the loop."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import ctypes.util
+import importlib.util
+import json
+import logging
+import os
+import socket
+import sys
+import tempfile
+import threading
+import traceback
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from . import sandbox
+from .protocol import VERSION, Channel, Refusal
+
+NAME = "tributary-transformers-trainer"
+PACKAGES = ["torch", "transformers", "peft", "accelerate", "safetensors"]
+
+ENVIRONMENT = {
+    "HF_HUB_OFFLINE": "1",
+    "HF_HUB_DISABLE_PROGRESS_BARS": "1",
+    "HF_HUB_DISABLE_IMPLICIT_TOKEN": "1",
+    "USE_HUB_KERNELS": "NO",
+    "TRANSFORMERS_VERBOSITY": "error",
+    # PyTorch asks for the user's name, and the sandbox closes the user database.
+    "USER": "tributary",
+    # cuBLAS is deterministic only with a fixed workspace.
+    "CUBLAS_WORKSPACE_CONFIG": ":4096:8",
+    # Records of varying length would otherwise fragment a GPU's memory.
+    "PYTORCH_CUDA_ALLOC_CONF": "expandable_segments:True",
+}
+
+
+def main() -> int:
+    """Runs the program, and returns its exit code."""
+    parser = argparse.ArgumentParser(
+        prog=NAME, description="Trains adapters with transformers and PEFT. Nodes and simulations start it by themselves."
+    )
+    describe = parser.add_subparsers(dest="command").add_parser(
+        "describe", help="print the sizes and linear maps of the model whose config.json is on standard input"
+    )
+    describe.add_argument("--labels", action="store_true", help="for a classification head")
+    args = parser.parse_args()
+    os.environ.update(ENVIRONMENT)
+    # With this package, transformers and bitsandbytes would download kernels from the model hub and run them.
+    sys.modules["kernels"] = None  # type: ignore[assignment]
+    logging.getLogger("bitsandbytes").setLevel(logging.ERROR)
+    try:
+        return _describe(args.labels) if args.command else _serve()
+    except Refusal as refusal:
+        print(refusal, file=sys.stderr)
+        return 1
+
+
+def require_packages(names: list[str]) -> None:
+    """Refuses with the command that installs them, unless all are installed."""
+    missing = [name for name in names if importlib.util.find_spec(name) is None]
+    if missing:
+        raise Refusal(
+            f"{NAME} lacks the Python packages {', '.join(missing)}: run "
+            f'`{sys.executable} -m pip install "tributary-federated[transformers]"` (Python 3.10 or newer)'
+        )
+
+
+def _describe(has_labels: bool) -> int:
+    text = sys.stdin.read()
+    require_packages(PACKAGES)
+    from . import architecture
+
+    # Libraries may print, and standard output is for the result alone.
+    with contextlib.redirect_stdout(sys.stderr):
+        config = architecture.read_config(text)
+        described = architecture.describe(config, architecture.choose_task(config, has_labels))
+    print(json.dumps(described))
+    return 0
+
+
+def _serve() -> int:
+    try:
+        channel, lifeline = Channel(socket.socket(fileno=os.dup(0))), socket.socket(fileno=os.dup(1))
+    except OSError:
+        raise Refusal(f"nodes and simulations start {NAME}; it is not meant to be run by hand") from None
+    os.dup2(2, 1)
+    # If memory runs out, this process should be killed before the node.
+    with contextlib.suppress(OSError):
+        Path("/proc/self/oom_score_adj").write_text("500", encoding="ascii")
+    start = channel.read_header()
+    if start is None:
+        return 0
+    try:
+        server, ready = _start(start)
+    except Refusal as refusal:
+        channel.write({"Failed": str(refusal)})
+        return 1
+    except (ImportError, OSError, RuntimeError) as error:
+        traceback.print_exc()
+        channel.write({"Failed": f'{error!r}: reinstall with `pip install "tributary-federated[transformers]"`'})
+        return 1
+    threading.Thread(target=_exit_with_caller, args=(lifeline,), daemon=True).start()
+    channel.write({"Ready": ready})
+    server.serve(channel)
+    return 0
+
+
+def _start(start: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
+    """Enters the sandbox and opens the device. Returns the server, and what it says about itself."""
+    if start["version"] != VERSION or "confinement" not in start:
+        raise Refusal("it is of another version than the program that started it: install both from one release")
+    require_packages(PACKAGES + ["bitsandbytes"] * (start["compute"]["precision"] == "4bit"))
+    # Python searches the script's folder or the working directory first. Neither has modules, and either may have secrets.
+    own = {os.path.dirname(os.path.realpath(sys.argv[0])), os.getcwd(), ""}
+    sys.path[:] = [path for path in sys.path if path not in own]
+    _prepare_imports()
+    files_are_locked = sandbox.lock_files(start["confinement"], start["assets"])
+    from .device import open_device
+    from .server import Server
+
+    device = open_device(start["compute"], start["gpu"])
+    confined = sandbox.describe(files_are_locked, sandbox.filter_calls(start["confinement"]), device.is_gpu)
+    return Server(device), {"device": device.describe(), "sandbox": confined, "gpus": device.visible_gpus}
+
+
+def _prepare_imports() -> None:
+    """Lets the libraries be imported without writing a file or starting a program."""
+    # PyTorch looks for writable folders when it is imported. It gets one that exists, and never writes there.
+    tempfile.tempdir = os.environ["TORCHINDUCTOR_CACHE_DIR"] = os.environ["HF_HOME"] = "/proc/self"
+    sys.dont_write_bytecode = True
+    # It would run ldconfig and a compiler. Its callers fall back on a library's usual name.
+    ctypes.util.find_library = lambda name: None
+
+
+def _exit_with_caller(lifeline: socket.socket) -> None:
+    """Ends the process when the caller has gone, even in the middle of a call."""
+    with contextlib.suppress(OSError):
+        lifeline.recv(1)
+    os._exit(0)

@@ -1,0 +1,143 @@
+"""Answers the calls of the trainer protocol. Between calls it keeps only the loaded model and its cache."""
+
+from __future__ import annotations
+
+import gc
+import itertools
+import math
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import numpy
+import torch
+
+from .adapted_model import AdaptedModel, load_base
+from .architecture import one_line
+from .classification import ClassificationTask
+from .clipping import Record, check_independence, clipped_sum
+from .device import Device
+from .language import LanguageTask
+from .protocol import Channel, Refusal
+
+#: Least seconds between two reports of progress within a batch.
+PROGRESS_INTERVAL = 0.25
+
+OUT_OF_MEMORY = 'memory ran out: set precision to "mixed" or "4bit", or gradient_checkpointing = true, or shorten the context'
+
+#: A header, and the numbers that follow it.
+Answer = tuple[Any, bytes]
+
+
+class Call:
+    """A call with its numbers. Reading its records reports progress, which renews the caller's time limit."""
+
+    def __init__(self, header: Mapping[str, Any], channel: Channel) -> None:
+        def read(count: int, dtype: type) -> Any:
+            return numpy.frombuffer(channel.read_bytes(4 * count), dtype)
+
+        self.header, self._channel, self._reported = header, channel, time.monotonic()
+        self.parameters = torch.from_numpy(read(header["parameters"], numpy.float32))
+        self.rows = torch.from_numpy(read(header["values"], numpy.float32)).view(-1, header["width"])
+        self._labels = read(header["labels"], numpy.float32).tolist() or [0.0] * len(self.rows)
+        units = header["units"]
+        self._lengths = [1] * len(self.rows) if units is None else read(units, numpy.uint32).tolist()
+
+    def report_progress(self) -> None:
+        """Tells the caller that the call goes on."""
+        self._channel.write("Progress")
+        self._reported = time.monotonic()
+
+    def records(self) -> Iterator[Record]:
+        """Rows with their labels."""
+        for record in zip(self.rows, self._labels):
+            if time.monotonic() - self._reported >= PROGRESS_INTERVAL:
+                self.report_progress()
+            yield record
+
+    def units(self) -> Iterator[Iterator[Record]]:
+        """The records of each unit. One unit must be read to its end before the next."""
+        records = self.records()
+        return (itertools.islice(records, length) for length in self._lengths)
+
+
+class Server:
+    """Holds one model at a time, since a second one might not fit."""
+
+    def __init__(self, device: Device) -> None:
+        self._device = device
+        self._network: Any = None
+        self._task: LanguageTask | ClassificationTask | None = None
+
+    def serve(self, channel: Channel) -> None:
+        """Answers calls until the other side ends."""
+        while (header := channel.read_header()) is not None:
+            call = Call(header, channel)
+            try:
+                answer = self._answer(call)
+            except Refusal as refusal:
+                answer = _refused(str(refusal))
+            except (torch.OutOfMemoryError, MemoryError):
+                answer = _refused(OUT_OF_MEMORY)
+            except Exception as error:  # noqa: BLE001 (the caller gets an answer whatever a library raises)
+                # A library's message may quote the values that it was given.
+                answer = _refused(type(error).__name__ if len(call.rows) else one_line(error))
+            channel.write(*answer)
+
+    def _answer(self, call: Call) -> Answer:
+        torch.set_num_threads(call.header["threads"] or self._device.threads)
+        task, method = self._load(call), call.header["method"]
+        cache = task.cache if isinstance(task, ClassificationTask) else None
+        if method == "Open":
+            sizes = {"dimension": len(task.model.values), "outputs": call.header["network"]["outputs"]}
+            return {"Opened": {**sizes, "window_tokens": task.context if isinstance(task, LanguageTask) else 0}}, b""
+        if method == "CacheStatus":
+            return {"Cache": cache.status() if cache else None}, b""
+        if method == "Usage":
+            return {"Usage": self._device.peak_memory()}, b""
+        if cache:
+            cache.is_writable = call.header["writes_cache"]
+        task.model.values.copy_(call.parameters)
+        if method == "Sum" or (isinstance(method, dict) and "Clipped" in method):
+            result = clipped_sum(task, call.units(), math.inf if method == "Sum" else method["Clipped"]["clip_norm"])
+            if method == "Sum" and result.non_finite:
+                return {"Refused": "NonFinite"}, b""
+            counts = {"length": len(result.total), "non_finite": result.non_finite, "within": result.within}
+            return {"Sum": counts}, result.total.cpu().numpy().tobytes()
+        with torch.no_grad():
+            return _evaluate(task, method, call)
+
+    def _load(self, call: Call) -> LanguageTask | ClassificationTask:
+        network = call.header["network"]
+        if self._task is not None and network == self._network:
+            return self._task
+        if "adapters" not in network:
+            raise Refusal("this is the transformers trainer: name it in transformers_program, not in trainer_program")
+        self._task = None
+        gc.collect()
+        request, inputs, outputs = network["adapters"], network["inputs"], network["outputs"]
+        model = AdaptedModel(load_base(request, self._device), request, outputs, self._device)
+        call.report_progress()
+        task = ClassificationTask(model, request, inputs) if model.head else LanguageTask(model, inputs, outputs)
+        check_independence(task, call.report_progress)
+        self._network, self._task = network, task
+        return task
+
+
+def _evaluate(task: LanguageTask | ClassificationTask, method: Any, call: Call) -> Answer:
+    rows = (row for row, _ in call.records())
+    if isinstance(task, LanguageTask) and method == "WindowLosses":
+        losses = numpy.array([task.losses(row) for row in rows], numpy.float64)
+        return {"Losses": {"length": len(losses)}}, losses.tobytes()
+    if isinstance(task, LanguageTask) and method == "NextLogits":
+        parts = [task.next_logits(row) for row in rows]
+    elif isinstance(task, ClassificationTask) and method == "Predict":
+        parts = [task.predict(row) for row in rows]
+    else:
+        raise Refusal(f"this model cannot answer the call {method}")
+    numbers = b"".join(part.cpu().numpy().tobytes() for part in parts)
+    return {"Numbers": {"length": len(numbers) // 4}}, numbers
+
+
+def _refused(message: str) -> Answer:
+    return {"Refused": {"Other": message}}, b""

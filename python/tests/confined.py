@@ -1,0 +1,62 @@
+"""Enters the transformers trainer's sandbox with the lists on standard input, and prints what is still possible.
+
+    python confined.py FOLDER
+
+FOLDER has ``assets/base``, ``key`` and ``device``. Run by agency-node/training/src/remote/python_tests.rs; needs no PyTorch.
+"""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from tributary.transformers_trainer import sandbox
+
+
+def attempt(action):
+    try:
+        action()
+    except PermissionError:
+        return "denied"
+    return "possible"
+
+
+def main():
+    folder, confinement = Path(sys.argv[1]), json.load(sys.stdin)
+    files = sandbox.lock_files(confinement, str(folder / "assets"))
+    # A thread that exists before the filter, as those of a GPU's libraries do.
+    results, filtered = {}, threading.Event()
+
+    def in_thread():
+        filtered.wait()
+        results.update({"thread's key": attempt((folder / "key").read_text), "thread's socket": attempt(socket.socket)})
+
+    thread = threading.Thread(target=in_thread)
+    thread.start()
+    calls = sandbox.filter_calls(confinement)
+    filtered.set()
+    thread.join()
+    actions = {
+        "base": (folder / "assets/base").read_text,
+        "device": lambda: (folder / "device").write_text("x"),
+        "import": lambda: __import__("decimal"),
+        "key": (folder / "key").read_text,
+        "listing": lambda: os.listdir(folder),
+        "new file": lambda: (folder / "assets/new").write_text("x"),
+        "changed base": lambda: (folder / "assets/base").write_text("y"),
+        "caller's environment": Path(f"/proc/{os.getppid()}/environ").read_bytes,
+        "mode": lambda: (folder / "key").chmod(0o777),
+        "socket": socket.socket,
+        "program": lambda: subprocess.run([sys.executable, "-V"], check=False),
+        "signal": lambda: os.kill(os.getppid(), 0),
+    }
+    results.update({name: attempt(action) for name, action in actions.items()})
+    possible = sorted(name for name, result in results.items() if result == "possible")
+    print(json.dumps({"files": files, "calls": calls, "tried": len(results), "possible": possible}))
+
+
+if __name__ == "__main__":
+    main()

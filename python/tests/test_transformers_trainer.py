@@ -1,0 +1,172 @@
+"""The transformers trainer: its guards, and whole simulations on models that only it can train.
+
+The simulations need ``TRIBUTARY_TRANSFORMERS_TRAINER``, which ``cargo xtask check-hf`` sets, and download T5 and ViT.
+"""
+
+import csv
+import json
+import os
+import random
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import peft
+import torch
+import transformers
+import tributary
+from tributary._program import find
+from tributary.transformers_trainer import architecture, clipping
+from tributary.transformers_trainer.adapted_model import AdaptedModel
+from tributary.transformers_trainer.device import Device
+from tributary.transformers_trainer.language import LanguageTask
+from tributary.transformers_trainer.protocol import Refusal
+
+SMALL = {"hidden_size": 32, "intermediate_size": 48, "num_hidden_layers": 2, "num_attention_heads": 4}
+AMINO_ACIDS = "LAGVSERTIDPKQNFYMHWC"
+
+
+def small_task(hook=None):
+    """A decoder with adapters. ``hook`` sees and may replace the output of its embeddings."""
+    base = transformers.LlamaForCausalLM(transformers.LlamaConfig(**SMALL, vocab_size=50))
+    if hook:
+        base.model.embed_tokens.register_forward_hook(hook)
+    maps = [{"name": name} for name in architecture.linear_maps(base)]
+    request = {"task": "causal", "maps": maps, "rank": 2, "alpha": 4, "checkpointing": False}
+    return LanguageTask(AdaptedModel(base, request, 50, Device("cpu", "full")), 17, 50)
+
+
+class Guards(unittest.TestCase):
+    def test_state_and_randomness_between_records_are_refused(self):
+        longest = [0]
+
+        def remember_length(module, inputs, output):
+            longest[0] = max(longest[0], output.shape[1])
+            return output * longest[0]
+
+        def count_in_buffer(module, inputs, output):
+            module.register_buffer("calls", getattr(module, "calls", torch.zeros(1)) + 1)
+
+        clipping.check_independence(small_task(), lambda: None)
+        for hook in (remember_length, count_in_buffer, lambda module, inputs, output: torch.dropout(output, 0.1, True)):
+            with self.assertRaisesRegex(Refusal, "may depend on other records"):
+                clipping.check_independence(small_task(hook), lambda: None)
+
+    def test_a_record_on_which_the_model_fails_counts_as_zero_unless_the_device_has_failed(self):
+        is_broken = [False]
+
+        def fail(module, inputs, output):
+            if is_broken[0] or inputs[0].shape[1] == 3:
+                raise RuntimeError("failed")
+
+        task = small_task(fail)
+        good, bad = [[(torch.arange(length, dtype=torch.float32), 0.0)] for length in (6, 4)]
+        found = clipping.clipped_sum(task, [good, bad + good, good], 0.001)
+        self.assertEqual(found.non_finite, 1)
+        self.assertTrue(torch.equal(found.total, clipping.clipped_sum(task, [good, good], 0.001).total))
+        is_broken[0] = True
+        with self.assertRaises(RuntimeError):
+            clipping.clipped_sum(task, [good], 0.001)
+
+    def test_a_configuration_cannot_name_code(self):
+        named = {"auto_map": {"AutoModel": "x.Y"}, "attn_implementation": "a/kernel", "_attn_implementation_internal": "a/kernel"}
+        config = architecture.read_config(json.dumps({"model_type": "llama", **SMALL, **named}))
+        self.assertNotIn("a/kernel", repr(vars(config)))
+        self.assertFalse(getattr(config, "auto_map", None))
+        for settings, has_labels, expected in [
+            ({"model_type": "own", **named}, False, "never run"),
+            ({"model_type": "llama", "quantization_config": {"quant_method": "awq"}}, False, "stored quantised"),
+            ({"model_type": "electra"}, False, "does not write texts"),
+            ({"model_type": "whisper"}, True, "not an encoder of texts or images"),
+            ([], False, "not a JSON object"),
+        ]:
+            with self.assertRaisesRegex(Refusal, expected):
+                architecture.choose_task(architecture.read_config(json.dumps(settings)), has_labels)
+
+
+@unittest.skipUnless(os.environ.get("TRIBUTARY_TRANSFORMERS_TRAINER"), "TRIBUTARY_TRANSFORMERS_TRAINER is not set")
+class Simulations(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+
+    def classify(self, rows, sections):
+        """Trains on a table. Returns the held-out rows, the program's probabilities for them, and the released tensors."""
+        with (self.folder / "table.csv").open("w", encoding="utf-8", newline="") as file:
+            writer = csv.DictWriter(file, rows[0])
+            writer.writeheader()
+            writer.writerows(rows)
+        head = 'name = "t"\ndescription = "t"\nagencies = ["a", "b", "c"]\ndataset = "d"\n'
+        label = '[data.label]\ncolumn = "y"\npositive = "1"\nnegative = "0"\n'
+        (self.folder / "job.toml").write_text(head + sections + label, encoding="utf-8")
+        (self.folder / "scenario.toml").write_text('job = "job.toml"\nseed = 1\n[partition]\ntable = "table.csv"\n', encoding="utf-8")
+        out = self.folder / "out"
+        run = tributary.simulate(self.folder / "scenario.toml", out, no_comparisons=True, progress=False)
+        predict = ["predict", out / "data/test.csv", "--model", out / "model.safetensors", "--out", out / "said.csv"]
+        subprocess.run([find(), *predict], check=True)
+        tables = [list(csv.reader((out / name).read_text(encoding="utf-8").splitlines(True))) for name in ("data/test.csv", "said.csv")]
+        held_out = [dict(zip(tables[0][0], row)) for row in tables[0][1:]]
+        return held_out, [float(row[-1]) for row in tables[1][1:]], run.model.tensors
+
+    def assert_predictions(self, held_out, found, tensors, states):
+        head = [torch.tensor(tensors[f"base_model.model.classifier.{name}"]) for name in ("weight", "bias")]
+        for row, probability in list(zip(held_out, found))[:4]:
+            expected = torch.sigmoid(torch.nn.functional.linear(states(row).mean(dim=1), *head)).item()
+            self.assertAlmostEqual(probability, expected, places=3)
+        right = sum((probability > 0.5) == (row["y"] == "1") for row, probability in zip(held_out, found))
+        self.assertGreater(right, 0.85 * len(found))
+
+    def test_t5_learns_answers_and_its_adapter_generates_the_same_in_peft(self):
+        rows = [{"prompt": f"Which bird hit flight {number}?", "completion": "a gull"} for number in range(20)]
+        base, out = "google-t5/t5-small", self.folder / "out"
+        tuned = tributary.tune(rows, base, epsilon=None, context=32, rounds=4, out=out, progress=False)
+        tokenizer = transformers.AutoTokenizer.from_pretrained(base)
+        model = peft.AutoPeftModelForSeq2SeqLM.from_pretrained(os.fspath(tuned.save(self.folder / "adapter")))
+        held_out = list(csv.DictReader((out / "data/test.csv").read_text(encoding="utf-8").splitlines()))
+        pairs = [tokenizer(row["prompt"], text_target=row["completion"], return_tensors="pt") for row in held_out]
+        before, *_, after = [point["test_log_loss"] for point in tuned.run.summary["learning_curve"]]
+        self.assertAlmostEqual(after, sum(model(**pair).loss.item() for pair in pairs) / len(pairs), places=3)
+        self.assertLess(after, before - 1)
+        written = model.generate(**tokenizer("Which bird?", return_tensors="pt"), max_new_tokens=5, do_sample=False)[0]
+        self.assertEqual(tuned.generate("Which bird?", max_new_tokens=5), tokenizer.decode(written, skip_special_tokens=True))
+
+    def test_esm_reads_proteins_as_its_own_tokenizer_does(self):
+        base, names = self.folder / "esm", ["<cls>", "<pad>", "<eos>", "<unk>", *AMINO_ACIDS, "<mask>"]
+        torch.manual_seed(1)
+        tokens = {"vocab_size": len(names), "pad_token_id": 1, "mask_token_id": len(names) - 1}
+        config = transformers.EsmConfig(**SMALL, **tokens, position_embedding_type="rotary", token_dropout=True)
+        transformers.EsmForMaskedLM(config).save_pretrained(base)
+        (base / "vocab.txt").write_text("\n".join(names), encoding="utf-8")
+        draw = random.Random(1)
+        letters = [AMINO_ACIDS[:12], AMINO_ACIDS[8:]]
+        rows = [{"sequence": "".join(draw.choices(letters[n % 2], k=20)) + "\nMK", "y": n % 2} for n in range(150)]
+        sections = '[data.text]\ncolumn = "sequence"\ncontext = 32\n[model]\nbase = "esm"\n[training]\nrounds = 12\n'
+        results = self.classify(rows, sections + '[privacy]\nmode = "none"\n')
+        tokenizer = transformers.EsmTokenizer(str(base / "vocab.txt"))
+        model = peft.PeftModel.from_pretrained(transformers.AutoModel.from_pretrained(base), self.folder / "out")
+        self.assert_predictions(*results, lambda row: model(**tokenizer(row["sequence"], return_tensors="pt")).last_hidden_state)
+
+    def test_a_head_on_vit_learns_small_grey_images(self):
+        draw, base = random.Random(1), "google/vit-base-patch16-224"
+        stripes = [[200 * (place % 2) for place in range(16)], [200 * (place // 4 % 2) for place in range(16)]]
+        rows = [{**{f"p{p}": v + draw.randrange(50) for p, v in enumerate(stripes[n % 2])}, "y": n % 2} for n in range(30)]
+        sections = (
+            '[[data.features]]\nkind = "block"\nprefix = "p"\ncount = 16\nmin = 0\nmax = 255\n'
+            f'[model]\nbase = "{base}"\nimage = {{ height = 4, width = 4 }}\nlora = {{ layers = 0 }}\n'
+            '[training]\nrounds = 10\n[privacy]\nmode = "none"\n'
+        )
+        results = self.classify(rows, sections)
+        model = transformers.AutoModel.from_pretrained(base)
+
+        def states(row):
+            image = torch.tensor([float(row[f"p{place}"]) / 255 for place in range(16)]).view(1, 1, 4, 4)
+            image = torch.nn.functional.interpolate(image, (224, 224), mode="bilinear").expand(1, 3, -1, -1)
+            return model(pixel_values=(image - 0.5) / 0.5).last_hidden_state
+
+        self.assert_predictions(*results, states)
+
+
+if __name__ == "__main__":
+    unittest.main()

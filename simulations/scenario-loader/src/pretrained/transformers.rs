@@ -1,0 +1,192 @@
+//! Pins a base that only the transformers trainer can compute. That trainer describes the architecture from `config.json`.
+
+use std::cell::OnceCell;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use serde_json::Value as Json;
+use toml::{Table, Value};
+use tributary_hub_client::{Model, PREPROCESSOR_CONFIG, VOCABULARY, input_file, read_json};
+use tributary_job::family::pretrained::DecoderNetwork;
+use tributary_job::family::transformers::{Alphabet, Architecture, NAME, PinnedBase, Pixels, Task};
+use tributary_training::remote::transformers_program;
+
+use super::{RANK, adapters, check_pinned, encoder, pinned, public_files, summary};
+
+/// Decides whether a job's base needs the transformers trainer, and asks that trainer about it at most once.
+pub(super) struct Inspector {
+    /// Whether the job says `family = "transformers"`.
+    is_requested: bool,
+    has_label: bool,
+    described: OnceCell<Result<Architecture, String>>,
+}
+
+impl Inspector {
+    pub(super) fn new(job: &Table) -> Self {
+        let family = job.get("model").and_then(|model| model.get("family")?.as_str());
+        let has_label = job.get("data").is_some_and(|data| data.get("label").is_some());
+        Self { is_requested: family == Some(NAME), has_label, described: OnceCell::new() }
+    }
+
+    pub(super) fn is_needed(&self, config: &Json) -> bool {
+        self.is_requested || built_in_objection(config).is_some()
+    }
+
+    /// The base's architecture.
+    pub(super) fn describe(&self, config: &Json) -> Result<Architecture, String> {
+        let ask = || {
+            let program =
+                transformers_program(None).map_err(|missing| match built_in_objection(config) {
+                    Some(objection) => format!("{objection}. So {missing}"),
+                    None => missing,
+                })?;
+            run_describe(&program, config, self.has_label)
+        };
+        self.described.get_or_init(ask).clone()
+    }
+
+    /// Completes a job's section `model`. Returns what it has pinned, and a summary.
+    pub(super) fn complete(
+        &self,
+        section: &mut Table,
+        model: &Model,
+        (config, name): (&Json, &str),
+        is_private: bool,
+    ) -> Result<(PinnedBase, String), String> {
+        let files = public_files(model)?;
+        let base = match pinned::<PinnedBase>(section)? {
+            Some(base) => check_pinned(&base.files, &files, &model.folder).map(|()| base)?,
+            None => {
+                let architecture = self.describe(config)?;
+                let reads_images = architecture.task == Task::ImageClassification;
+                let reads_letters = input_file(config) == VOCABULARY;
+                PinnedBase {
+                    revision: model.revision.clone(),
+                    licence: model.licence.clone(),
+                    files,
+                    architecture,
+                    alphabet: reads_letters
+                        .then(|| alphabet(&model.folder))
+                        .transpose()?
+                        .map(|found| found.1),
+                    pixels: reads_images.then(|| pixels(&model.folder, config)).transpose()?,
+                }
+            }
+        };
+        let Architecture { model_type, task, parameters, maps, .. } = &base.architecture;
+        if task.has_head() {
+            encoder::usual_adapters(section, is_private || maps.is_empty());
+        }
+        adapters(section, RANK[usize::from(is_private && !task.has_head())])?;
+        section.insert("family".into(), NAME.into());
+        section.insert("base".into(), name.into());
+        section.insert("resolved".into(), Value::try_from(&base).map_err(|e| e.to_string())?);
+        let told = format!(
+            "{model_type} for the transformers trainer, {}",
+            summary(model, *parameters, &base.files)
+        );
+        Ok((base, told))
+    }
+}
+
+/// Why the trainers that are written in Rust cannot compute a base; `None` if one of them can.
+fn built_in_objection(config: &Json) -> Option<String> {
+    match encoder::kind(config) {
+        Some(kind) => encoder::check(kind, config).err(),
+        None => DecoderNetwork::describe(config).err(),
+    }
+}
+
+fn run_describe(program: &Path, config: &Json, has_label: bool) -> Result<Architecture, String> {
+    let failed = |error: std::io::Error| format!("cannot run {}: {error}", program.display());
+    let mut command = Command::new(program);
+    command.arg("describe").args(has_label.then_some("--labels"));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().map_err(failed)?;
+    // A program that ends without reading says why below.
+    let _ = child.stdin.take().map(|mut input| input.write_all(config.to_string().as_bytes()));
+    let output = child.wait_with_output().map_err(failed)?;
+    if !output.status.success() {
+        let said = String::from_utf8_lossy(&output.stderr);
+        let last = said.lines().rfind(|line| !line.trim().is_empty());
+        return Err(
+            last.map_or_else(|| format!("{}: {}", program.display(), output.status), str::to_owned)
+        );
+    }
+    serde_json::from_slice(&output.stdout).map_err(|error| {
+        format!("{} is of another version than this program: {error}", program.display())
+    })
+}
+
+/// The longest context that a base can read.
+pub(super) fn max_context(base: &PinnedBase) -> i64 {
+    i64::from(base.architecture.positions) - if base.alphabet.is_some() { 2 } else { 0 }
+}
+
+/// For a model of proteins: the job's tokenizer of single characters, and the base's token for each.
+pub(super) fn alphabet(folder: &Path) -> Result<(Table, Alphabet), String> {
+    let path = folder.join(VOCABULARY);
+    let text = std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+    let names: Vec<&str> = text.lines().map(str::trim).collect();
+    let special = |name: &str| {
+        let place = names.iter().position(|known| *known == name);
+        place
+            .map(|place| place as u32)
+            .ok_or_else(|| format!("{} has no token {name}", path.display()))
+    };
+    let is_special = |name: &&str| name.starts_with('<') && name.ends_with('>');
+    if let Some(name) = names.iter().find(|name| name.chars().count() > 1 && !is_special(name)) {
+        return Err(format!(
+            "{} has the token {name:?}; only single characters are supported",
+            path.display()
+        ));
+    }
+    let (mut characters, mut tokens) = (String::new(), Vec::new());
+    for (token, name) in (0..).zip(&names).filter(|(_, name)| name.chars().count() == 1) {
+        // Sequence files often mark regions by lower case; the residues are the same.
+        let lower =
+            Some(name.to_ascii_lowercase()).filter(|lower| !names.contains(&lower.as_str()));
+        for spelling in [(*name).to_owned()].into_iter().chain(lower) {
+            characters.push_str(&spelling);
+            tokens.push(token);
+        }
+    }
+    characters.push_str(" \t\r\n");
+    tokens.extend([-1, -1, -1, -1, special("<unk>")? as i32]);
+    let tokenizer = Table::from_iter([
+        ("kind".to_owned(), "characters".into()),
+        ("characters".to_owned(), characters.into()),
+    ]);
+    Ok((tokenizer, Alphabet { tokens, first: special("<cls>")?, last: special("<eos>")? }))
+}
+
+/// The size and normalisation of the images that a base expects.
+fn pixels(folder: &Path, config: &Json) -> Result<Pixels, String> {
+    let settings = read_json(&folder.join(PREPROCESSOR_CONFIG)).map_err(|e| e.to_string())?;
+    let side = |key: &str| {
+        let sizes = ["crop_size", "size"].iter().filter_map(|name| settings.get(name));
+        let mut sizes = sizes.chain(config.get("image_size"));
+        let found = sizes
+            .find_map(|size| size.get(key).or(size.get("shortest_edge")).unwrap_or(size).as_u64());
+        found
+            .and_then(|side| u32::try_from(side).ok())
+            .ok_or(format!("its {PREPROCESSOR_CONFIG} has no size"))
+    };
+    let channels = config.get("num_channels").and_then(Json::as_u64).unwrap_or(3).min(64) as usize;
+    let normalises = settings.get("do_normalize").and_then(Json::as_bool).unwrap_or(true);
+    let per_channel = |key: &str, neutral: f64| match settings.get(key) {
+        _ if !normalises => Ok(vec![neutral; channels]),
+        Some(Json::Array(values)) => Ok(values.iter().filter_map(Json::as_f64).collect()),
+        Some(Json::Number(value)) => {
+            Ok(value.as_f64().map(|value| vec![value; channels]).unwrap_or_default())
+        }
+        _ => Err(format!("its {PREPROCESSOR_CONFIG} has no {key}")),
+    };
+    Ok(Pixels {
+        height: side("height")?,
+        width: side("width")?,
+        mean: per_channel("image_mean", 0.0)?,
+        std: per_channel("image_std", 1.0)?,
+    })
+}
