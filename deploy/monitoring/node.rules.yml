@@ -104,6 +104,15 @@ groups:
             Jobs that do not fit will be refused, and the limit cannot be raised. Show the data stewards `agency-node
             budget show`. What a running job has reserved does not count as left.
 
+      - alert: TributaryNodeFollowDrops
+        expr: increase(tributary_node_follow_dropped_entries_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has refused entries permanently"
+          description: >-
+            They are not sent again. The log names the entries or the recipient, and the reason. `agency-node audit export`
+            has the whole record.
+
       - alert: TributaryNodeFollowFails
         expr: tributary_node_follow_failing == 1
         for: 15m

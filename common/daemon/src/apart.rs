@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -16,10 +16,10 @@ static RUNS: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>> = Mutex::new(B
 ///
 /// # Errors
 /// Those of the work, or that there is no thread for it.
-pub async fn on_thread(
+pub async fn on_thread<T: Send + 'static>(
     name: &str,
-    work: impl FnOnce() -> Result<(), String> + Send + 'static,
-) -> Result<(), String> {
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
     let turn = {
         let mut runs = RUNS.lock().unwrap_or_else(PoisonError::into_inner);
         runs.entry(name.to_owned()).or_default().clone()
@@ -41,6 +41,19 @@ pub async fn on_thread(
 /// # Errors
 /// How it failed.
 pub fn run(command: &mut Command, input: Option<String>, patience: Duration) -> Result<(), String> {
+    let status = exit_status(command, input, patience)?;
+    if status.success() { Ok(()) } else { Err(format!("it failed ({status})")) }
+}
+
+/// Like [`run`], for a caller that tells exit statuses apart.
+///
+/// # Errors
+/// If the program cannot be started, or does not end in time.
+pub fn exit_status(
+    command: &mut Command,
+    input: Option<String>,
+    patience: Duration,
+) -> Result<ExitStatus, String> {
     let stdin = if input.is_some() { Stdio::piped() } else { Stdio::null() };
     command.stdin(stdin).stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = command.spawn().map_err(|e| format!("it cannot be started: {e}"))?;
@@ -54,8 +67,7 @@ pub fn run(command: &mut Command, input: Option<String>, patience: Duration) -> 
             break Err(format!("it cannot be given its input: {error}"));
         }
         match child.try_wait() {
-            Ok(Some(status)) if status.success() => return Ok(()),
-            Ok(Some(status)) => return Err(format!("it failed ({status})")),
+            Ok(Some(status)) => return Ok(status),
             Ok(None) if Instant::now() < end => std::thread::sleep(LOOK),
             Ok(None) => break Err(format!("it was ended after {} s", patience.as_secs())),
             Err(error) => break Err(error.to_string()),

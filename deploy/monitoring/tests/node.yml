@@ -243,6 +243,20 @@ tests:
     alert_rule_test:
       - {eval_time: 65m, alertname: TributaryNodeBudgetLow, exp_alerts: []}
 
+  - name: "TributaryNodeFollowDrops fires for an hour after a refusal"
+    interval: 1m
+    input_series:
+      - series: tributary_node_follow_dropped_entries_total{target="chat",job="tributary-node",instance="a"}
+        values: "0x10 3x90"
+    promql_expr_test:
+      - expr: count by (target) (ALERTS{alertname="TributaryNodeFollowDrops",alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{target="chat"}', value: 1}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TributaryNodeFollowDrops, exp_alerts: []}
+      - {eval_time: 90m, alertname: TributaryNodeFollowDrops, exp_alerts: []}
+
   - name: "TributaryNodeFollowFails fires"
     interval: 1m
     input_series:

@@ -162,6 +162,9 @@ pub enum Event {
         study: Study,
         /// Fingerprint of the key that signed the offer.
         aggregator_key: String,
+        /// Whether the dataset's terms exclude it, so that no data steward has to decide.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        excluded_by_terms: bool,
     },
     /// A data steward approved a study.
     StudyApproved {

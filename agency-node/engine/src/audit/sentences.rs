@@ -47,8 +47,12 @@ impl Event {
             Self::Revoked { job, by, reason } => {
                 format!("{by} revoked the approval of job {}: {reason}", short(job))
             }
-            Self::StudyOffered { study, .. } => {
-                format!("{} asks for access to {}: {}", study.by, study.dataset, study.title)
+            Self::StudyOffered { study, excluded_by_terms, .. } => {
+                let excluded = if *excluded_by_terms { ", which its terms exclude" } else { "" };
+                format!(
+                    "{} asks for access to {}{excluded}: {}",
+                    study.by, study.dataset, study.title
+                )
             }
             Self::StudyApproved { study, dataset, steward, expires, own_networks, by, .. } => {
                 let study = short(study);

@@ -101,6 +101,15 @@ impl Engine {
             self.keep_study(now, (hash.to_string(), offer), study.clone(), out);
         }
         let answer = self.study_answer(now, hash.0, &study);
+        if !is_known && self.refusals.may_note(now) {
+            out.push(Output::Audit(Event::StudyOffered {
+                study: study_event(hash.to_string(), &study),
+                aggregator_key: self.setup.aggregator.fingerprint(),
+                excluded_by_terms: answer
+                    .as_ref()
+                    .is_some_and(|reply| reply.answer == StudyAnswer::Terms),
+            }));
+        }
         self.tell_of_study(answer, out);
     }
 
@@ -302,12 +311,6 @@ impl Engine {
             until: study.until.clone(),
             at: now.0.clone(),
         }));
-        if self.refusals.may_note(now) {
-            out.push(Output::Audit(Event::StudyOffered {
-                study: study_event(hash.clone(), &study),
-                aggregator_key: self.setup.aggregator.fingerprint(),
-            }));
-        }
         if study.charter {
             // Its studies may have come first.
             self.told_studies.look_again();

@@ -116,9 +116,18 @@ pub(super) async fn test(
             true => (Vec::new(), "can be written; it gets signed lines alone"),
             false => (vec![Notice::test()], "has taken a test notice"),
         };
-        match target.tell(notices, sender).await {
-            Ok(()) => println!("{} {done}", target.name),
-            Err(problem) => failed.push(format!("{} is not told: {problem}", target.name)),
+        let (result, report) = target.tell(&notices, sender).await;
+        let name = &target.name;
+        let warnings = report.warnings.iter().map(|warning| format!("{name}: {warning}"));
+        if report.dropped > 0 {
+            failed.extend(warnings);
+        } else {
+            warnings.for_each(|warning| eprintln!("warning: {warning}"));
+        }
+        match result {
+            Ok(()) if report.dropped > 0 => {}
+            Ok(()) => println!("{name} {done}"),
+            Err(failure) => failed.push(format!("{name} is not told: {}", failure.problem)),
         }
     }
     ensure!(failed.is_empty(), "{}", failed.join("\n"));

@@ -24,10 +24,15 @@ pub struct FollowConfig {
     /// Whether a web hook or a command gets every entry of the record, from the first on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub whole_record: bool,
+    /// Web hook: `json`, `slack`, `teams` or `google-chat`; left out, the address decides. Syslog socket: `rfc5424`, the
+    /// default, or `rfc3164` for journald.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<String>,
     /// Web hook: a file with the path of its address, where that is the secret, as with chat tools.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path_file: Option<PathBuf>,
-    /// Web hook: a file with the token for `Authorization: Bearer`.
+    /// Web hook: a file with the token for `Authorization: Bearer`. Mail: a file with an OAuth 2 access token for
+    /// `user` (XOAUTH2), in place of a password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
     /// Web hook: a file with the secret that signs each call, as Standard Webhooks do.
@@ -63,6 +68,7 @@ impl FollowConfig {
     /// Refuses settings that are for other ways than this one, whose own are `allowed`.
     pub(super) fn has_only(&self, allowed: &[&str]) -> Result<(), String> {
         let given = [
+            ("format", self.format.is_some()),
             ("path_file", self.path_file.is_some()),
             ("token_file", self.token_file.is_some()),
             ("secret_file", self.secret_file.is_some()),

@@ -1,14 +1,14 @@
 //! Reading on from each target's place, and trying again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
 use tokio::task::JoinSet;
 use tributary_ledger::Entry;
 
+use super::delivery::{Failure, FailureKind};
 use super::metrics::{FollowMetrics, TargetMetrics};
-use super::notice::{Meaning, Notice, Sender};
+use super::notice::{Meaning, Notice, Sender, entry_range};
 use super::target::{OF_RECORD, Target};
 
 /// How often the record is looked at: commands append to it, too.
@@ -19,6 +19,16 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
 /// Entries that are read at a time.
 const BATCH: u32 = 256;
+
+/// Batches that are searched for notices before the target is called. While one call keeps failing, only the notices within
+/// them can reach other recipients.
+const MAX_BATCHES: usize = 64;
+
+/// Later calls that are tried after an ambiguous refusal.
+const MAX_LOOKAHEAD: usize = 8;
+
+/// Longest pause that a server can ask for.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
 /// A record, what its entries mean, and where places in it are kept. A place is the number of the next entry, from 0.
 pub trait Source: Clone + Send + Sync + 'static {
@@ -117,9 +127,15 @@ impl<S: Source> Reader<S> {
                         tokio::time::sleep(LOOK).await;
                     }
                 }
-                Err(error) => {
-                    tracing::warn!(retry_in = ?pause, "follow: {name} is not told yet: {error:#}");
-                    tokio::time::sleep(pause).await;
+                Err(Failure { kind, problem }) => {
+                    let retry_in = match kind {
+                        FailureKind::Temporary { retry_after } => {
+                            retry_after.clamp(pause, MAX_RETRY_AFTER)
+                        }
+                        _ => pause,
+                    };
+                    tracing::warn!(?retry_in, "follow: {name} is not told yet: {problem}");
+                    tokio::time::sleep(retry_in).await;
                     (pause, has_failed) = (LONGEST_PAUSE.min(2 * pause), true);
                 }
             }
@@ -127,36 +143,121 @@ impl<S: Source> Reader<S> {
     }
 
     /// Tells the target of the next entries; says whether there may be more.
-    async fn read_on(&mut self) -> anyhow::Result<bool> {
-        let lines = self.source.lines(self.place, BATCH).await?;
-        if lines.is_empty() {
+    async fn read_on(&mut self) -> Result<bool, Failure> {
+        let unread = |error: anyhow::Error| Failure::from(format!("{error:#}"));
+        let (due, next, has_more) = self.read_due().await.map_err(unread)?;
+        if next == self.place {
             return Ok(false);
         }
-        let (has_more, length) = (lines.len() == BATCH as usize, self.source.length().await?);
+        let length = self.source.length().await.map_err(unread)?;
         self.metrics.pending(length.saturating_sub(self.place));
-        let (mut due, mut next) = (Vec::new(), self.place);
-        for line in lines {
-            let entry: Entry = serde_json::from_str(&line)
-                .with_context(|| format!("entry {next} of the record cannot be read"))?;
-            next = entry.sequence.max(next).saturating_add(1);
-            let meaning = S::meaning(&entry);
-            if self.target.wants(&meaning) {
-                due.push(Notice::of(entry, line, &meaning));
-                if self.target.takes_one() {
-                    self.pass(std::mem::take(&mut due), next, length).await?;
-                }
+        let mut calls = VecDeque::from(self.target.calls(&due));
+        while let Some(call) = calls.pop_front() {
+            match self.tell(call).await {
+                Ok(()) => {}
+                Err(failure) => match failure.kind {
+                    FailureKind::Temporary { .. } => return Err(failure),
+                    FailureKind::RefusedTogether if call.len() > 1 => {
+                        let (first, second) = call.split_at(call.len() / 2);
+                        calls.push_front(second);
+                        calls.push_front(first);
+                        continue;
+                    }
+                    FailureKind::Refused | FailureKind::RefusedTogether => {
+                        self.drop_refused(call, &failure)
+                    }
+                    FailureKind::Ambiguous => {
+                        self.try_later_calls(call, failure, &mut calls).await?
+                    }
+                },
             }
+            self.target.forget(call);
+            let first_due = calls.front().and_then(|call| call.first());
+            self.pass(first_due.map_or(next, |notice| notice.sequence), length, true).await;
         }
-        self.pass(due, next, length).await?;
+        self.pass(next, length, false).await;
         Ok(has_more)
     }
 
-    /// Moves the place, once the target has taken what lies before it.
-    async fn pass(&mut self, due: Vec<Notice>, next: u64, length: u64) -> anyhow::Result<()> {
-        let is_told = !due.is_empty();
-        if is_told {
-            self.target.tell(due, &self.sender).await.map_err(|problem| anyhow!(problem))?;
+    /// The next notices for the target, the place after the entries that were read, and whether there may be more.
+    async fn read_due(&self) -> anyhow::Result<(Vec<Notice>, u64, bool)> {
+        let (mut due, mut next) = (Vec::new(), self.place);
+        for _ in 0..MAX_BATCHES {
+            let lines = self.source.lines(next, BATCH).await?;
+            let is_last = lines.len() < BATCH as usize;
+            for line in lines {
+                let entry: Entry = match serde_json::from_str(&line) {
+                    Ok(entry) => entry,
+                    // The entries before a damaged one are delivered first.
+                    Err(_) if next > self.place => return Ok((due, next, true)),
+                    Err(error) => {
+                        anyhow::bail!("entry {next} of the record cannot be read: {error}")
+                    }
+                };
+                next = entry.sequence.max(next).saturating_add(1);
+                let meaning = S::meaning(&entry);
+                if self.target.wants(&meaning) {
+                    due.push(Notice::of(entry, line, &meaning));
+                }
+            }
+            if is_last || due.len() >= BATCH as usize {
+                return Ok((due, next, !is_last));
+            }
         }
+        Ok((due, next, true))
+    }
+
+    /// Makes one call, and logs and counts what the target refused in part.
+    async fn tell(&self, call: &[Notice]) -> Result<(), Failure> {
+        let (result, report) = self.target.tell(call, &self.sender).await;
+        for warning in report.warnings {
+            tracing::warn!("follow: {}: {warning}", self.target.name);
+        }
+        self.metrics.dropped(report.dropped);
+        result
+    }
+
+    /// Finds out whether an ambiguous refusal concerns the content of `call`: it does if the target accepts a later call and
+    /// then refuses this one again. Takes the calls that it has settled from `later`.
+    async fn try_later_calls<'a>(
+        &self,
+        call: &'a [Notice],
+        failure: Failure,
+        later: &mut VecDeque<&'a [Notice]>,
+    ) -> Result<(), Failure> {
+        let mut refused = vec![call];
+        loop {
+            let Some(probe) = later.pop_front().filter(|_| refused.len() <= MAX_LOOKAHEAD) else {
+                return Err(failure);
+            };
+            match self.tell(probe).await {
+                Ok(()) => break,
+                Err(other) if other.is_temporary() => return Err(other),
+                Err(_) => refused.push(probe),
+            }
+        }
+        for call in refused {
+            match self.tell(call).await {
+                Ok(()) => {}
+                Err(again) if again.is_temporary() => return Err(again),
+                Err(again) => self.drop_refused(call, &again),
+            }
+        }
+        Ok(())
+    }
+
+    fn drop_refused(&self, call: &[Notice], failure: &Failure) {
+        tracing::warn!(
+            "follow: {} permanently refuses {}, which only `audit export` has now: {}",
+            self.target.name,
+            entry_range(call),
+            failure.problem
+        );
+        self.metrics.dropped(call.len() as u64);
+    }
+
+    /// Moves the place to `next`. `is_told`: the target was called since the last move.
+    async fn pass(&mut self, next: u64, length: u64, is_told: bool) {
         self.place = next;
         self.metrics.pending(length.saturating_sub(next));
         // Passing over entries again costs less than a write to the disk with every round.
@@ -170,6 +271,5 @@ impl<S: Source> Reader<S> {
                 ),
             }
         }
-        Ok(())
     }
 }

@@ -1,17 +1,23 @@
 //! Notices by mail: those that are due together in one, as plain text.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS, Mechanism};
+use lettre::transport::smtp::client::{
+    Certificate, CertificateStore, SmtpConnection, TlsParameters,
+};
 use lettre::transport::smtp::extension::ClientId;
-use lettre::{Message, SmtpTransport, Transport as _};
+use lettre::{Address, Message};
 
 use super::config::FollowConfig;
+use super::delivery::{Failure, Report};
 use super::network::{self, PATIENCE, Server};
 use super::notice::{Notice, Sender, clipped};
+use super::smtp::{self, RecipientOutcome};
 use crate::https::certificates;
 
 /// Longest text in a subject, characters.
@@ -24,9 +30,20 @@ pub(super) struct Mail {
     from: Mailbox,
     server: Server,
     encryption: Encryption,
-    /// User, and the file with the password.
-    account: Option<(String, PathBuf)>,
+    account: Option<Account>,
     ca: Option<PathBuf>,
+    /// For each notice that some recipient has yet to get, by its `id`, the recipients that need it no more. A repeated call
+    /// leaves them out, so that one full mailbox neither blocks the others nor sends them duplicates.
+    settled: Arc<Mutex<BTreeMap<String, BTreeSet<Address>>>>,
+}
+
+/// How the sender authenticates.
+#[derive(Debug, Clone)]
+struct Account {
+    user: String,
+    /// Holds the password or the access token.
+    secret_file: PathBuf,
+    mechanisms: &'static [Mechanism],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +55,7 @@ enum Encryption {
 
 impl Mail {
     pub(super) fn parse(to: &str, config: &FollowConfig, dir: &Path) -> Result<Self, String> {
-        config.has_only(&["smtp", "from", "user", "password_file", "ca"])?;
+        config.has_only(&["smtp", "from", "user", "password_file", "token_file", "ca"])?;
         let mailbox = |text: &str| {
             text.trim().parse::<Mailbox>().map_err(|_| format!("{text:?} is no mail address"))
         };
@@ -56,28 +73,111 @@ impl Mail {
             }
         };
         let server = Server::parse(smtp, usual).map_err(|problem| format!("smtp: {problem}"))?;
-        let account = match (&config.user, &config.password_file) {
-            (Some(user), Some(file)) => Some((user.clone(), dir.join(file))),
+        let secret = match (&config.password_file, &config.token_file) {
+            (Some(_), Some(_)) => return Err("either `password_file` or `token_file`".into()),
+            (Some(file), None) => Some((file, DEFAULT_MECHANISMS)),
+            (None, Some(file)) => Some((file, [Mechanism::Xoauth2].as_slice())),
             (None, None) => None,
-            _ => return Err("user and password_file go together".into()),
+        };
+        let account = match (config.user.clone(), secret) {
+            (Some(user), Some((file, mechanisms))) => {
+                Some(Account { user, secret_file: dir.join(file), mechanisms })
+            }
+            (None, None) => None,
+            _ => return Err("user and password_file, or user and token_file, go together".into()),
         };
         if account.is_some() && encryption == Encryption::None && !server.is_here() {
             return Err("a password needs smtp+starttls:// or smtps://".into());
         }
         let ca = config.ca.as_ref().map(|ca| dir.join(ca));
-        Ok(Self { to, from, server, encryption, account, ca })
+        Ok(Self { to, from, server, encryption, account, ca, settled: Arc::default() })
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
-        self.transport()?;
+        if self.encryption != Encryption::None {
+            self.trust()?;
+        }
+        self.account.as_ref().map(Account::credentials).transpose()?;
         if self.encryption == Encryption::None && !self.server.is_here() {
             return Err("anybody on the way can read it: prefer smtp+starttls://".into());
         }
         Ok(())
     }
 
-    pub(super) fn send(&self, notices: &[Notice], sender: &Sender) -> Result<(), String> {
-        let (Some(first), Some(last)) = (notices.first(), notices.last()) else { return Ok(()) };
+    pub(super) fn send(
+        &self,
+        notices: &[Notice],
+        sender: &Sender,
+        report: &mut Report,
+    ) -> Result<(), Failure> {
+        let mut settled = self.settled.lock().unwrap_or_else(PoisonError::into_inner);
+        // Recipients get notices in order, so those with the same first missing notice share a message.
+        let mut groups: BTreeMap<usize, Vec<Address>> = BTreeMap::new();
+        for Mailbox { email, .. } in &self.to {
+            let is_missing =
+                |notice: &Notice| !settled.get(&notice.id).is_some_and(|to| to.contains(email));
+            if let Some(first) = notices.iter().position(is_missing) {
+                groups.entry(first).or_default().push(email.clone());
+            }
+        }
+        let mut failure = None;
+        for (first, recipients) in groups {
+            let missing = notices.get(first..).unwrap_or_default();
+            let outcomes = match self.transmit(missing, &recipients, sender) {
+                Ok(outcomes) => outcomes,
+                Err(Failure { kind, problem }) => {
+                    failure.get_or_insert(Failure {
+                        kind,
+                        problem: format!("{}: {problem}", self.server),
+                    });
+                    continue;
+                }
+            };
+            for (recipient, outcome) in recipients.iter().zip(outcomes) {
+                match outcome {
+                    RecipientOutcome::Delivered => {}
+                    RecipientOutcome::Refused(reply) => report.refuse(
+                        missing.len() as u64,
+                        format!("{} refuses {recipient}; correct `to`: {reply}", self.server),
+                    ),
+                    RecipientOutcome::Deferred(reply) => {
+                        let problem = format!("{} defers {recipient}: {reply}", self.server);
+                        failure.get_or_insert(problem.into());
+                        continue;
+                    }
+                }
+                for notice in missing {
+                    settled.entry(notice.id.clone()).or_default().insert(recipient.clone());
+                }
+            }
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Forgets who has got notices that will not be sent again.
+    pub(super) fn forget(&self, notices: &[Notice]) {
+        let mut settled = self.settled.lock().unwrap_or_else(PoisonError::into_inner);
+        for notice in notices {
+            settled.remove(&notice.id);
+        }
+    }
+
+    fn transmit(
+        &self,
+        notices: &[Notice],
+        recipients: &[Address],
+        sender: &Sender,
+    ) -> Result<Vec<RecipientOutcome>, Failure> {
+        let message = self.message(notices, sender)?.formatted();
+        let mut connection = self.connect()?;
+        let outcomes = smtp::send(&mut connection, &self.from.email, recipients, &message);
+        // Sends QUIT, whose reply changes no outcome.
+        connection.abort();
+        outcomes
+    }
+
+    fn message(&self, notices: &[Notice], sender: &Sender) -> Result<Message, String> {
+        let (first, last) = notices.first().zip(notices.last()).ok_or("there is no notice")?;
         let more = match notices.len() - 1 {
             0 => String::new(),
             more => format!(" (and {more} more)"),
@@ -97,27 +197,28 @@ impl Mail {
             .raw_header(HeaderValue::new(by_program, "auto-generated".into()))
             .header(ContentType::TEXT_PLAIN);
         let message = self.to.iter().fold(message, |message, to| message.to(to.clone()));
-        let message = message.body(body).map_err(|error| error.to_string())?;
-        let sent = self.transport()?.send(&message);
-        sent.map(drop).map_err(|error| format!("{}: {error}", self.server))
+        message.body(body).map_err(|error| error.to_string())
     }
 
-    fn transport(&self) -> Result<SmtpTransport, String> {
-        let tls = match self.encryption {
-            Encryption::None => Tls::None,
-            Encryption::StartTls => Tls::Required(self.trust()?),
-            Encryption::Tls => Tls::Wrapper(self.trust()?),
-        };
-        let mut builder = SmtpTransport::builder_dangerous(self.server.host.as_str())
-            .port(self.server.port)
-            .tls(tls)
-            .hello_name(ClientId::Domain(self.from.email.domain().to_owned()))
-            .timeout(Some(PATIENCE));
-        if let Some((user, file)) = &self.account {
-            let password = network::secret(file)?.as_str().to_owned();
-            builder = builder.credentials(Credentials::new(user.clone(), password));
+    /// An encrypted and authenticated connection, as far as the settings ask for that.
+    fn connect(&self) -> Result<SmtpConnection, String> {
+        let credentials = self.account.as_ref().map(Account::credentials).transpose()?;
+        let tls = (self.encryption != Encryption::None).then(|| self.trust()).transpose()?;
+        let hello = ClientId::Domain(self.from.email.domain().to_owned());
+        let address = (self.server.host.as_str(), self.server.port);
+        let wrapper = tls.as_ref().filter(|_| self.encryption == Encryption::Tls);
+        let mut connection =
+            SmtpConnection::connect(address, Some(PATIENCE), &hello, wrapper, None)
+                .map_err(|error| error.to_string())?;
+        if let Some(tls) = tls.as_ref().filter(|_| self.encryption == Encryption::StartTls) {
+            connection.starttls(tls, &hello).map_err(|error| error.to_string())?;
         }
-        Ok(builder.build())
+        if let Some((account, credentials)) = self.account.as_ref().zip(credentials) {
+            let authenticated = connection.auth(account.mechanisms, &credentials);
+            authenticated
+                .map_err(|error| format!("authentication of {}: {error}", account.user))?;
+        }
+        Ok(connection)
     }
 
     fn trust(&self) -> Result<TlsParameters, String> {
@@ -130,5 +231,12 @@ impl Mail {
             }
         }
         builder.build_rustls().map_err(|error| error.to_string())
+    }
+}
+
+impl Account {
+    fn credentials(&self) -> Result<Credentials, String> {
+        let secret = network::secret(&self.secret_file)?;
+        Ok(Credentials::new(self.user.clone(), secret.as_str().to_owned()))
     }
 }

@@ -14,6 +14,7 @@ pub struct FollowMetrics {
     pending: Family<Labels, Gauge>,
     failing: Family<Labels, Gauge>,
     failures: Family<Labels, Counter>,
+    dropped: Family<Labels, Counter>,
 }
 
 /// Those of one target. Its gauges go when this is dropped: another process may follow then.
@@ -28,6 +29,10 @@ impl FollowMetrics {
                 .made("follow_pending_entries", "Entries of the record behind a target's place"),
             failing: set.made("follow_failing", "Whether the last call of a target has failed"),
             failures: set.made("follow_failures", "Calls of a target that have failed"),
+            dropped: set.made(
+                "follow_dropped_entries",
+                "Entries that a target or recipient has refused permanently",
+            ),
         }
     }
 
@@ -35,6 +40,7 @@ impl FollowMetrics {
         let own = TargetMetrics(self.clone(), vec![("target", target.to_owned())]);
         own.pending(0);
         own.called(true);
+        own.dropped(0);
         own
     }
 }
@@ -42,6 +48,10 @@ impl FollowMetrics {
 impl TargetMetrics {
     pub(super) fn pending(&self, entries: u64) {
         self.0.pending.get_or_create(&self.1).set(gauge(Some(entries)));
+    }
+
+    pub(super) fn dropped(&self, entries: u64) {
+        self.0.dropped.get_or_create(&self.1).inc_by(entries);
     }
 
     pub(super) fn called(&self, is_well: bool) {

@@ -1,11 +1,13 @@
 //! Follows a daemon's signed record, and tells files, syslog, web hooks, collectors, mail and programs of its entries: in order, and
-//! at least once.
+//! at least once, except for what a target refuses permanently.
 //!
 //! Each target has a task of its own and a durable place in the record, which moves when the target has taken what lies
 //! before it. It must not know what an entry means, nor where record and places are kept: a [`Source`] does.
 
+mod chat;
 mod commands;
 mod config;
+mod delivery;
 mod file;
 mod follower;
 mod mail;
@@ -13,6 +15,7 @@ mod metrics;
 mod network;
 mod notice;
 mod otlp;
+mod smtp;
 mod syslog;
 mod target;
 mod web_hook;

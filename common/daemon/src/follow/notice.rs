@@ -39,13 +39,15 @@ pub(super) struct Notice {
     pub(super) text: String,
     /// The signed line; empty in a test.
     pub(super) line: String,
+    /// The entry's number in the record; 0 in a test.
+    pub(super) sequence: u64,
 }
 
 impl Notice {
     pub(super) fn of(entry: Entry, line: String, meaning: &Meaning) -> Self {
         let kind = meaning.kind.map_or(entry.kind, str::to_owned);
         let text = clipped(&without_links(&printable(&meaning.text)), MAX_TEXT_CHARS);
-        Self { id: entry.hash, at: entry.at, kind, text, line }
+        Self { id: entry.hash, at: entry.at, kind, text, line, sequence: entry.sequence }
     }
 
     /// One that stands in no record.
@@ -58,15 +60,25 @@ impl Notice {
             kind: "test".into(),
             text: format!("a test by {by}: notices arrive here"),
             line: String::new(),
+            sequence: 0,
         }
     }
 
     /// For programs.
     pub(super) fn json(&self, sender: &Sender) -> Value {
-        let Self { id, at, kind, text, line } = self;
+        let Self { id, at, kind, text, line, .. } = self;
         let entry: Value = serde_json::from_str(line).unwrap_or_default();
         let (program, from) = (sender.program, &sender.name);
         json!({ "id": id, "at": at, "kind": kind, "text": text, "program": program, "from": from, "entry": entry })
+    }
+}
+
+/// Names the entries of one call for the log, by their `sequence`.
+pub(super) fn entry_range(notices: &[Notice]) -> String {
+    match notices {
+        [] => "no entry".to_owned(),
+        [only] => format!("entry {}", only.sequence),
+        [first, .., last] => format!("entries {} to {}", first.sequence, last.sequence),
     }
 }
 

@@ -14,6 +14,7 @@ use rustls_pki_types::ServerName;
 use tributary_transport::pki::credentials::private_key;
 
 use super::config::FollowConfig;
+use super::delivery::Report;
 use super::network::{self, PATIENCE, Server};
 use super::notice::{Notice, Sender};
 use crate::https::certificates;
@@ -31,15 +32,45 @@ const ANSWERS: &str = "it answers, so it is no syslog server of this kind";
 /// Shortest time in which a server may still turn a new connection away.
 const WELCOME: Duration = Duration::from_millis(200);
 
+/// `EMSGSIZE`: a datagram is larger than the socket's buffer.
+const MESSAGE_TOO_LONG: i32 = if cfg!(target_os = "linux") { 90 } else { 40 };
+
+/// The end of the path of journald's socket, to which `/dev/log` links where systemd runs.
+const JOURNALD_SOCKET: &str = "systemd/journal/dev-log";
+
+/// The header of messages to a local socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Header {
+    Rfc5424,
+    /// The tag of RFC 3164, which is the only header that journald parses.
+    Rfc3164,
+}
+
 /// The way to a syslog daemon.
 #[derive(Debug, Clone)]
 pub(super) enum Syslog {
-    Socket(PathBuf),
+    /// With the `format` of the settings, if they have one.
+    Socket(PathBuf, Option<Header>),
     Tcp(Server),
-    Tls { server: Server, ca: Option<PathBuf>, own: Option<(PathBuf, PathBuf)> },
+    Tls {
+        server: Server,
+        ca: Option<PathBuf>,
+        own: Option<(PathBuf, PathBuf)>,
+    },
 }
 
 impl Syslog {
+    pub(super) fn socket(config: &FollowConfig, path: PathBuf) -> Result<Self, String> {
+        config.has_only(&["format"])?;
+        let header = match config.format.as_deref() {
+            None => None,
+            Some("rfc5424") => Some(Header::Rfc5424),
+            Some("rfc3164") => Some(Header::Rfc3164),
+            Some(other) => return Err(format!("format = {other:?}: choose rfc5424 or rfc3164")),
+        };
+        Ok(Self::Socket(path, header))
+    }
+
     pub(super) fn tls(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
         config.has_only(&["ca", "client_cert", "client_key"])?;
         let own = match (&config.client_cert, &config.client_key) {
@@ -53,8 +84,13 @@ impl Syslog {
 
     pub(super) fn check(&self) -> Result<(), String> {
         match self {
-            Self::Socket(path) if !path.exists() => {
+            Self::Socket(path, _) if !path.exists() => {
                 Err(format!("there is no socket {}", path.display()))
+            }
+            Self::Socket(path, None) if path.canonicalize().is_ok_and(|real| real.ends_with(JOURNALD_SOCKET)) => {
+                Err("this is journald, which finds no program name in RFC 5424: set format = \"rfc3164\", or \
+                     \"rfc5424\" if it forwards to a syslog daemon"
+                    .into())
             }
             Self::Tcp(server) if !server.is_here() => {
                 Err("anybody on the way can read and change it: prefer syslog+tls://".into())
@@ -70,6 +106,7 @@ impl Syslog {
         notices: &[Notice],
         is_record: bool,
         sender: &Sender,
+        report: &mut Report,
     ) -> Result<(), String> {
         let (host, program, process) = (host_name(), sender.program, std::process::id());
         let message = |Notice { at, kind, text, line, .. }: &Notice| {
@@ -77,15 +114,31 @@ impl Syslog {
                 true => (OF_RECORD, "record", line),
                 false => (OF_NOTICE, kind.as_str(), text),
             };
-            format!("<{priority}>1 {at} {host} {program} {process} {id} - {text}")
+            match self {
+                Self::Socket(_, Some(Header::Rfc3164)) => {
+                    format!("<{priority}>{program}[{process}]: {text}")
+                }
+                _ => format!("<{priority}>1 {at} {host} {program} {process} {id} - {text}"),
+            }
         };
         let messages = notices.iter().map(message);
         let counted = || -> String {
             messages.clone().map(|message| format!("{} {message}", message.len())).collect()
         };
         match self {
-            Self::Socket(path) => {
-                datagrams(path, messages.clone()).map_err(|e| format!("{}: {e}", path.display()))
+            Self::Socket(path, _) => {
+                let too_long = datagrams(path, messages.clone());
+                let too_long = too_long.map_err(|e| format!("{}: {e}", path.display()))?;
+                for notice in too_long.into_iter().filter_map(|index| notices.get(index)) {
+                    let entry = notice.sequence;
+                    report.refuse(
+                        1,
+                        format!(
+                            "entry {entry} is too long for a socket: use syslog+tls:// or a file"
+                        ),
+                    );
+                }
+                Ok(())
             }
             Self::Tcp(server) => over_tcp(server, &counted()).map_err(|e| format!("{server}: {e}")),
             Self::Tls { server, ca, own } => {
@@ -103,16 +156,25 @@ fn host_name() -> String {
     if fits { name } else { "-".to_owned() }
 }
 
+/// Sends each message, and returns the indices of those that no datagram can hold.
 #[cfg(unix)]
-fn datagrams(path: &Path, mut messages: impl Iterator<Item = String>) -> io::Result<()> {
+fn datagrams(path: &Path, messages: impl Iterator<Item = String>) -> io::Result<Vec<usize>> {
     let socket = std::os::unix::net::UnixDatagram::unbound()?;
     socket.set_write_timeout(Some(PATIENCE))?;
     socket.connect(path)?;
-    messages.try_for_each(|message| socket.send(message.as_bytes()).map(drop))
+    let mut too_long = Vec::new();
+    for (index, message) in messages.enumerate() {
+        match socket.send(message.as_bytes()) {
+            Ok(_) => {}
+            Err(error) if error.raw_os_error() == Some(MESSAGE_TOO_LONG) => too_long.push(index),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(too_long)
 }
 
 #[cfg(not(unix))]
-fn datagrams(_: &Path, _: impl Iterator<Item = String>) -> io::Result<()> {
+fn datagrams(_: &Path, _: impl Iterator<Item = String>) -> io::Result<Vec<usize>> {
     Err(ErrorKind::Unsupported.into())
 }
 

@@ -7,6 +7,7 @@ use std::process::Command;
 use tributary_value::terminal::{is_printable, printable};
 
 use super::config::FollowConfig;
+use super::delivery::{Failure, FailureKind, Report};
 use super::file;
 use super::mail::Mail;
 use super::network::{PATIENCE, Server};
@@ -22,6 +23,9 @@ pub(super) const OF_RECORD: &str = " (whole record)";
 
 /// Longest reason of a failure, characters: a server may have written it.
 const MAX_PROBLEM_CHARS: usize = 400;
+
+/// `EX_DATAERR` of `sysexits.h`, with which a command refuses a notice permanently.
+const REFUSED_EXIT_CODE: i32 = 65;
 
 /// Somebody who is told.
 #[derive(Clone)]
@@ -97,9 +101,21 @@ impl Target {
         meaning.kind.is_some_and(|kind| kinds.iter().any(|wanted| wanted == kind))
     }
 
-    /// Whether each notice is a call of its own, after which the place moves.
-    pub(super) fn takes_one(&self) -> bool {
-        matches!(self.way, Way::WebHook(_) | Way::Program(..))
+    /// Divides due notices into calls, after each of which the place moves.
+    pub(super) fn calls<'a>(&self, due: &'a [Notice]) -> Vec<&'a [Notice]> {
+        let share_call = |first: &Notice, second: &Notice| match self.way {
+            Way::WebHook(_) | Way::Program(..) => false,
+            Way::Collector(_) => otlp::share_request(first, second),
+            Way::File(_) | Way::Syslog(_) | Way::Mail(_) => true,
+        };
+        due.chunk_by(share_call).collect()
+    }
+
+    /// Releases what was remembered for repeating a call with these notices.
+    pub(super) fn forget(&self, notices: &[Notice]) {
+        if let Way::Mail(mail) = &self.way {
+            mail.forget(notices);
+        }
     }
 
     /// Whether it is a file that holds signed lines and nothing else.
@@ -123,17 +139,35 @@ impl Target {
         }
     }
 
-    /// Returns when it has taken all of them, or not in time.
-    pub(super) async fn tell(&self, notices: Vec<Notice>, sender: &Sender) -> Result<(), String> {
-        let (target, sender, name) =
-            (self.clone(), sender.clone(), format!("follow {}", self.name));
-        let sent = apart::on_thread(&name, move || target.send(&notices, &sender));
+    /// Makes one call, with a time limit.
+    pub(super) async fn tell(
+        &self,
+        notices: &[Notice],
+        sender: &Sender,
+    ) -> (Result<(), Failure>, Report) {
+        let (target, notices, sender) = (self.clone(), notices.to_vec(), sender.clone());
+        let name = format!("follow {}", self.name);
+        let sent = apart::on_thread(&name, move || {
+            let mut report = Report::default();
+            Ok((target.send(&notices, &sender, &mut report), report))
+        });
         let sent = tokio::time::timeout(4 * PATIENCE, sent).await;
         let sent = sent.unwrap_or_else(|_| Err("a call does not come to an end".into()));
-        sent.map_err(|problem| clipped(&printable(&problem), MAX_PROBLEM_CHARS))
+        let (mut result, mut report) =
+            sent.unwrap_or_else(|problem| (Err(problem.into()), Report::default()));
+        let problem = result.as_mut().err().map(|failure| &mut failure.problem);
+        for text in report.warnings.iter_mut().chain(problem) {
+            *text = clipped(&printable(text), MAX_PROBLEM_CHARS);
+        }
+        (result, report)
     }
 
-    fn send(&self, notices: &[Notice], sender: &Sender) -> Result<(), String> {
+    fn send(
+        &self,
+        notices: &[Notice],
+        sender: &Sender,
+        report: &mut Report,
+    ) -> Result<(), Failure> {
         let is_record = self.kinds.is_none();
         match &self.way {
             Way::File(path) => {
@@ -142,19 +176,29 @@ impl Target {
                     false => format!("{}\n", notice.json(sender)),
                 };
                 let lines: String = notices.iter().map(line).collect();
-                file::append(path, &lines).map_err(|error| format!("{}: {error}", path.display()))
+                file::append(path, &lines)
+                    .map_err(|error| format!("{}: {error}", path.display()).into())
             }
-            Way::Syslog(syslog) => syslog.send(notices, is_record, sender),
+            Way::Syslog(syslog) => Ok(syslog.send(notices, is_record, sender, report)?),
             Way::WebHook(hook) => notices.iter().try_for_each(|notice| hook.send(notice, sender)),
             Way::Collector(hook) => notices.last().map_or(Ok(()), |last| {
-                hook.post(&last.id, &otlp::request(notices, is_record, sender))
+                let response = hook.post(&last.id, &otlp::request(notices, is_record, sender))?;
+                otlp::read_response(&response, notices, report);
+                Ok(())
             }),
-            Way::Mail(mail) => mail.send(notices, sender),
+            Way::Mail(mail) => mail.send(notices, sender, report),
             Way::Program(path, arguments) => notices.iter().try_for_each(|notice| {
                 let mut command = Command::new(path);
                 command.args(arguments).env("TRIBUTARY_NOTICE_KIND", &notice.kind);
                 command.env("TRIBUTARY_NOTICE_TEXT", &notice.text);
-                apart::run(&mut command, Some(format!("{}\n", notice.json(sender))), PATIENCE)
+                let input = format!("{}\n", notice.json(sender));
+                let status = apart::exit_status(&mut command, Some(input), PATIENCE)?;
+                let problem = format!("it failed ({status})");
+                match status.code() {
+                    Some(0) => Ok(()),
+                    Some(REFUSED_EXIT_CODE) => Err(Failure { kind: FailureKind::Refused, problem }),
+                    _ => Err(problem.into()),
+                }
             }),
         }
     }
@@ -171,10 +215,7 @@ impl Way {
         };
         match scheme {
             "file" => config.has_only(&[]).and_then(|()| path()).map(Self::File),
-            "syslog" => {
-                config.has_only(&[])?;
-                Ok(Self::Syslog(Syslog::Socket(path()?)))
-            }
+            "syslog" => Syslog::socket(config, path()?).map(Self::Syslog),
             "syslog+tcp" => {
                 config.has_only(&[])?;
                 Ok(Self::Syslog(Syslog::Tcp(Server::parse(&config.to, 514)?)))

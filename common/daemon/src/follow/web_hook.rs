@@ -1,10 +1,11 @@
-//! A notice as JSON by POST: with a `text` for chat tools, and a token or the signature of Standard Webhooks.
+//! POST requests to a web hook or a collector, with a token or the signature of Standard Webhooks.
 //!
-//! No redirect is followed, no answer's body is read, and no error has the path, which may be a secret.
+//! No redirect is followed, and no error contains the path or the token, which are secrets.
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use aws_lc_rs::hmac;
 use base64::Engine as _;
@@ -13,20 +14,30 @@ use serde_json::Value;
 use url::Url;
 use zeroize::Zeroizing;
 
+use super::chat::BodyFormat;
 use super::config::FollowConfig;
+use super::delivery::{Failure, FailureKind};
 use super::network::{self, PATIENCE, Server};
 use super::notice::{Notice, Sender};
 use super::otlp;
-use crate::https;
+use crate::{https, tls_trust};
 
 /// After this time the system's authorities are read again: one of them may have been withdrawn.
 const TRUSTED_FOR: Duration = Duration::from_secs(60);
+
+/// Bytes that are read of a response.
+const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
+
+/// Shorter parts of an address, such as `v1`, are no secrets.
+const MIN_SECRET_BYTES: usize = 8;
 
 /// A web hook.
 #[derive(Clone)]
 pub(super) struct WebHook {
     url: Url,
-    is_here: bool,
+    is_collector: bool,
+    /// `None` if the address decides.
+    format: Option<BodyFormat>,
     path: Option<PathBuf>,
     token: Option<PathBuf>,
     secret: Option<PathBuf>,
@@ -37,7 +48,7 @@ pub(super) struct WebHook {
 
 impl WebHook {
     pub(super) fn parse(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
-        config.has_only(&["path_file", "token_file", "secret_file", "ca"])?;
+        config.has_only(&["format", "path_file", "token_file", "secret_file", "ca"])?;
         let collector = config.to.strip_prefix("otlp+");
         let mut url = network::address(collector.unwrap_or(&config.to))?;
         let is_here = Server::of(&url, 0)?.is_here();
@@ -50,10 +61,19 @@ impl WebHook {
         if collector.is_some() && url.path() == "/" {
             url.set_path(otlp::PATH);
         }
+        let is_collector = collector.is_some();
+        let format = match config.format.as_deref().map(BodyFormat::parse).transpose()? {
+            Some(_) if is_collector => return Err("a collector has no `format`".into()),
+            None | Some(BodyFormat::Json) if config.whole_record => Some(BodyFormat::Json),
+            Some(_) if config.whole_record => {
+                return Err("the whole record needs format = \"json\"".into());
+            }
+            format => format,
+        };
         let [path, token, secret, ca] =
             [&config.path_file, &config.token_file, &config.secret_file, &config.ca]
                 .map(|file| file.as_ref().map(|file| dir.join(file)));
-        Ok(Self { url, is_here, path, token, secret, ca, kept: Arc::default() })
+        Ok(Self { url, is_collector, format, path, token, secret, ca, kept: Arc::default() })
     }
 
     /// Scheme, host and port.
@@ -68,26 +88,24 @@ impl WebHook {
         self.agent().map(drop)
     }
 
-    pub(super) fn send(&self, notice: &Notice, sender: &Sender) -> Result<(), String> {
-        let mut json = notice.json(sender);
-        if let Some(text) = json.get_mut("text") {
-            *text = for_chat(&format!("{}: {}", sender.name, notice.text)).into();
-        }
-        self.post(&notice.id, &json)
+    pub(super) fn send(&self, notice: &Notice, sender: &Sender) -> Result<(), Failure> {
+        let format = self.format.unwrap_or(BodyFormat::from_address(&self.address()?));
+        self.post(&notice.id, &format.body(notice, sender)).map(drop)
     }
 
-    /// `id` is the same whenever the same is sent.
-    pub(super) fn post(&self, id: &str, json: &Value) -> Result<(), String> {
+    /// Returns the body of the response, without secrets. `id` is the same whenever the same is sent.
+    pub(super) fn post(&self, id: &str, json: &Value) -> Result<String, Failure> {
+        let address = self.address()?;
+        let token = self.token.as_deref().map(network::secret).transpose()?;
         let body = json.to_string();
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let mut request = self
             .agent()?
-            .post(self.address()?.as_str())
+            .post(address.as_str())
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", now.to_string());
-        if let Some(file) = &self.token {
-            let token = network::secret(file)?;
+        if let Some(token) = &token {
             request = request.header("authorization", format!("Bearer {}", token.as_str()));
         }
         if let Some(file) = &self.secret {
@@ -95,16 +113,39 @@ impl WebHook {
             let signature = STANDARD.encode(hmac::sign(&signing_key(file)?, signed.as_bytes()));
             request = request.header("webhook-signature", format!("v1,{signature}"));
         }
-        match request.send(body.as_bytes()) {
-            Ok(answer) if answer.status().is_success() => Ok(()),
-            Ok(answer) => Err(format!("it answers {}", answer.status())),
-            Err(ureq::Error::BadUri(_)) => Err("its address cannot be used".into()),
+        let response = match request.send(body.as_bytes()) {
+            Ok(response) => response,
+            Err(ureq::Error::BadUri(_)) => {
+                return Err("its address cannot be used".to_owned().into());
+            }
             Err(error) => {
                 // The system may trust the server by the next try.
                 *self.kept.lock().unwrap_or_else(PoisonError::into_inner) = None;
-                Err(error.to_string())
+                let explained = tls_trust::explain(&error, "ca");
+                return Err(explained.unwrap_or_else(|| error.to_string()).into());
             }
-        }
+        };
+        let (status, retry_after) = (response.status(), retry_after(response.headers()));
+        let mut bytes = Vec::new();
+        // The status stands even if the body breaks off.
+        let _ = response.into_body().into_reader().take(MAX_RESPONSE_BYTES).read_to_end(&mut bytes);
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        let text = without_secrets(text, &address, token.as_ref().map(|token| token.as_str()));
+        let kind = match status.as_u16() {
+            200..=299 => return Ok(text),
+            400 | 422 => FailureKind::Refused,
+            413 => FailureKind::RefusedTogether,
+            401 | 407 | 408 | 425 | 429 | 502..=504 => FailureKind::Temporary { retry_after },
+            402..=499 => FailureKind::Ambiguous,
+            // OTLP counts only 502, 503 and 504 as temporary server errors.
+            500..=599 if self.is_collector => FailureKind::Ambiguous,
+            _ => FailureKind::Temporary { retry_after },
+        };
+        // Error pages for other statuses say little, and often quote the request.
+        let has_reason = matches!(kind, FailureKind::Refused | FailureKind::RefusedTogether);
+        let reason = if has_reason { text.trim() } else { "" };
+        let separator = if reason.is_empty() { "" } else { ": " };
+        Err(Failure { kind, problem: format!("it answers {status}{separator}{reason}") })
     }
 
     fn address(&self) -> Result<Url, String> {
@@ -131,9 +172,6 @@ impl WebHook {
         }
         // A call on a connection that the other side has dropped would fail.
         let mut config = https::settings(PATIENCE).max_idle_connections(0);
-        if self.is_here {
-            config = config.proxy(None);
-        }
         if self.url.scheme() == "https" {
             let trusted = network::authorities(self.ca.as_deref())?;
             let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -155,12 +193,23 @@ fn signing_key(file: &Path) -> Result<hmac::Key, String> {
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
 }
 
-/// A text in which chat tools find nobody to call and no link under another name.
-fn for_chat(text: &str) -> String {
-    text.replace('<', "\u{2039}")
-        .replace('>', "\u{203a}")
-        .replace('@', "\u{ff20}")
-        .replace("](", "] (")
+/// The pause that a response asks for, in seconds or as a date (RFC 9110, section 10.2.3); zero without one.
+fn retry_after(headers: &http::HeaderMap) -> Duration {
+    let value = headers.get(http::header::RETRY_AFTER).and_then(|value| value.to_str().ok());
+    let value = value.unwrap_or_default();
+    let until_date =
+        || httpdate::parse_http_date(value).ok()?.duration_since(SystemTime::now()).ok();
+    value.parse().ok().map(Duration::from_secs).or_else(until_date).unwrap_or_default()
+}
+
+/// Removes the parts of the request that are secrets from a response, which may quote them.
+fn without_secrets(text: String, address: &Url, token: Option<&str>) -> String {
+    let decoded: Vec<_> = address.query_pairs().map(|(_, value)| value).collect();
+    let parts = [address.path()].into_iter().chain(address.path().split('/'));
+    let parts = parts.chain(address.query().unwrap_or_default().split(['&', '=']));
+    let parts = parts.chain(decoded.iter().map(|value| &**value));
+    let secrets = parts.filter(|part| part.len() >= MIN_SECRET_BYTES).chain(token);
+    secrets.fold(text, |text, secret| text.replace(secret, "[secret]"))
 }
 
 #[cfg(test)]

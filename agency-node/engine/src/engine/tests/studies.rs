@@ -177,6 +177,11 @@ fn what_the_terms_exclude_is_answered_with_their_code() {
     assert_eq!(answer(&offer(&mut scene, &study("Delays"))), (StudyAnswer::Terms, 0));
     let health = Study { research: "health".into(), ..study("Delays") };
     assert_eq!(answer(&offer(&mut scene, &health)), (StudyAnswer::Waits, 0));
+    let excluded = scene.federation.audits.iter().filter_map(|(_, event)| match event {
+        crate::audit::Event::StudyOffered { excluded_by_terms, .. } => Some(*excluded_by_terms),
+        _ => None,
+    });
+    assert_eq!(excluded.collect::<Vec<_>>(), [true, false]);
 }
 
 #[test]

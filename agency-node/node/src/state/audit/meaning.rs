@@ -31,6 +31,7 @@ pub fn of(entry: &Entry) -> Meaning {
 
 fn kind(event: &Event) -> Option<&'static str> {
     Some(match event {
+        Event::StudyOffered { excluded_by_terms: true, .. } => return None,
         Event::RequestOpened { .. } | Event::StudyOffered { .. } | Event::JobPaused { .. } => {
             "waits"
         }
@@ -53,6 +54,23 @@ fn kind(event: &Event) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_study_that_the_terms_exclude_waits_for_no_steward() {
+        for (excluded_by_terms, expected) in [(false, Some("waits")), (true, None)] {
+            let study = tributary_engine::audit::event::Study {
+                hash: "ab".into(),
+                title: "Delays".into(),
+                by: "researcher/ada".into(),
+                dataset: "flights".into(),
+                epsilon: 1.0,
+                until: "2999-01-01".into(),
+            };
+            let event =
+                Event::StudyOffered { study, aggregator_key: String::new(), excluded_by_terms };
+            assert_eq!(kind(&event), expected);
+        }
+    }
 
     #[test]
     fn an_end_is_of_the_kind_that_this_node_has_found() {

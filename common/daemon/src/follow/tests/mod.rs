@@ -1,6 +1,9 @@
 //! The follower on a record in memory, with files and programs as targets; settings that are refused. Servers by other
 //! authors are in the end-to-end tests.
 
+mod mocks;
+mod refusals;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -28,8 +31,12 @@ struct Memory(Arc<Mutex<Kept>>);
 
 impl Memory {
     fn add(&self, kind: &str, text: &str) {
+        self.add_at("2026-01-01T00:00:00Z", kind, text);
+    }
+
+    fn add_at(&self, at: &str, kind: &str, text: &str) {
         let mut kept = self.0.lock().unwrap();
-        let entry = kept.chain.append("2026-01-01T00:00:00Z", kind, text.into(), |_| [0; 64]);
+        let entry = kept.chain.append(at, kind, text.into(), |_| [0; 64]);
         kept.lines.push(entry.unwrap().to_line().unwrap());
     }
 
@@ -177,6 +184,14 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
         (mail(json!({ "to": "mailto:a@x.example\r\nBcc: c@x.example" })), "no mail address"),
         (mail(json!({ "user": "u", "password_file": "p" })), "a password needs"),
         (mail(json!({ "smtp": "x.example" })), "name the server"),
+        (mail(json!({ "user": "u", "password_file": "p", "token_file": "t" })), "either"),
+        (json!({ "to": "https://x.example/SECRET", "format": "team" }), "choose json, slack"),
+        (
+            json!({ "to": "https://x.example", "format": "slack", "whole_record": true }),
+            "needs format",
+        ),
+        (json!({ "to": "otlp+https://x.example", "format": "json" }), "no `format`"),
+        (json!({ "to": "syslog:socket", "format": "json" }), "rfc5424 or rfc3164"),
     ] {
         let error = targets(json!([config]), Path::new("")).unwrap_err();
         assert!(error.contains(says) && !error.contains("SECRET"), "{error}");

@@ -1,0 +1,56 @@
+//! The result of one call to a target: whether to repeat it, and what the target refused although the call succeeded.
+
+use std::time::Duration;
+
+/// What a target reported beside the success or failure of the call.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    /// Warnings for the log, such as the refusal of one mail recipient.
+    pub(super) warnings: Vec<String>,
+    /// Notices that the target, or one of its recipients, refused permanently.
+    pub(super) dropped: u64,
+}
+
+/// A call that did not deliver its notices.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) kind: FailureKind,
+    /// The cause for the log. It may quote the server.
+    pub(super) problem: String,
+}
+
+/// Decides what happens to the notices of a failed call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FailureKind {
+    /// The target is unavailable or the settings are wrong. The call is repeated, not before `retry_after`.
+    Temporary { retry_after: Duration },
+    /// The target refuses this content. The notices are dropped.
+    Refused,
+    /// The target refuses the call as a whole, for example for its size. Its halves are sent separately, and a single notice
+    /// is dropped.
+    RefusedTogether,
+    /// The refusal concerns either this content or every call, like the 403 of a firewall. The notices are dropped only if
+    /// the target accepts later ones.
+    Ambiguous,
+}
+
+impl Report {
+    /// Records that `count` notices were refused permanently.
+    pub(super) fn refuse(&mut self, count: u64, warning: String) {
+        self.dropped = self.dropped.saturating_add(count);
+        self.warnings.push(warning);
+    }
+}
+
+impl Failure {
+    pub(super) fn is_temporary(&self) -> bool {
+        matches!(self.kind, FailureKind::Temporary { .. })
+    }
+}
+
+/// An unclassified failure is temporary, so that it loses no notice.
+impl From<String> for Failure {
+    fn from(problem: String) -> Self {
+        Self { kind: FailureKind::Temporary { retry_after: Duration::ZERO }, problem }
+    }
+}

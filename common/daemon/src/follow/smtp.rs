@@ -1,0 +1,107 @@
+//! One SMTP transaction in which each recipient is accepted or refused separately (RFC 5321, section 3.3).
+
+use std::error::Error as _;
+
+use lettre::Address;
+use lettre::transport::smtp::Error;
+use lettre::transport::smtp::client::SmtpConnection;
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt, Rset};
+use lettre::transport::smtp::extension::{Extension, MailBodyParameter, MailParameter};
+
+use super::delivery::{Failure, FailureKind};
+
+/// Replies about authentication (RFC 4954, section 6). They are permanent by their code, but new settings cure them.
+const AUTHENTICATION_CODES: [u16; 4] = [530, 534, 535, 538];
+
+/// "Too many recipients", which older servers send in place of 452 (RFC 5321, section 4.5.3.1.10).
+const TOO_MANY_RECIPIENTS: &str = "5.5.3";
+
+/// The enhanced status codes for security and policy, such as a denied relay (RFC 3463, section 3.8).
+const POLICY_CODES: &str = "5.7.";
+
+/// What became of a message for one recipient.
+#[derive(Debug)]
+pub(super) enum RecipientOutcome {
+    Delivered,
+    /// Refused permanently, with the server's reply.
+    Refused(String),
+    /// To be tried again, with the server's reply.
+    Deferred(String),
+}
+
+/// Sends a message, and returns one outcome for each of `recipients`.
+///
+/// # Errors
+/// If the connection fails, or the server refuses the sender or the message.
+pub(super) fn send(
+    connection: &mut SmtpConnection,
+    from: &Address,
+    recipients: &[Address],
+    message: &[u8],
+) -> Result<Vec<RecipientOutcome>, Failure> {
+    let server = connection.server_info();
+    let mut parameters = Vec::new();
+    if server.supports_feature(Extension::SmtpUtfEight)
+        && !recipients.iter().chain([from]).all(is_ascii)
+    {
+        parameters.push(MailParameter::SmtpUtfEight);
+    }
+    if server.supports_feature(Extension::EightBitMime) && !message.is_ascii() {
+        parameters.push(MailParameter::Body(MailBodyParameter::EightBitMime));
+    }
+    let has_utf8 = server.supports_feature(Extension::SmtpUtfEight);
+    connection.command(Mail::new(Some(from.clone()), parameters)).map_err(|e| e.to_string())?;
+    let (mut outcomes, mut policy_refusals) = (Vec::new(), Vec::new());
+    for recipient in recipients {
+        if !has_utf8 && !is_ascii(recipient) {
+            outcomes.push(RecipientOutcome::Refused("it does not support SMTPUTF8".to_owned()));
+            continue;
+        }
+        outcomes.push(match connection.command(Rcpt::new(recipient.clone(), Vec::new())) {
+            Ok(_) => RecipientOutcome::Delivered,
+            Err(error)
+                if error.is_transient() || has_enhanced_code(&error, TOO_MANY_RECIPIENTS) =>
+            {
+                RecipientOutcome::Deferred(error.to_string())
+            }
+            Err(error) if is_permanent(&error) => {
+                if has_enhanced_code(&error, POLICY_CODES) {
+                    policy_refusals.push(error.to_string());
+                }
+                RecipientOutcome::Refused(error.to_string())
+            }
+            Err(error) => return Err(error.to_string().into()),
+        });
+    }
+    // A policy that refuses every recipient concerns the sender, who can be given the right to relay.
+    if policy_refusals.len() == recipients.len() {
+        return Err(policy_refusals.pop().unwrap_or_default().into());
+    }
+    if !outcomes.iter().any(|outcome| matches!(outcome, RecipientOutcome::Delivered)) {
+        // The outcomes stand even if the server closes the connection now.
+        let _ = connection.command(Rset);
+        return Ok(outcomes);
+    }
+    connection.command(Data).map_err(|error| error.to_string())?;
+    match connection.message(message) {
+        Ok(_) => Ok(outcomes),
+        Err(error) if is_permanent(&error) => {
+            Err(Failure { kind: FailureKind::RefusedTogether, problem: error.to_string() })
+        }
+        Err(error) => Err(error.to_string().into()),
+    }
+}
+
+fn is_ascii(address: &Address) -> bool {
+    address.user().is_ascii() && address.domain().is_ascii()
+}
+
+fn is_permanent(error: &Error) -> bool {
+    let code = error.status().map(u16::from);
+    error.is_permanent() && code.is_some_and(|code| !AUTHENTICATION_CODES.contains(&code))
+}
+
+/// Whether the text of a reply begins with this enhanced status code (RFC 2034, section 4).
+fn has_enhanced_code(error: &Error, prefix: &str) -> bool {
+    error.source().is_some_and(|reply| reply.to_string().starts_with(prefix))
+}
