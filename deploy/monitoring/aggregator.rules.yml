@@ -29,8 +29,8 @@ groups:
         annotations:
           summary: "The aggregator cannot write its state"
           description: >-
-            Its disk is full or read-only, and all jobs pause. `aggregator status` says which. Make room or mend the
-            disk: jobs resume by themselves.
+            Its disk, database or object store takes nothing, and its jobs pause. `aggregator status` says which. Make
+            room or repair it: jobs resume by themselves.
 
       - alert: TributaryAggregatorStuck
         expr: tributary_aggregator_ready == 0 and tributary_aggregator_state_writable == 1
@@ -55,15 +55,37 @@ groups:
       # Twice the default of `train_seconds` in all: raise it with that. Before its first round a job may wait days for approvals.
       - alert: TributaryAggregatorJobStalled
         expr: >-
-          tributary_aggregator_job_round > 0 and tributary_aggregator_job_round == tributary_aggregator_job_round offset
-          15m
+          tributary_aggregator_job_certified_rounds == tributary_aggregator_job_certified_rounds offset 15m
+          unless on (job, instance, job_id) (
+          tributary_aggregator_job_certified_rounds == 0 and on (job, instance, job_id)
+          tributary_aggregator_job_paused{reason=~"not-accepted|agencies-busy"})
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The job that trains has had no round for half an hour"
+          summary: "{{ $labels.job_id }} has had no round for half an hour"
           description: >-
             `aggregator job status JOB` says whom it waits for, which may be an agency whose policy allows rounds only
             at certain hours.
+
+      - alert: TributaryAggregatorJobNotStarted
+        expr: tributary_aggregator_job_certified_rounds == 0
+        for: 1d
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.job_id }} was offered a day ago and has had no round"
+          description: >-
+            `aggregator job status JOB` names the agencies that have yet to approve it, or that are busy with other jobs.
+
+      # A job that is tried again has no sample for a moment.
+      - alert: TributaryAggregatorJobNeedsOperator
+        expr: max_over_time(tributary_aggregator_job_paused{reason=~"damaged|halted"}[2m]) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job_id }} cannot go on until an operator acts"
+          description: >-
+            Its stored state is damaged, or older than that of its agencies, which keep their reservations meanwhile.
+            `aggregator job status JOB` says what to restore. `aggregator job cancel JOB` frees the agencies.
 
       - alert: TributaryAggregatorAttemptsFail
         expr: >-
@@ -108,6 +130,15 @@ groups:
           description: >-
             Run `aggregator ca rotate`, and `aggregator ca retire` once `aggregator ca status` has every agency ready.
             After the end everybody needs a new token.
+
+      - alert: TributaryAggregatorFollowDrops
+        expr: increase(tributary_aggregator_follow_dropped_entries_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has refused entries permanently"
+          description: >-
+            They are not sent again. The log names the entries or the recipient, and the reason. `aggregator audit export`
+            has the whole record.
 
       - alert: TributaryAggregatorFollowFails
         expr: tributary_aggregator_follow_failing == 1

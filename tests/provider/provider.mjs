@@ -2,8 +2,11 @@
 //
 // The argument is a JSON file: `issuer`, `certificate`, `key`, `secret`, `back` and `people`, the claims by subject. Those
 // are read again at each use. Every start has a new signing key.
+//
+// With `thin` the ID token has no claims about the person, which UserInfo gives. `clientKey` names a PEM file: the client then
+// has to authenticate by `private_key_jwt`. `acr` is the assurance level of every sign-in.
 
-import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { createPublicKey, generateKeyPairSync, randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:https";
 import { text } from "node:stream/consumers";
@@ -18,15 +21,33 @@ const FORM = `<!DOCTYPE html><html lang="en"><title>Staff</title><form method="p
 <label>Subject <input name="subject"></label> <label>Method <input name="method"></label>
 <button>Log in</button></form>`;
 
+const client = { client_id: "tributary", redirect_uris: [settings.back], post_logout_redirect_uris: [new URL("/", settings.back).href] };
+if (settings.clientKey) {
+  const keys = [createPublicKey(readFileSync(settings.clientKey)).export({ format: "jwk" })];
+  Object.assign(client, { token_endpoint_auth_method: "private_key_jwt", jwks: { keys } });
+} else {
+  client.client_secret = settings.secret;
+}
+
+const page = (body) => `<!DOCTYPE html><html lang="en"><title>Staff</title>${body}`;
+const rpInitiatedLogout = {
+  logoutSource: (context, form) => {
+    const button = '<input type="hidden" name="logout" value="yes"><button>Log out</button></form>';
+    context.body = page(form.replace("</form>", button));
+  },
+  postLogoutSuccessSource: (context) => { context.body = page("Logged out"); },
+};
+
 const provider = new Provider(settings.issuer, {
-  clients: [{ client_id: "tributary", client_secret: settings.secret, redirect_uris: [settings.back] }],
+  clients: [client],
+  acrValues: settings.acr ? [settings.acr] : [],
   jwks: { keys: [{ ...key, kid: randomUUID() }] },
   cookies: { keys: [randomUUID()] },
   pkce: { required: () => true },
-  claims: { openid: ["sub", "amr"], profile: ["preferred_username", "groups"] },
-  conformIdTokenClaims: false,
+  claims: { openid: ["sub", "amr"], profile: ["preferred_username", "groups"], email: ["email", "email_verified"] },
+  conformIdTokenClaims: Boolean(settings.thin),
   // Its own forms and its page for errors load fonts from elsewhere.
-  features: { devInteractions: { enabled: false } },
+  features: { devInteractions: { enabled: false }, rpInitiatedLogout },
   renderError: (context, out) => { context.body = out; },
   findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, ...read().people[sub] }) }),
 });
@@ -42,8 +63,8 @@ async function logIn(request, response) {
     return provider.interactionFinished(request, response, { error: "access_denied", error_description: "not staff" });
   }
   const grant = new provider.Grant({ accountId, clientId: "tributary" });
-  grant.addOIDCScope("openid profile");
-  const result = { login: { accountId, amr: [form.get("method")] }, consent: { grantId: await grant.save() } };
+  grant.addOIDCScope("openid profile email");
+  const result = { login: { accountId, amr: [form.get("method")], acr: settings.acr }, consent: { grantId: await grant.save() } };
   return provider.interactionFinished(request, response, result);
 }
 

@@ -49,6 +49,7 @@ class Office:
             "3": {"preferred_username": "local", "groups": ["fl-ops"]},
             "4": {"preferred_username": "joe", "groups": ["staff"]},
         }
+        self.variant: dict[str, object] = {}
         self.tell_provider()
         self.agg("init", "--listen", f"127.0.0.1:{service}", "--name", "office")
         shutil.copy(options.certificate, self.data / "organisation-ca.pem")
@@ -63,7 +64,7 @@ class Office:
     def tell_provider(self) -> None:
         files = {"certificate": self.options.certificate, "key": self.options.key}
         said = {"issuer": self.issuer, "secret": SECRET, "back": self.portal + "/sign-in/back", "people": self.people}
-        (self.folder / "provider.json").write_text(json.dumps(said | files))
+        (self.folder / "provider.json").write_text(json.dumps(said | files | self.variant))
 
     def start(self, name: str, command: list[str], ready: str) -> subprocess.Popen[bytes]:
         """Starts a program, and waits until its log says something."""
@@ -77,6 +78,13 @@ class Office:
     def start_provider(self) -> None:
         command = ["node", self.options.provider, str(self.folder / "provider.json")]
         self.provider = self.start("provider", command, "the provider serves")
+
+    def change_provider(self, **variant: object) -> None:
+        """Restarts the provider with the options of its script."""
+        self.variant = variant
+        self.tell_provider()
+        stop(self.provider)
+        self.start_provider()
 
     def serve(self) -> None:
         self.service = self.start("service", [self.options.aggregator, "serve", "--data-dir", str(self.data)], "web pages")
@@ -110,6 +118,14 @@ class Office:
         process = self.start("connect", [self.options.aggregator, *arguments], r"\n[A-Z]{4}-[A-Z]{4}\n")
         assert self.portal + "/connect " in self.log("connect")
         return process, self.log("connect").split()[-1]
+
+
+def write_key(path: pathlib.Path, kind: str, encoding: str) -> None:
+    """Writes a new private key as PEM, with Node.js because the provider needs that anyway."""
+    pair = f"crypto.generateKeyPairSync('{kind}', {{modulusLength: 2048, namedCurve: 'P-256'}})"
+    script = f"console.log({pair}.privateKey.export({{type: '{encoding}', format: 'pem'}}))"
+    path.touch(0o600)
+    path.write_bytes(subprocess.check_output(["node", "-e", script]))
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:
@@ -155,6 +171,9 @@ class Walk:
         window.follow(WAY_IN)
         self.stays_out(window, "cannot be reached")
         office.start_provider()
+        (office.data / "client-secret").write_text("of last year\n")
+        assert "the provider refuses the client" in office.agg("check-config")
+        (office.data / "client-secret").write_text(SECRET + "\n")
         assert "warning" not in office.agg("check-config")
         token = office.folder / "token"
         token.write_text(office.agg("role", "token", "--role", "researcher", "--name", "ada").split()[-1])
@@ -241,9 +260,57 @@ class Walk:
             assert f'"{kind}"' in record, kind
         assert not any(secret in record + office.log("service") for secret in ["s3cret", "eyJ", "trb1_"])
 
+    def signing_out_ends_the_session_at_the_provider(self) -> None:
+        office, window = self.office, self.sign_in("2")
+        window.press("Sign out")
+        window.press("Log out")
+        window.reads("Logged out")
+        assert window.open(office.portal + "/jobs") == 401
+        # Without the provider's confirmation its session survives, and it has to ask again all the same.
+        window = self.sign_in("2")
+        window.press("Sign out")
+        window.open(office.portal + "/jobs")
+        window.follow(WAY_IN)
+        window.reads("Subject", "Log in")
+
+    def groups_come_from_user_info(self) -> None:
+        office = self.office
+        office.change_provider(thin=True)
+        assert name_in(self.sign_in("2")).startswith("auditor/ada-")
+        office.people["2"]["groups"] = []
+        office.tell_provider()
+        self.stays_out(self.sign_in("2"), "names no groups")
+        assert re.search(r" ended .*subject 2 ", office.agg("role", "list"))
+
+    def the_settings_for_login_gov_work(self) -> None:
+        office, level = self.office, "urn:acr.login.gov:auth-only"
+        key, settings = office.data / "client-key.pem", office.data / "aggregator.toml"
+        section = GUIDE.split("```toml\n")[2].split("```")[0].replace("https://secure.login.gov/", office.issuer)
+        section = re.sub('client = ".*"', 'client = "tributary"\nca_file = "organisation-ca.pem"', section)
+        settings.write_text(settings.read_text().split("[sign_in]")[0] + section.replace("select_account", "login"))
+        office.people["6"] = {"email": "ada@example.gov", "email_verified": True}
+        office.people["7"] = {"email": "ada@example.gov", "email_verified": False}
+        for kind, encoding in [("ec", "sec1"), ("rsa", "pkcs8")]:
+            write_key(key, kind, encoding)
+            assert "the provider refuses the client" in office.agg("check-config")
+            office.change_provider(clientKey=str(key), acr=level)
+            assert "refuses the client" not in office.agg("check-config")
+        stop(office.service)
+        office.serve()
+        window = self.sign_in("6")
+        assert name_in(window).startswith("researcher/ada-")
+        self.stays_out(self.sign_in("7"), "give one to the subject 7")
+        window.press("Sign out")
+        window.press("Log out")
+        assert window.address() == office.portal + "/" and window.open(office.portal + "/jobs") == 401
+        office.change_provider(clientKey=str(key), acr="weaker")
+        self.stays_out(self.sign_in("6"), level)
+
     def steps(self) -> list[Callable[[], None]]:
         first = [self.starts_without_the_provider, self.groups_give_roles, self.a_command_gets_a_certificate]
-        return [*first, self.nothing_makes_it_last_longer, self.names_keys_and_groups_change, self.an_operator_revokes]
+        then = [self.nothing_makes_it_last_longer, self.names_keys_and_groups_change, self.an_operator_revokes]
+        others = [self.groups_come_from_user_info, self.the_settings_for_login_gov_work]
+        return [*first, *then, self.signing_out_ends_the_session_at_the_provider, *others]
 
 
 def name_in(window: Window) -> str:

@@ -99,7 +99,8 @@ class Real(Window):
     def click(self, role: str, name: str) -> None:
         with self.page.expect_navigation():
             self.page.get_by_role(role, name=name, exact=True).click()
-        self.page.get_by_text("You are signed in as").wait_for(state="detached")
+        for passing in ["You are signed in as", "Sign out at your organisation, too"]:
+            self.page.get_by_text(passing).wait_for(state="detached")
         self.page.wait_for_load_state()
         self.look(self.page)
 

@@ -149,8 +149,14 @@ pub async fn request_study(
     let asked = Asked { by: submitter.to_owned(), on: utc_day(at) };
     let study = Study::from_toml(study_toml, asked).map_err(invalid)?;
     let view = &View::of_submitter(store, submitter);
+    let wanted_until = study.until.clone();
     let study = projects::check_study(view, study).await?;
-    studies::add(view, study, submitter, at, actor).await
+    let shortened = (study.until != wanted_until).then(|| {
+        format!("note: it ends with its project on {}, and not on {wanted_until}", study.until)
+    });
+    let mut requested = studies::add(view, study, submitter, at, actor).await?;
+    requested.notes.extend(shortened);
+    Ok(requested)
 }
 
 /// Whether somebody may queue one more job: the queue is for everybody.

@@ -60,8 +60,11 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, Problem> 
             ),
         });
     }
-    // A link that signs in is a secret itself, and nobody who follows it has a session yet. Nor has a command.
-    let needs_no_session = matches!(path.as_deref(), Some(ENTER | codes::BEGIN | codes::ANSWER));
+    // A link that signs in is a secret itself, and nobody who follows it has a session yet. Nor has a command, or the provider.
+    let needs_no_session = matches!(
+        path.as_deref(),
+        Some(ENTER | codes::BEGIN | codes::ANSWER | organisation::BACK_CHANNEL_LOGOUT)
+    );
     if matches!(*request.method(), Method::GET | Method::HEAD) || needs_no_session {
         return Ok(request);
     }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
 use tributary_control_plane::api::control::{ControlService, Served};
 #[cfg(unix)]
@@ -12,6 +11,7 @@ use tributary_control_plane::api::local;
 use tributary_control_plane::audit::{Act, Actor, SERVICE};
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::running::Running;
+use tributary_control_plane::identity::membership;
 use tributary_control_plane::identity::trust::Trust;
 use tributary_control_plane::notices;
 use tributary_daemon::logs;
@@ -40,10 +40,9 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tributary_daemon::fips::admit(config.require_fips)?;
     let identity = Arc::new(dir.identity()?);
     let store = dir.store().await?;
-    crate::sweeper::start(&dir, &config, store.clone())?;
-    let listener = TcpListener::bind(config.listen).await.with_context(|| {
-        format!("listening on {}; is another program using the port?", config.listen)
-    })?;
+    let objects_answer = crate::sweeper::check(&dir, &config, &store).await?;
+    crate::cluster::check_settings(&dir, &config, &store).await?;
+    let listener = tributary_daemon::machine::listen("listen", config.listen).await?;
     let _running = Running::begin(&dir, config.listen)?;
     let metrics = Arc::new(Metrics::new());
     let observer = match config.metrics {
@@ -57,6 +56,10 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         None => None,
     };
     let sign_in = tributary_control_plane::identity::sign_in::SignIn::of(&config, dir.path())?;
+    // Before the revocations are loaded and jobs resume.
+    let service = Actor::new(identity.clone(), SERVICE);
+    let membership_check =
+        membership::start(store.clone(), config.sign_in.clone(), service.clone()).await?;
     let gauges = metrics.clone();
     let report_expiry = Box::new(move |name, not_after| gauges.certificate(name, not_after));
     let (trust, watch) = Trust::start(&dir, &config, &store, report_expiry).await?;
@@ -79,11 +82,11 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         Ok(listening) => drop(tokio::spawn(listening.serve(control.clone()))),
         Err(error) => tracing::info!(%error, "commands on this machine open the state themselves"),
     }
-    let service = Actor::new(identity.clone(), SERVICE);
     let mut member = match store.is_shared() {
         true => Some(Member::join(&dir, &config, &identity, trust.clone()).await?),
         false => None,
     };
+    crate::sweeper::start(store.clone(), objects_answer).await;
     let cluster = member.as_ref().map(|member| member.cluster.clone());
     let others = cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
     let federation = FederationService { hub: to_hub, next_id: Arc::default(), others };
@@ -160,6 +163,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         member.leave().await;
     }
     watch.abort();
+    membership_check.abort();
     notices.abort();
     pages.iter().for_each(|pages| pages.abort());
     let noted = match &outcome {

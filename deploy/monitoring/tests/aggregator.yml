@@ -133,21 +133,36 @@ tests:
       - {eval_time: 50m, alertname: TributaryAggregatorAgencyAway, exp_alerts: []}
       - {eval_time: 62m, alertname: TributaryAggregatorAgencyAway, exp_alerts: []}
 
-  - name: "TributaryAggregatorJobStalled fires: stands at round 3"
+  - name: "TributaryAggregatorJobStalled fires: the younger of two jobs stands at round 3"
     interval: 1m
     input_series:
-      - series: tributary_aggregator_job_round{job="tributary-aggregator",instance="a"}
+      - series: tributary_aggregator_job_certified_rounds{job_id="older",job="tributary-aggregator",instance="a"}
+        values: "1+1x42"
+      - series: tributary_aggregator_job_certified_rounds{job_id="younger",job="tributary-aggregator",instance="a"}
         values: "1 2 3x40"
     promql_expr_test:
-      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryAggregatorJobStalled",alertstate="firing"})
+      - expr: count by (job_id, severity) (ALERTS{alertname="TributaryAggregatorJobStalled",alertstate="firing"})
         eval_time: 35m
         exp_samples:
-          - {labels: '{job="tributary-aggregator",instance="a",severity="warning"}', value: 1}
+          - {labels: '{job_id="younger",severity="warning"}', value: 1}
+
+  - name: "TributaryAggregatorJobStalled fires: accepted, and no first round"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_job_certified_rounds{job_id="one",job="tributary-aggregator",instance="a"}
+        values: "0x42"
+      - series: tributary_aggregator_job_paused{job_id="one",reason="too-few-agencies",job="tributary-aggregator",instance="a"}
+        values: "1x42"
+    promql_expr_test:
+      - expr: count by (job_id, severity) (ALERTS{alertname="TributaryAggregatorJobStalled",alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{job_id="one",severity="warning"}', value: 1}
 
   - name: "TributaryAggregatorJobStalled is silent: a round every 20 minutes"
     interval: 1m
     input_series:
-      - series: tributary_aggregator_job_round{job="tributary-aggregator",instance="a"}
+      - series: tributary_aggregator_job_certified_rounds{job_id="one",job="tributary-aggregator",instance="a"}
         values: "1x19 2x19 3x19"
     alert_rule_test:
       - {eval_time: 19m, alertname: TributaryAggregatorJobStalled, exp_alerts: []}
@@ -157,10 +172,51 @@ tests:
   - name: "TributaryAggregatorJobStalled is silent: waits for approvals"
     interval: 1m
     input_series:
-      - series: tributary_aggregator_job_round{job="tributary-aggregator",instance="a"}
+      - series: tributary_aggregator_job_certified_rounds{job_id="one",job="tributary-aggregator",instance="a"}
         values: "0x60"
+      - series: tributary_aggregator_job_paused{job_id="one",reason="not-accepted",job="tributary-aggregator",instance="a"}
+        values: "1x60"
     alert_rule_test:
       - {eval_time: 50m, alertname: TributaryAggregatorJobStalled, exp_alerts: []}
+
+  - name: "TributaryAggregatorJobNotStarted fires: a day without a round"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_job_certified_rounds{job_id="one",job="tributary-aggregator",instance="a"}
+        values: "0x1450"
+    promql_expr_test:
+      - expr: count by (job_id, severity) (ALERTS{alertname="TributaryAggregatorJobNotStarted",alertstate="firing"})
+        eval_time: 1445m
+        exp_samples:
+          - {labels: '{job_id="one",severity="info"}', value: 1}
+
+  - name: "TributaryAggregatorJobNotStarted is silent: approved after some hours"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_job_certified_rounds{job_id="one",job="tributary-aggregator",instance="a"}
+        values: "0x600 1+1x850"
+    alert_rule_test:
+      - {eval_time: 500m, alertname: TributaryAggregatorJobNotStarted, exp_alerts: []}
+      - {eval_time: 1445m, alertname: TributaryAggregatorJobNotStarted, exp_alerts: []}
+
+  - name: "TributaryAggregatorJobNeedsOperator fires: damaged, and tried again now and then"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_job_paused{job_id="one",reason="damaged",job="tributary-aggregator",instance="a"}
+        values: "1 1 stale 1 1 stale 1 1 1"
+    promql_expr_test:
+      - expr: count by (job_id, severity) (ALERTS{alertname="TributaryAggregatorJobNeedsOperator",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{job_id="one",severity="critical"}', value: 1}
+
+  - name: "TributaryAggregatorJobNeedsOperator is silent: waits for its turn"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_job_paused{job_id="one",reason="turn",job="tributary-aggregator",instance="a"}
+        values: "1x10"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: TributaryAggregatorJobNeedsOperator, exp_alerts: []}
 
   - name: "TributaryAggregatorAttemptsFail fires: most fail"
     interval: 1m
@@ -263,6 +319,20 @@ tests:
         values: "1728000x20"
     alert_rule_test:
       - {eval_time: 20m, alertname: TributaryAggregatorAuthorityEnds, exp_alerts: []}
+
+  - name: "TributaryAggregatorFollowDrops fires for an hour after a refusal"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_follow_dropped_entries_total{target="chat",job="tributary-aggregator",instance="a"}
+        values: "0x10 3x90"
+    promql_expr_test:
+      - expr: count by (target) (ALERTS{alertname="TributaryAggregatorFollowDrops",alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{target="chat"}', value: 1}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: TributaryAggregatorFollowDrops, exp_alerts: []}
+      - {eval_time: 90m, alertname: TributaryAggregatorFollowDrops, exp_alerts: []}
 
   - name: "TributaryAggregatorFollowFails fires"
     interval: 1m

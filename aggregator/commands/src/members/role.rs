@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use tributary_control_plane::audit::{Act, Actor};
-use tributary_control_plane::identity::links;
+use tributary_control_plane::identity::{links, membership};
 use tributary_control_plane::unix_now;
 use tributary_process::println_hint;
 use tributary_process::shell::quoted;
@@ -46,7 +46,7 @@ pub enum RoleCommand {
         /// Role and name, as in researcher/ada.
         member: String,
     },
-    /// List the people with a role.
+    /// List the people with a role: enrolled, revoked, or ended if the organisation's sign-in no longer gives it.
     List {
         #[command(flatten)]
         dir: Dir,
@@ -113,13 +113,24 @@ impl RoleCommand {
                 Ok(())
             }
             Self::List { dir } => {
-                let store = dir.open()?.store().await?;
+                let dir = dir.open()?;
+                let (store, settings) = (dir.store().await?, dir.config()?.sign_in);
                 let accounts = store.accounts().await?;
                 let accounts: BTreeMap<&str, _> =
                     accounts.iter().map(|account| (account.name.as_str(), account)).collect();
                 for person in store.persons().await? {
-                    let state = if person.revoked_at.is_some() { "revoked" } else { "enrolled" };
-                    let name = person.member.split_once('/').map_or("", |(_, name)| name);
+                    let (role, name) = person.member.split_once('/').unwrap_or_default();
+                    let mut state =
+                        if person.revoked_at.is_some() { "revoked" } else { "enrolled" };
+                    if let Some(account) =
+                        accounts.get(name).filter(|_| person.revoked_at.is_none())
+                    {
+                        let held =
+                            membership::current_roles(&store, settings.as_ref(), account).await?;
+                        if !held.iter().any(|held| held.as_str() == role) {
+                            state = "ended";
+                        }
+                    }
                     let known = accounts.get(name).map(|account| {
                         let Account { shown, subject, issuer, signed_in_at, .. } = account;
                         let day = utc_day(*signed_in_at);

@@ -1,15 +1,18 @@
-//! `[sign_in]`: the organisation's OpenID Connect provider, and which of its groups give which role.
+//! `[sign_in]`: the organisation's OpenID Connect provider, and which of its groups and people get which role.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tributary_daemon::https::safe_address;
 use tributary_transport::Role;
 
 /// Longest life of a certificate that nobody at the provider can take back: a week.
 const MAX_HOURS: u32 = 168;
+
+/// Values of `prompt` with which a person can sign in (OpenID Connect Core, 3.1.2.1).
+const PROMPTS: [&str; 3] = ["login", "select_account", "consent"];
 
 /// Sign-in by the organisation's OpenID Connect provider; needs `[portal]`. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -23,17 +26,47 @@ pub struct SignInConfig {
     /// File with the client secret, for the service's user alone; read at each sign-in. A public client has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
+    /// File with the client's private key, in place of a secret (`private_key_jwt`): PEM, RSA, P-256 or P-384, for the
+    /// service's user alone; read at each sign-in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_key_file: Option<PathBuf>,
+    /// The `kid` under which the provider knows that key, if it has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_key_id: Option<String>,
     /// Authorities that are trusted for the provider beside the system's, PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
     /// Scopes to ask for besides `openid`.
     #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
-    /// The claim of the ID token that lists a person's groups; one within another as in `realm_access.roles`.
+    /// Assurance levels to ask for, which Login.gov requires. The ID token's `acr` has to be one of them, unless
+    /// `required_claims` lists others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "list_or_words")]
+    #[schemars(with = "Vec<String>")]
+    pub acr_values: Vec<String>,
+    /// Claims that the ID token has to have, each with the accepted values, as in `{ hd = ["example.gov"] }`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub required_claims: BTreeMap<String, Vec<String>>,
+    /// The `prompt` of every sign-in: `login`, `select_account` or `consent`. Left out: `login` after a sign-out in the same
+    /// browser, and none otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prompt: Option<String>,
+    /// How signing out reaches a provider that has an `end_session_endpoint`.
+    #[serde(default)]
+    pub sign_out: SignOutMethod,
+    /// The claim that lists a person's groups; one within another as in `realm_access.roles`.
     #[serde(default = "default_groups")]
     pub groups: String,
-    /// The role that each group gives: `operator`, `researcher` or `auditor`. Whoever is in none stays out.
+    /// Whether the provider's UserInfo endpoint is asked if the ID token lacks the groups, or an email address that
+    /// `people` needs.
+    #[serde(default = "default_userinfo")]
+    pub userinfo: bool,
+    /// The role that each group gives: `operator`, `researcher` or `auditor`. A person without a role stays out.
+    #[serde(default)]
     pub roles: BTreeMap<String, String>,
+    /// Roles of single people, by their subject or by an email address that the provider has verified.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub people: BTreeMap<String, String>,
     /// What the claim `amr` has to list for somebody to be an operator, such as `mfa`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operators_need: Option<String>,
@@ -44,6 +77,37 @@ pub struct SignInConfig {
     /// Whom people ask who do not get in; everybody who reaches the pages can read it.
     #[serde(default = "default_contact")]
     pub contact: String,
+}
+
+/// What the provider is told when a person signs out (OpenID Connect RP-Initiated Logout).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum SignOutMethod {
+    /// The client ID and the ID token. The browser stays at the provider, so nothing has to be registered there.
+    #[default]
+    IdToken,
+    /// The client ID and the portal's address with `/`, which has to be registered as a redirect URI. For Login.gov.
+    ClientId,
+    /// Nothing: the session at the provider goes on.
+    Local,
+}
+
+/// Accepts a list, or one text with spaces between the values, as providers' guides write it.
+fn list_or_words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Written {
+        List(Vec<String>),
+        Words(String),
+    }
+    Ok(match Written::deserialize(deserializer)? {
+        Written::List(values) => values,
+        Written::Words(text) => text.split_whitespace().map(str::to_owned).collect(),
+    })
+}
+
+fn default_userinfo() -> bool {
+    true
 }
 
 fn default_scopes() -> Vec<String> {
@@ -69,6 +133,23 @@ impl SignInConfig {
         Role::ALL.into_iter().filter(|role| given.iter().any(|one| *one == role.as_str())).collect()
     }
 
+    /// The roles of a person by their groups and by `people`, the one that may do most first. `email` is a verified address,
+    /// or empty.
+    pub fn roles_of_person(&self, subject: &str, email: &str, groups: &[String]) -> Vec<Role> {
+        let is_person =
+            |key: &str| key == subject || (key.contains('@') && key.eq_ignore_ascii_case(email));
+        let is_assigned = |role: &Role| {
+            self.people.iter().any(|(key, given)| is_person(key) && given == role.as_str())
+        };
+        let by_groups = self.roles_of(groups);
+        Role::ALL.into_iter().filter(|role| by_groups.contains(role) || is_assigned(role)).collect()
+    }
+
+    /// Whether `people` names anyone by an email address.
+    pub fn has_people_by_email(&self) -> bool {
+        self.people.keys().any(|key| key.contains('@'))
+    }
+
     /// How long a certificate is valid, seconds.
     pub fn certificate_seconds(&self) -> i64 {
         i64::from(self.certificate_hours) * 3600
@@ -89,6 +170,7 @@ impl SignInConfig {
             ("client", Some(&self.client)),
             ("groups", Some(&self.groups)),
             ("contact", Some(&self.contact)),
+            ("client_key_id", self.client_key_id.as_ref()),
             ("operators_need", self.operators_need.as_ref()),
         ];
         for (key, text) in texts {
@@ -100,10 +182,29 @@ impl SignInConfig {
         if !self.scopes.iter().all(is_word) {
             return Err("sign_in.scopes: one word each, as in [\"profile\", \"groups\"]".into());
         }
-        if self.roles.is_empty() {
-            return Err(
-                "sign_in.roles: at least one group, as in { fl-research = \"researcher\" }".into(),
-            );
+        if !self.acr_values.iter().all(is_word) {
+            return Err("sign_in.acr_values: one value each, without spaces".into());
+        }
+        if let Some((claim, _)) = self.required_claims.iter().find(|(_, values)| values.is_empty())
+        {
+            return Err(format!("sign_in.required_claims: {claim}: at least one accepted value"));
+        }
+        if self.prompt.as_deref().is_some_and(|prompt| !PROMPTS.contains(&prompt)) {
+            return Err(format!("sign_in.prompt: one of {}", PROMPTS.join(", ")));
+        }
+        if self.client_key_file.is_some() && self.client_secret_file.is_some() {
+            return Err("sign_in: either client_secret_file or client_key_file".into());
+        }
+        if self.client_key_id.is_some() && self.client_key_file.is_none() {
+            return Err("sign_in.client_key_id: needs client_key_file".into());
+        }
+        if self.roles.is_empty() && self.people.is_empty() {
+            return Err("sign_in.roles: at least one group, as in { fl-research = \"researcher\" }, or one person in \
+                        sign_in.people"
+                .into());
+        }
+        for (person, role) in &self.people {
+            role.parse::<Role>().map_err(|e| format!("sign_in.people: {person}: {e}"))?;
         }
         for (group, role) in &self.roles {
             role.parse::<Role>().map_err(|e| format!("sign_in.roles: group {group}: {e}"))?;
@@ -136,6 +237,12 @@ mod tests {
             ("ops = \"operator\"", "", "at least one group"),
             ("client", "certificate_hours = 0\nclient", "1 to 168"),
             ("client", "scopes = [\"a b\"]\nclient", "one word each"),
+            ("client", "acr_values = [\"a b\"]\nclient", "without spaces"),
+            ("client", "prompt = \"none\"\nclient", "one of login"),
+            ("client", "required_claims = { hd = [] }\nclient", "hd: at least one"),
+            ("client", "client_key_id = \"1\"\nclient", "needs client_key_file"),
+            ("client", "client_key_file = \"k\"\nclient_secret_file = \"s\"\nclient", "either"),
+            ("client", "people = { ada = \"admin\" }\nclient", "people: ada: a role is one of"),
         ] {
             let error = Config::parse(&GOOD.replace(from, to)).unwrap_err();
             assert!(error.contains(says), "{to}: {error}");

@@ -31,6 +31,7 @@ pub fn of(entry: &Entry) -> Meaning {
             format!("{agency} has declined study {study}, or taken its approval back"),
         ),
         "revoked" => ("revoked", format!("{by} has revoked {}", said("target"))),
+        "role-ended" => ("revoked", format!("{} has lost that role", said("member"))),
         "dataset-withdrawn" => (
             "withdrawn",
             format!(

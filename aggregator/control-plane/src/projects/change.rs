@@ -93,6 +93,16 @@ async fn members(
     let mut all = before.clone();
     // A slip of the finger must not pass for somebody's leaving.
     if let Some(other) = removed.iter().find(|member| !all.contains(member)) {
+        let groups =
+            store.groups_of(other).await?.into_iter().map(|group| format!("{GROUP}{group}"));
+        let groups: Vec<String> = groups.filter(|group| all.contains(group)).collect();
+        if !groups.is_empty() {
+            return Err(OperationError::Refused(format!(
+                "{other} is in {name} through {}: take them out of that at the provider, remove the group here, or run \
+                 `aggregator role revoke {other}`",
+                groups.join(", ")
+            )));
+        }
         return Err(OperationError::Unknown(format!(
             "{other} is no member of {name} by that name; `aggregator project show {name}` lists them"
         )));

@@ -1,12 +1,15 @@
 //! Jobs and studies that name a project: what the aggregator can tell before any agency is asked. Agencies check for
 //! themselves, but for who is a member.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use tributary_job::JobSpec;
 use tributary_job::catalogue::Study;
+use tributary_store::{Store, StoreError};
 
 use super::{ProjectStatus, status};
 use crate::error::OperationError;
-use crate::view::View;
+use crate::view::{HiddenDatasets, View};
 
 /// Checks that a job may name its project, or none; what its submitter should know.
 ///
@@ -34,7 +37,7 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
 }
 
 /// The same for a study. One that names no agencies gets those of its project, or those that its requester sees if not all
-/// datasets are seen: no other hears of it.
+/// datasets are seen: no other hears of it. It ends with its project at the latest.
 ///
 /// # Errors
 /// As [`check_job`].
@@ -44,12 +47,35 @@ pub async fn check_study(view: &View, mut study: Study) -> Result<Study, Operati
         if study.agencies.is_empty() {
             study.agencies = project.project.agencies;
         }
+        // Days in this form are in the order of their letters.
+        study.until = study.until.min(project.project.until);
     } else if let Some(seen) = seen_holders(view, &study.dataset, &study.agencies).await?
         && study.agencies.is_empty()
     {
         study.agencies = seen;
     }
     Ok(study)
+}
+
+/// The datasets that projects hide from each of these submitters; submitters who see all datasets are left out.
+///
+/// # Errors
+/// From the store.
+pub async fn hidden_from(
+    store: &Store,
+    submitters: BTreeSet<String>,
+) -> Result<BTreeMap<String, HiddenDatasets>, StoreError> {
+    let mut all = BTreeMap::new();
+    if submitters.is_empty() || View::of(store, None).hidden_datasets().await?.is_empty() {
+        return Ok(all);
+    }
+    for submitter in submitters {
+        let hidden = View::of_submitter(store, &submitter).hidden_datasets().await?;
+        if !hidden.is_empty() {
+            all.insert(submitter, hidden);
+        }
+    }
+    Ok(all)
 }
 
 /// The project, if it is open and has this dataset and these agencies.

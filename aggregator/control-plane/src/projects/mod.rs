@@ -18,7 +18,7 @@ use crate::view::View;
 use crate::{studies, unix_now};
 
 pub use change::change;
-pub use check::{check_job, check_study};
+pub use check::{check_job, check_study, hidden_from};
 pub use status::{ProjectStatus, choose, named};
 
 /// All projects by name, with what agencies say to them.

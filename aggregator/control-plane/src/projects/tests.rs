@@ -107,6 +107,8 @@ async fn a_group_makes_members_of_those_who_were_in_it_at_their_last_sign_in() {
             subject: "1",
             shown: "Eve",
             groups: &[group.to_owned()],
+            email: "",
+            group_roles: Some(&["researcher"]),
             roles: &["researcher"],
             enters_as: Some("researcher"),
             names: &["eve".to_owned()],

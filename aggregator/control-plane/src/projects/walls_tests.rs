@@ -2,9 +2,10 @@
 
 use tributary_store::access::accounts::Vouched;
 use tributary_store::{JobState, NewCertificate, Offer, Store};
+use tributary_wire::control::ProjectChange;
 
 use super::tests::{job, members, scene, submit};
-use crate::fixtures::projects::{ADA, EVE, actor, create, join};
+use crate::fixtures::projects::{ADA, EVE, actor, changed, create, file, join};
 use crate::studies::{self, Requested, Standing, StudyStatus};
 use crate::submission;
 use crate::view::View;
@@ -31,6 +32,8 @@ async fn whoever_is_removed_leaves_no_open_job_or_study_in_the_project() {
             subject: name,
             shown: name,
             groups: &["hearts".to_owned()],
+            email: "",
+            group_roles: Some(&["researcher"]),
             roles: &["researcher"],
             enters_as: Some("researcher"),
             names: &[name.to_owned()],
@@ -95,4 +98,24 @@ async fn no_study_of_a_stranger_reaches_a_hidden_dataset() {
     assert_eq!(named("nih").await, named("cdc").await);
     let study = request(&store, "", ADA).await.unwrap();
     assert!(kept(&store, &study).await.study.agencies.is_empty(), "a member asks all");
+}
+
+#[tokio::test]
+async fn a_study_ends_with_its_project_at_the_latest() {
+    let (_dir, store) = scene().await;
+    changed(&store, ProjectChange::Create(file("cardio", "").replace("2999", "2998")))
+        .await
+        .unwrap();
+    let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
+    assert_eq!(kept(&store, &study).await.study.until, "2998-01-01");
+    assert!(study.notes.last().unwrap().contains("ends with its project on 2998-01-01"));
+}
+
+#[tokio::test]
+async fn an_older_study_reads_as_if_the_hidden_dataset_were_withdrawn() {
+    let (_dir, store) = scene().await;
+    let study = request(&store, "", EVE).await.unwrap().hash.to_string();
+    create(&store, "cardio", "hide_datasets = true").await.unwrap();
+    let status = studies::status(&View::of_submitter(&store, EVE), &study).await.unwrap();
+    assert_eq!(status.in_short(), "no agency offers its dataset now; ends 2999-01-01");
 }

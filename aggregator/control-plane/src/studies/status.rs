@@ -175,6 +175,9 @@ impl StudyStatus {
         }
         let until = &self.study.until;
         let ends = if self.is_over { "ended" } else { "ends" };
+        if all == 0 {
+            return format!("no agency offers its dataset now; {ends} {until}");
+        }
         format!("approved by {approved} of {all}; {ends} {until}")
     }
 

@@ -12,6 +12,7 @@ use axum::{Extension, Form};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use tributary_control_plane::audit::Act;
+use tributary_control_plane::identity::membership;
 use tributary_control_plane::identity::sign_in::Secret;
 use tributary_control_plane::identity::sign_in::codes::{self, Code, PAGE};
 use tributary_control_plane::unix_now;
@@ -53,8 +54,11 @@ pub async fn page(
     Extension(organisation): Extension<Arc<Organisation>>,
 ) -> Result<PageContent, Problem> {
     let (member, token) = vouched(&visitor, FRESH)?;
-    let groups = visitor.portal.store.groups_of(&member.to_string()).await?;
-    let mut others = organisation.sign_in.settings().roles_of(&groups);
+    let (store, settings) = (&visitor.portal.store, organisation.sign_in.settings());
+    let mut others = match store.account_of(&member.to_string()).await? {
+        Some(account) => membership::current_roles(store, Some(settings), &account).await?,
+        None => Vec::new(),
+    };
     others.retain(|other| Some(*other) != role(member));
     let main = html! {
         (code_form(token, ""))

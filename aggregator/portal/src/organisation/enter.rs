@@ -48,13 +48,15 @@ pub struct Returned {
 /// Sends the browser to the provider.
 pub async fn begin(
     Extension(organisation): Extension<Arc<Organisation>>,
+    headers: HeaderMap,
     Query(wanted): Query<Wanted>,
 ) -> Result<Response, Problem> {
     let next = own_page(&wanted.next);
     let role = wanted.role.parse().map_or("", Role::as_str);
     let secret = Secret::draw().map_err(|problem| Problem::broken(&problem))?;
     let cookie = Secret::of(format!("{}:{role}:{next}", secret.reveal()));
-    let provider = organisation.sign_in.begin(Secret::of(cookie.reveal())).await;
+    let has_signed_out = organisation.signed_out.read(&headers).is_some();
+    let provider = organisation.sign_in.begin(Secret::of(cookie.reveal()), has_signed_out).await;
     let provider = provider.map_err(|refusal| refused(&organisation, &refusal, None, next))?;
     Ok(organisation.begun.set(cookie.reveal(), AT_PROVIDER, Redirect::to(&provider)))
 }
@@ -77,8 +79,8 @@ pub async fn back(
     let stays_out = |refusal: Refusal, subject: Option<&str>| {
         organisation.begun.forget(refused(&organisation, &refusal, subject, &next))
     };
-    let claims = match vouched(&organisation, cookie, returned).await {
-        Ok(claims) => claims,
+    let (claims, id_token) = match vouched(&organisation, cookie, returned).await {
+        Ok(signed_in) => signed_in,
         Err(refusal) => return Ok(stays_out(refusal, None)),
     };
     let settings = organisation.sign_in.settings();
@@ -92,7 +94,8 @@ pub async fn back(
     let by = Entrance::Provider(settings.certificate_seconds());
     let page = welcome(&entered, &next);
     let answer = visitor.portal.sessions.enter(&headers, &entered.member, by, page).await?;
-    Ok(organisation.begun.forget(answer))
+    let answer = organisation.begun.forget(answer);
+    Ok(organisation.after_sign_in(&headers, &id_token, settings.certificate_seconds(), answer))
 }
 
 /// The role and the page that a sign-in was begun for.
@@ -102,12 +105,12 @@ fn wishes(cookie: &Secret) -> (Option<Role>, String) {
     (role, own_page(parts.next().unwrap_or_default()).to_owned())
 }
 
-/// What the provider says about whoever has come back.
+/// What the provider says about whoever has come back, and their ID token.
 async fn vouched(
     organisation: &Organisation,
     cookie: Secret,
     returned: Returned,
-) -> Result<Claims, Refusal> {
+) -> Result<(Claims, Secret), Refusal> {
     let settings = organisation.sign_in.settings();
     // RFC 9207.
     if returned.iss.is_some_and(|issuer| issuer != settings.issuer) {

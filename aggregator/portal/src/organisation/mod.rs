@@ -1,8 +1,9 @@
-//! The pages that `[sign_in]` brings: `enter.rs` leads to the organisation's provider and back, `connect.rs` gives a command
-//! its certificate. Without that section they are not there.
+//! The pages that `[sign_in]` brings: `enter.rs` leads to the organisation's provider and back, `leave.rs` signs out there,
+//! `connect.rs` gives a command its certificate. Without that section they are not there.
 
 mod connect;
 mod enter;
+mod leave;
 
 use std::sync::Arc;
 
@@ -16,6 +17,12 @@ use tributary_transport::{Fingerprint, Role};
 /// Where a sign-in begins.
 pub const BEGIN: &str = "/sign-in";
 
+/// Where a browser goes after signing out.
+const SIGN_OUT: &str = "/sign-out";
+
+/// Where the provider reports that a person has signed out there.
+pub const BACK_CHANNEL_LOGOUT: &str = "/sign-in/logout";
+
 /// Longest address of a page that somebody is led back to, bytes.
 const MAX_NEXT: usize = 200;
 
@@ -24,6 +31,10 @@ pub struct Organisation {
     sign_in: SignIn,
     /// Holds a sign-in that has begun. Lax: it has to come back from the provider's site.
     begun: Cookie,
+    /// Holds the ID token of the session, which the provider wants to see at a sign-out. It signs no one in.
+    id_token: Cookie,
+    /// Marks a browser in which the last person signed out. Lax: it has to count when another site links to the sign-in.
+    signed_out: Cookie,
     /// The authority under which the service shows itself at this moment.
     authority: Box<dyn Fn() -> Fingerprint + Send + Sync>,
 }
@@ -36,7 +47,9 @@ impl Organisation {
         authority: impl Fn() -> Fingerprint + Send + Sync + 'static,
     ) -> Self {
         let begun = Cookie::new("tributary-sign-in", "Lax", is_secure);
-        Self { sign_in, begun, authority: Box::new(authority) }
+        let id_token = Cookie::new("tributary-id-token", "Strict", is_secure);
+        let signed_out = Cookie::new("tributary-signed-out", "Lax", is_secure);
+        Self { sign_in, begun, id_token, signed_out, authority: Box::new(authority) }
     }
 }
 
@@ -46,6 +59,8 @@ pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
     Router::new()
         .route(BEGIN, get(enter::begin))
         .route(BACK, get(enter::back))
+        .route(SIGN_OUT, get(leave::page))
+        .route(BACK_CHANNEL_LOGOUT, post(leave::by_provider))
         .route(codes::PAGE, get(connect::page).post(connect::typed))
         .route(codes::BEGIN, post(connect::begin))
         .route(codes::ANSWER, post(connect::answer))
@@ -68,7 +83,8 @@ fn address(next: &str, role: Option<Role>) -> String {
 fn own_page(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte));
     let is_here = next.starts_with('/') && !next.contains("//") && !next.contains("/.");
-    if is_plain && is_here && next.len() <= MAX_NEXT && !next.starts_with(BEGIN) {
+    if is_plain && is_here && next.len() <= MAX_NEXT && !next.starts_with(BEGIN) && next != SIGN_OUT
+    {
         next
     } else {
         "/"

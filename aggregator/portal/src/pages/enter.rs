@@ -48,10 +48,15 @@ pub async fn enter(
     visitor.portal.sessions.enter(&headers, &member, Entrance::Link, to_first_page()).await
 }
 
-/// Signs out.
+/// Signs out, and leads a person who came in by the organisation's provider on to its sign-out.
 ///
 /// # Errors
 /// If the store cannot be written: then the session goes on.
 pub async fn leave(visitor: Visitor, headers: HeaderMap) -> Result<Response, Problem> {
-    visitor.portal.sessions.leave(&headers).await
+    let is_vouched = visitor.session.as_ref().is_some_and(|session| session.who.is_vouched);
+    let answer = match &visitor.portal.organisation {
+        Some(organisation) if is_vouched => organisation.after_sign_out(),
+        _ => to_first_page(),
+    };
+    visitor.portal.sessions.leave(&headers, answer).await
 }

@@ -106,6 +106,8 @@ pub const PAGES: &[Rule] = &[
 const OF_ORGANISATION: &[Rule] = &[
     led_to("/sign-in", Audience::Everybody),
     led_to("/sign-in/back", Audience::Everybody),
+    led_to("/sign-in/logout", Audience::Everybody),
+    led_to("/sign-out", Audience::Everybody),
     led_to("/connect", Audience::Everybody),
     led_to("/connect/begin", Audience::Everybody),
     led_to("/connect/answer", Audience::Everybody),

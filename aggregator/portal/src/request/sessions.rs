@@ -11,7 +11,7 @@ use axum::response::Response;
 use tokio_stream::{Stream, StreamExt as _};
 use tributary_control_plane::identity::sign_in::Secret;
 use tributary_control_plane::unix_now;
-use tributary_daemon::web::{Cookie, Session, to_first_page};
+use tributary_daemon::web::{Cookie, Session};
 use tributary_store::access::sessions::StoredSession;
 use tributary_store::{Store, StoreError};
 use tributary_transport::{Member, RevocationList};
@@ -110,10 +110,10 @@ impl Sessions {
         Ok(self.cookie.set(secret.reveal(), seconds, answer))
     }
 
-    /// Signs out whoever sends these headers, and leads them to the first page.
-    pub async fn leave(&self, headers: &HeaderMap) -> Result<Response, Problem> {
+    /// Signs out whoever sends these headers, with this answer.
+    pub async fn leave(&self, headers: &HeaderMap, answer: Response) -> Result<Response, Problem> {
         self.close(headers).await?;
-        Ok(self.cookie.forget(to_first_page()))
+        Ok(self.cookie.forget(answer))
     }
 
     async fn close(&self, headers: &HeaderMap) -> Result<(), StoreError> {

@@ -36,7 +36,7 @@ impl Heard {
         let who = member_of(submitter);
         let what = match (who == submitter, &study.project) {
             (false, _) => "has no access any more",
-            (true, None) => "has closed it",
+            (true, None) => "has closed it or has lost their role",
             (true, Some(_)) => "has closed it or is in its project no more",
         };
         self.ended = Some(Text::clipped(format!("{who}, who had asked for it, {what}")));

@@ -19,6 +19,10 @@ pub struct Account {
     pub shown: String,
     /// When that was, Unix seconds.
     pub signed_in_at: i64,
+    /// The email address that the provider had verified then, in lower case; empty without one.
+    pub email: String,
+    /// The roles that their groups gave then.
+    pub group_roles: Vec<String>,
 }
 
 /// What a provider has just said about somebody, and what follows from it.
@@ -30,9 +34,13 @@ pub struct Vouched<'a> {
     pub subject: &'a str,
     /// What it calls them.
     pub shown: &'a str,
+    /// Their verified email address in lower case, or an empty text.
+    pub email: &'a str,
     /// Their groups.
     pub groups: &'a [String],
-    /// The roles that those give. Access in any other ends.
+    /// The roles that those give. `None` if the provider could not list the groups: the stored ones stay.
+    pub group_roles: Option<&'a [&'a str]>,
+    /// The roles that they hold, by a group or in person. Access in any other ends.
     pub roles: &'a [&'a str],
     /// The role in which they come in now, if any.
     pub enters_as: Option<&'a str>,
@@ -60,22 +68,14 @@ impl Store {
     ) -> Result<Option<Standing>, StoreError> {
         let mut tx = self.pool.begin().await?;
         let Some(name) = account(&mut tx, said, now).await? else { return Ok(None) };
-        let forget = "DELETE FROM account_group WHERE account = $1";
-        query(forget).bind(&name).execute(&mut tx).await?;
-        for group in said.groups {
-            let insert =
-                "INSERT INTO account_group (account, name) VALUES ($1, $2) ON CONFLICT DO NOTHING";
-            query(insert).bind(&name).bind(group).execute(&mut tx).await?;
+        let update = "UPDATE account SET email = $1 WHERE name = $2";
+        query(update).bind(said.email).bind(&name).execute(&mut tx).await?;
+        if let Some(roles) = said.group_roles {
+            replace_groups(&mut tx, &name, said.groups, roles).await?;
         }
-        let (mut is_revoked, mut ended) = (false, Vec::new());
-        for (member, revoked_at) in members(&mut tx, &name).await? {
-            is_revoked |= revoked_at.is_some();
-            let is_held =
-                member.split_once('/').is_some_and(|(role, _)| said.roles.contains(&role));
-            if !is_held && end_access(&mut tx, &member, now).await? {
-                ended.push(member);
-            }
-        }
+        let is_revoked =
+            members(&mut tx, &name).await?.iter().any(|(_, revoked_at)| revoked_at.is_some());
+        let ended = end_other_roles(&mut tx, &name, said.roles, now).await?;
         if let Some(role) = said.enters_as.filter(|_| !is_revoked) {
             let insert =
                 "INSERT INTO person (member, enrolled_at) VALUES ($1, $2) ON CONFLICT DO NOTHING";
@@ -83,6 +83,39 @@ impl Store {
         }
         tx.commit().await?;
         Ok(Some(Standing { name, is_revoked, ended }))
+    }
+
+    /// Ends an account's certificates and sessions in all roles but `held`. Returns the members that had any.
+    pub async fn restrict_to_roles(
+        &self,
+        account: &str,
+        held: &[&str],
+        now: i64,
+    ) -> Result<Vec<String>, StoreError> {
+        let mut tx = self.pool.begin().await?;
+        let ended = end_other_roles(&mut tx, account, held, now).await?;
+        tx.commit().await?;
+        Ok(ended)
+    }
+
+    /// Stores the roles that an account's groups give, if none are stored: earlier releases kept only the groups.
+    pub async fn fill_group_roles(&self, account: &str, roles: &[&str]) -> Result<(), StoreError> {
+        let update = "UPDATE account SET group_roles = $1 WHERE name = $2 AND group_roles = ''";
+        query(update).bind(roles.join(" ")).bind(account).execute(&self.pool).await.map(drop)
+    }
+
+    /// Ends the portal sessions that a person began until `until`, Unix seconds, in all roles. Returns their number.
+    pub async fn end_sessions_of(
+        &self,
+        (issuer, subject): (&str, &str),
+        until: i64,
+    ) -> Result<u64, StoreError> {
+        let select = "SELECT name FROM account WHERE issuer = $1 AND subject = $2";
+        let name: Option<String> =
+            query_scalar(select).bind(issuer).bind(subject).fetch_optional(&self.pool).await?;
+        let Some(name) = name else { return Ok(0) };
+        let delete = query("DELETE FROM portal_session WHERE member LIKE $1 AND since <= $2");
+        Ok(delete.bind(in_any_role(&name)).bind(until).execute(&self.pool).await?.rows_affected())
     }
 
     /// Whether it is news that an account was refused for a reason: not if that was said after `since`. Unix seconds.
@@ -120,11 +153,19 @@ impl Store {
 
     /// Everybody who has signed in by a provider.
     pub async fn accounts(&self) -> Result<Vec<Account>, StoreError> {
-        let select = "SELECT name, issuer, subject, shown, signed_in_at FROM account ORDER BY name";
-        let rows = query(select).fetch_all(&self.pool).await?;
-        each(&rows, |(name, issuer, subject, shown, signed_in_at)| {
-            Ok(Account { name, issuer, subject, shown, signed_in_at })
-        })
+        let select =
+            "SELECT name, issuer, subject, shown, signed_in_at, email, group_roles FROM account
+             ORDER BY name";
+        each(&query(select).fetch_all(&self.pool).await?, account_from_row)
+    }
+
+    /// The account of a member, as in `researcher/ada-3f9c2a71`. `None` for agencies, and for people with tokens or links.
+    pub async fn account_of(&self, member: &str) -> Result<Option<Account>, StoreError> {
+        let select =
+            "SELECT name, issuer, subject, shown, signed_in_at, email, group_roles FROM account
+             WHERE name = $1";
+        let rows = query(select).bind(name_of(member)).fetch_all(&self.pool).await?;
+        Ok(each(&rows, account_from_row)?.pop())
     }
 
     /// The same person in all roles that they have used and that are not revoked. None for a member without an account.
@@ -195,6 +236,48 @@ async fn account(
         }
     }
     Err(StoreError::Corrupt("account.name"))
+}
+
+fn account_from_row(
+    row: (String, String, String, String, i64, String, String),
+) -> Result<Account, StoreError> {
+    let (name, issuer, subject, shown, signed_in_at, email, roles) = row;
+    let group_roles = roles.split_whitespace().map(str::to_owned).collect();
+    Ok(Account { name, issuer, subject, shown, signed_in_at, email, group_roles })
+}
+
+async fn replace_groups(
+    tx: &mut Transaction,
+    name: &str,
+    groups: &[String],
+    roles: &[&str],
+) -> Result<(), StoreError> {
+    let update = "UPDATE account SET group_roles = $1 WHERE name = $2";
+    query(update).bind(roles.join(" ")).bind(name).execute(&mut *tx).await?;
+    query("DELETE FROM account_group WHERE account = $1").bind(name).execute(&mut *tx).await?;
+    for group in groups {
+        let insert =
+            "INSERT INTO account_group (account, name) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+        query(insert).bind(name).bind(group).execute(&mut *tx).await?;
+    }
+    Ok(())
+}
+
+/// Ends an account's access in all roles but `held`; returns the members that had any.
+async fn end_other_roles(
+    tx: &mut Transaction,
+    name: &str,
+    held: &[&str],
+    now: i64,
+) -> Result<Vec<String>, StoreError> {
+    let mut ended = Vec::new();
+    for (member, _) in members(tx, name).await? {
+        let is_held = member.split_once('/').is_some_and(|(role, _)| held.contains(&role));
+        if !is_held && end_access(tx, &member, now).await? {
+            ended.push(member);
+        }
+    }
+    Ok(ended)
 }
 
 /// The members of a name, each with when it was revoked.

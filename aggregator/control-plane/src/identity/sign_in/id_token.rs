@@ -1,15 +1,16 @@
-//! Whether an ID token holds (OpenID Connect Core, 3.1.3.7), and what it says of a person. No IO: keys and time are passed in.
+//! Verifies what the provider signs: ID tokens (OpenID Connect Core, 3.1.3.7), UserInfo responses (5.3.2) and logout tokens
+//! (Back-Channel Logout, 2.6). No IO: keys and time are passed in.
 
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation};
 use serde_json::{Value, json};
-use tributary_wire::Text;
 
+use super::claims::texts;
 use super::refusal::Refusal;
 use crate::config::SignInConfig;
 
 /// How far the two clocks may differ, seconds.
-const SKEW: i64 = 120;
+pub const SKEW: i64 = 120;
 
 /// How old a token may be, seconds. It was made for this very call, but Entra ID dates it five minutes back.
 const MAX_AGE: i64 = 600;
@@ -17,37 +18,75 @@ const MAX_AGE: i64 = 600;
 /// Longest subject (OpenID Connect Core, 2), bytes.
 const MAX_SUBJECT: usize = 255;
 
-/// Groups of one person, and bytes of the name of one.
-const MAX_GROUPS: usize = 1000;
-const MAX_GROUP_BYTES: usize = 1000;
+/// The member of `events` that makes a token a logout token.
+const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
 /// Keys that are tried for a token that names none.
 const MAX_KEYS: usize = 32;
 
-/// What the provider says of a person.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Claims {
-    /// Who it is there, for good.
-    pub subject: String,
-    /// What they are called; perhaps by their own choice, or nothing.
-    pub shown: String,
-    /// Their groups, or why the token has none.
-    pub groups: Result<Vec<String>, Refusal>,
-    /// How they have signed in: the claim `amr`.
-    pub methods: Vec<String>,
-}
-
-/// Checks a token at `now`, Unix seconds. `nonce` is that of the browser that has brought its code.
+/// Checks an ID token at `now`, Unix seconds, and returns its claims. `nonce` is that of the browser that has brought its code.
 pub fn check(
     token: &str,
     keys: &[Value],
     settings: &SignInConfig,
     nonce: &str,
     now: i64,
-) -> Result<Claims, Refusal> {
+) -> Result<Value, Refusal> {
     let claims = signed(token, keys)?;
-    let text = |key: &str| claims.get(key).and_then(Value::as_str);
-    if text("iss") != Some(settings.issuer.as_str()) {
+    check_parties(&claims, settings)?;
+    if claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
+        return Err(Refusal::Token("it belongs to another sign-in"));
+    }
+    check_time(&claims, now)?;
+    subject(&claims)?;
+    Ok(claims)
+}
+
+/// The claims of a UserInfo response, which is JSON or a signed JWT. They count only for the subject of the ID token.
+pub fn check_user_info(
+    body: &[u8],
+    keys: &[Value],
+    settings: &SignInConfig,
+    id_token: &Value,
+) -> Result<Value, Refusal> {
+    let claims = match serde_json::from_slice::<Value>(body) {
+        Ok(claims) => claims,
+        Err(_) => {
+            let claims = signed(String::from_utf8_lossy(body).trim(), keys);
+            let claims = claims.map_err(|_| {
+                Refusal::unfit("its UserInfo is neither JSON nor signed with one of its keys")
+            })?;
+            check_parties(&claims, settings)?;
+            claims
+        }
+    };
+    if claims.get("sub") != id_token.get("sub") {
+        return Err(Refusal::Token("UserInfo describes another person"));
+    }
+    Ok(claims)
+}
+
+/// Checks a logout token; returns its subject, and when it was made in Unix seconds.
+pub fn check_logout(
+    token: &str,
+    keys: &[Value],
+    settings: &SignInConfig,
+    now: i64,
+) -> Result<(String, i64), Refusal> {
+    let claims = signed(token, keys)?;
+    check_parties(&claims, settings)?;
+    let event = claims.get("events").and_then(|events| events.get(LOGOUT_EVENT));
+    if !event.is_some_and(Value::is_object) || claims.get("nonce").is_some() {
+        return Err(Refusal::Token("it is no logout token"));
+    }
+    check_time(&claims, now)?;
+    let made_at = claims.get("iat").and_then(Value::as_f64).map_or(now, |at| at as i64);
+    Ok((subject(&claims)?.to_owned(), made_at))
+}
+
+/// Checks that a token is from the provider and for this client.
+fn check_parties(claims: &Value, settings: &SignInConfig) -> Result<(), Refusal> {
+    if claims.get("iss").and_then(Value::as_str) != Some(settings.issuer.as_str()) {
         return Err(Refusal::Token("it names another issuer"));
     }
     let audiences = texts(claims.get("aud"));
@@ -58,20 +97,17 @@ pub fn check(
     if !is_ours || !audiences.contains(&settings.client) {
         return Err(Refusal::Audience);
     }
-    if text("nonce") != Some(nonce) {
-        return Err(Refusal::Token("it belongs to another sign-in"));
-    }
-    check_time(&claims, now)?;
+    Ok(())
+}
+
+fn subject(claims: &Value) -> Result<&str, Refusal> {
     let is_subject =
         |sub: &&str| (1..=MAX_SUBJECT).contains(&sub.len()) && !sub.contains(char::is_control);
-    let subject = text("sub").filter(is_subject).ok_or(Refusal::Token("it names nobody"))?;
-    let shown = ["preferred_username", "name", "email"].into_iter().find_map(text);
-    Ok(Claims {
-        subject: subject.to_owned(),
-        shown: Text::clipped(shown.unwrap_or_default()).into_string(),
-        groups: groups(&claims, &settings.groups),
-        methods: texts(claims.get("amr")),
-    })
+    claims
+        .get("sub")
+        .and_then(Value::as_str)
+        .filter(is_subject)
+        .ok_or(Refusal::Token("it names nobody"))
 }
 
 /// The claims of a token that one of these keys has signed. Keys and addresses in the token itself count for nothing.
@@ -113,49 +149,4 @@ fn check_time(claims: &Value, now: i64) -> Result<(), Refusal> {
     }
     let side = if made > 0 { "future" } else { "past" };
     Err(Refusal::Clock { minutes: made.unsigned_abs().saturating_add(30) / 60, side })
-}
-
-fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, Refusal> {
-    // A claim's own name may have dots: some are addresses.
-    let within = || claim.split('.').try_fold(claims, |inner, part| inner.get(part));
-    let mut groups = texts(claims.get(claim).or_else(within));
-    // A provider that has left them out says where they are (OpenID Connect Core, 5.6.2).
-    let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
-    if groups.len() > MAX_GROUPS || (groups.is_empty() && is_elsewhere) {
-        return Err(Refusal::TooManyGroups);
-    }
-    groups.retain(|group| group.len() <= MAX_GROUP_BYTES && !group.contains(char::is_control));
-    if groups.is_empty() { Err(Refusal::NoGroups(claim.to_owned())) } else { Ok(groups) }
-}
-
-/// A claim that is one text, or a list of them.
-fn texts(claim: Option<&Value>) -> Vec<String> {
-    match claim {
-        Some(Value::String(one)) => vec![one.clone()],
-        Some(Value::Array(all)) => {
-            all.iter().filter_map(Value::as_str).map(str::to_owned).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn groups_are_found_as_providers_write_them() {
-        let claims = json!({
-            "one": "a", "realm_access": {"roles": ["b", 7, "c\0"]}, "https://a.example/groups": ["d"],
-            "_claim_names": {"groups": "src1"}, "all": vec!["e"; MAX_GROUPS + 1], "none": [],
-        });
-        for (claim, group) in
-            [("one", "a"), ("realm_access.roles", "b"), ("https://a.example/groups", "d")]
-        {
-            assert_eq!(groups(&claims, claim).unwrap(), [group]);
-        }
-        assert_eq!(groups(&claims, "groups"), Err(Refusal::TooManyGroups));
-        assert_eq!(groups(&claims, "all"), Err(Refusal::TooManyGroups));
-        assert_eq!(groups(&claims, "none"), Err(Refusal::NoGroups("none".into())));
-    }
 }

@@ -1,10 +1,12 @@
 //! Sign-in by the organisation's OpenID Connect provider: the authorization code flow with PKCE.
 //!
-//! `provider.rs` asks the provider, `id_token.rs` checks what it says, `people.rs` makes a member of that, and `codes.rs`
-//! lets such a member give a command a certificate. `bounds.rs` holds strangers in check. No sign-in needs this process:
-//! one may begin it and another end it. Must not know: pages and cookies.
+//! `provider.rs` asks the provider, `id_token.rs` checks what it says, `claims.rs` reads that, `people.rs` makes a member
+//! of it, and `codes.rs` lets such a member give a command a certificate. `bounds.rs` holds strangers in check. No sign-in
+//! needs this process: one may begin it and another end it. Must not know: pages and cookies.
 
 pub mod bounds;
+mod claims;
+mod client_key;
 pub mod codes;
 mod id_token;
 pub mod people;
@@ -16,12 +18,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
+use tributary_store::Store;
+
 use crate::config::{Config, SignInConfig};
 use crate::unix_now;
 use bounds::{Calls, Logged, Redeemed};
 use provider::Provider;
 
-pub use id_token::Claims;
+pub use claims::Claims;
 pub use refusal::Refusal;
 pub use secret::Secret;
 
@@ -33,6 +37,7 @@ pub struct SignIn {
     provider: Arc<Provider>,
     beginning: Calls,
     finishing: Calls,
+    signing_out: Calls,
     redeemed: Redeemed,
     logged: Logged,
 }
@@ -46,11 +51,10 @@ impl SignIn {
         let (Some(settings), Some(portal)) = (&config.sign_in, &config.portal) else {
             return Ok(None);
         };
-        let back = format!("{}{BACK}", portal.address(&config.hosts));
-        let provider = Arc::new(Provider::new(settings, folder, back)?);
-        let (beginning, finishing) = (Calls::new(), Calls::new());
+        let provider = Arc::new(Provider::new(settings, folder, portal.address(&config.hosts))?);
+        let (beginning, finishing, signing_out) = (Calls::new(), Calls::new(), Calls::new());
         let (redeemed, logged) = (Redeemed::default(), Logged::default());
-        Ok(Some(Self { provider, beginning, finishing, redeemed, logged }))
+        Ok(Some(Self { provider, beginning, finishing, signing_out, redeemed, logged }))
     }
 
     /// The section of the configuration.
@@ -58,39 +62,90 @@ impl SignIn {
         &self.provider.settings
     }
 
-    /// Whether the provider answers, is the one that the settings name, and has keys. Blocks.
+    /// Whether the provider answers, is the one that the settings name, has keys, and accepts the client. Blocks.
     ///
     /// # Errors
     /// What is wrong, for the operator.
     pub fn try_provider(&self) -> Result<(), String> {
-        self.provider.keys().map(drop).map_err(|refusal| refusal.for_operators())
+        self.provider
+            .keys()
+            .and_then(|_| self.provider.check_credentials())
+            .map_err(|refusal| refusal.for_operators())
     }
 
     /// Where a browser goes to sign in. State, nonce and PKCE verifier follow from `browser`, which it alone has.
+    /// `has_signed_out`: the last person in this browser signed out, so the provider has to ask who is there.
     ///
     /// # Errors
     /// If the provider cannot be asked.
-    pub async fn begin(&self, browser: Secret) -> Result<String, Refusal> {
+    pub async fn begin(&self, browser: Secret, has_signed_out: bool) -> Result<String, Refusal> {
         let provider = self.provider.clone();
-        self.beginning.make(move || provider.address(&browser)).await
+        self.beginning.make(move || provider.address(&browser, has_signed_out)).await
     }
 
-    /// Who has signed in, by the code with which a browser has come back. It has one try.
+    /// Who has signed in, with their ID token, by the code with which a browser has come back. It has one try.
     ///
     /// # Errors
     /// Why nobody has.
-    pub async fn finish(&self, browser: Secret, code: String) -> Result<Claims, Refusal> {
+    pub async fn finish(&self, browser: Secret, code: String) -> Result<(Claims, Secret), Refusal> {
         if !self.redeemed.is_first(&browser) {
             return Err(Refusal::NotBegun);
         }
         let provider = self.provider.clone();
         let call = move || {
-            let token = provider.redeem(&browser, &code)?;
+            let (tokens, settings) = (provider.redeem(&browser, &code)?, &provider.settings);
             // After the token, and each time: a new key works at once, and one that was taken back no more.
             let keys = provider.keys()?;
-            id_token::check(&token, &keys, &provider.settings, &browser.nonce(), unix_now())
+            let verified = id_token::check(
+                tokens.id_token.reveal(),
+                &keys,
+                settings,
+                &browser.nonce(),
+                unix_now(),
+            )?;
+            claims::check_required(&verified, settings)?;
+            let user_info = match &tokens.access_token {
+                Some(token) if claims::needs_user_info(&verified, settings) => {
+                    provider.user_info(token)?
+                }
+                _ => None,
+            };
+            let user_info =
+                user_info.map(|body| id_token::check_user_info(&body, &keys, settings, &verified));
+            Ok((Claims::new(&verified, user_info.transpose()?.as_ref(), settings), tokens.id_token))
         };
         self.finishing.make(call).await
+    }
+
+    /// Where a browser goes to end its session at the provider; `None` if the provider or the settings do not allow that.
+    ///
+    /// # Errors
+    /// If the provider cannot be asked.
+    pub async fn sign_out_address(
+        &self,
+        id_token: Option<Secret>,
+    ) -> Result<Option<String>, Refusal> {
+        let provider = self.provider.clone();
+        self.beginning.make(move || provider.sign_out_address(id_token.as_ref())).await
+    }
+
+    /// Ends the portal sessions of the person whom a logout token names (OpenID Connect Back-Channel Logout).
+    ///
+    /// # Errors
+    /// If the token does not hold, or the provider or the store cannot be asked.
+    pub async fn end_sessions(&self, store: &Store, logout_token: String) -> Result<(), Refusal> {
+        let provider = self.provider.clone();
+        let check = move || {
+            id_token::check_logout(&logout_token, &provider.keys()?, &provider.settings, unix_now())
+        };
+        let (subject, made_at) = self.signing_out.make(check).await?;
+        let person = (self.settings().issuer.as_str(), subject.as_str());
+        let sessions =
+            store.end_sessions_of(person, made_at.saturating_add(id_token::SKEW)).await?;
+        if sessions > 0 {
+            tracing::info!(%subject, sessions, "signed out by the provider");
+        }
+        Ok(())
     }
 
     /// Writes into the log why somebody stays out, unless that comes too often. `subject` is who it is at the provider.

@@ -1,4 +1,4 @@
-//! From what the provider says to a member: the role by the groups, and a name for good.
+//! From what the provider says to a member: the role by the groups or in person, and a name for good.
 //!
 //! A person is an issuer and a subject. Their name here is what they were called at their first sign-in, with digits
 //! that follow from those two: nobody chooses all of it, and it stays when they are renamed. No token or link is made for
@@ -9,11 +9,12 @@ use tributary_store::access::accounts::Vouched;
 use tributary_transport::{Member, Role};
 use tributary_value::calendar::DAY;
 
-use super::id_token::Claims;
+use super::claims::Claims;
 use super::refusal::Refusal;
 use crate::audit::{Act, Actor};
 use crate::config::SignInConfig;
 use crate::error::OperationError;
+use crate::identity::membership;
 use crate::unix_now;
 
 /// Characters of a name that come from the provider's.
@@ -31,8 +32,8 @@ pub struct Entered {
     pub held_back: Option<Refusal>,
 }
 
-/// Lets somebody in, in the role that they want or else the one that may do most. Whatever they have in a role that their
-/// groups give no more ends, also if they stay out.
+/// Lets somebody in, in the role that they want or else the one that may do most. Whatever they have in a role or a
+/// project that they have lost ends, also if they stay out.
 ///
 /// The record, from which nothing is ever taken, gets a refusal only of somebody who has been in, and each once a day.
 ///
@@ -46,7 +47,15 @@ pub async fn enter(
     service: &Actor,
 ) -> Result<Entered, Refusal> {
     let groups = claims.groups.as_deref().unwrap_or_default();
-    let roles = settings.roles_of(groups);
+    // An overlong list says nothing about membership: the person stays out, and their work goes on.
+    let is_unlisted = has_unlisted_groups(settings, claims);
+    let roles = if is_unlisted {
+        Vec::new()
+    } else {
+        settings.roles_of_person(&claims.subject, &claims.email, groups)
+    };
+    let group_roles: Vec<&str> =
+        settings.roles_of(groups).iter().map(|role| role.as_str()).collect();
     let chosen = choose(settings, claims, &roles, wanted);
     let (issuer, subject) = (settings.issuer.clone(), claims.subject.clone());
     let held: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
@@ -55,7 +64,9 @@ pub async fn enter(
         issuer: &issuer,
         subject: &subject,
         shown: &claims.shown,
+        email: &claims.email,
         groups,
+        group_roles: (!is_unlisted).then_some(&group_roles),
         roles: &held,
         enters_as: chosen.as_ref().ok().map(|(role, _)| role.as_str()),
         names: &names,
@@ -63,6 +74,9 @@ pub async fn enter(
     let standing = store.vouch(&said, unix_now()).await?;
     for member in standing.iter().flat_map(|standing| &standing.ended) {
         service.note(store, Act::RoleEnded { member: member.clone() }).await?;
+    }
+    if standing.is_some() {
+        membership::end_lost_work(store, Some(settings), service).await;
     }
     let account = standing.as_ref().map(|standing| standing.name.clone());
     let entered = match (standing, chosen) {
@@ -107,6 +121,11 @@ pub async fn check_free(store: &Store, member: &Member) -> Result<(), OperationE
     )))
 }
 
+/// Whether roles depend on groups that the provider could not list.
+fn has_unlisted_groups(settings: &SignInConfig, claims: &Claims) -> bool {
+    claims.groups == Err(Refusal::TooManyGroups) && !settings.roles.is_empty()
+}
+
 /// The role, and why it is not that of an operator.
 fn choose(
     settings: &SignInConfig,
@@ -114,7 +133,15 @@ fn choose(
     roles: &[Role],
     wanted: Option<Role>,
 ) -> Result<(Role, Option<Refusal>), Refusal> {
-    claims.groups.as_ref().map_err(Refusal::clone)?;
+    if roles.is_empty() {
+        if !settings.people.is_empty() && !has_unlisted_groups(settings, claims) {
+            return Err(Refusal::NotListed(match claims.email.as_str() {
+                "" => format!("the subject {}", claims.subject),
+                email => format!("{email}, or to the subject {}", claims.subject),
+            }));
+        }
+        claims.groups.as_ref().map_err(Refusal::clone)?;
+    }
     let lacking = settings.operators_need.as_ref().filter(|need| !claims.methods.contains(need));
     let mut held_back = None;
     for role in roles.iter().copied().filter(|role| wanted.is_none_or(|wanted| wanted == *role)) {
@@ -149,8 +176,16 @@ mod tests {
     fn whatever_somebody_is_called_becomes_a_name_of_their_own() {
         let first = |issuer: &str, subject: &str, shown: &str| {
             let (subject, shown) = (subject.to_owned(), shown.to_owned());
-            let all =
-                names(issuer, &Claims { subject, shown, groups: Ok(vec![]), methods: vec![] });
+            let all = names(
+                issuer,
+                &Claims {
+                    subject,
+                    shown,
+                    email: String::new(),
+                    groups: Ok(vec![]),
+                    methods: vec![],
+                },
+            );
             assert!(all.iter().all(|name| PersonName::new(name.as_str()).is_ok()), "{all:?}");
             all[0].clone()
         };

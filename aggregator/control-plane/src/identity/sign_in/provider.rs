@@ -1,4 +1,4 @@
-//! The calls of the provider: its description (OpenID Connect Discovery), its keys, and a code for an ID token. All of
+//! The calls of the provider: its description (OpenID Connect Discovery), its keys, a code for tokens, and UserInfo. All of
 //! them block. Must not know: whether a token holds.
 
 use std::path::{Path, PathBuf};
@@ -13,9 +13,11 @@ use tributary_daemon::https::{Answer, Client, safe_address};
 use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
 
+use super::client_key::{ASSERTION_TYPE, ClientKey};
 use super::refusal::Refusal;
 use super::secret::{Secret, challenge};
-use crate::config::SignInConfig;
+use crate::config::{SignInConfig, SignOutMethod};
+use crate::unix_now;
 
 /// For one call. Four of them fit into the time that a page may take.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -28,8 +30,9 @@ pub struct Provider {
     pub(super) settings: SignInConfig,
     client: Client,
     secret_file: Option<PathBuf>,
-    /// The redirect URI.
-    back: String,
+    key_file: Option<PathBuf>,
+    /// The portal's address, without a slash at the end.
+    portal: String,
     described: Mutex<Option<(Instant, Arc<Endpoints>)>>,
 }
 
@@ -38,28 +41,39 @@ struct Endpoints {
     authorization: Url,
     token: Url,
     keys: Url,
+    /// `Err` if it is no safe address, which matters only when it is needed.
+    user_info: Option<Result<Url, Refusal>>,
+    end_session: Option<Url>,
     /// Whether it takes the client secret in the form alone, and not in a header.
     wants_secret_in_form: bool,
 }
 
+/// What the token endpoint gives for a code. Nothing is checked yet.
+pub struct Tokens {
+    pub id_token: Secret,
+    pub access_token: Option<Secret>,
+}
+
 impl Provider {
     /// Tries the files that the settings name below `folder`.
-    pub fn new(settings: &SignInConfig, folder: &Path, back: String) -> anyhow::Result<Self> {
+    pub fn new(settings: &SignInConfig, folder: &Path, portal: String) -> anyhow::Result<Self> {
         let authorities = settings.ca_file.as_ref().map(|path| folder.join(path));
         let client = Client::new(authorities.as_deref(), PATIENCE);
         let provider = Self {
             settings: settings.clone(),
             client: client.map_err(|problem| anyhow!("sign_in.ca_file: {problem}"))?,
             secret_file: settings.client_secret_file.as_ref().map(|path| folder.join(path)),
-            back,
+            key_file: settings.client_key_file.as_ref().map(|path| folder.join(path)),
+            portal,
             described: Mutex::default(),
         };
         provider.secret().map_err(anyhow::Error::msg)?;
+        provider.key().map_err(anyhow::Error::msg)?;
         Ok(provider)
     }
 
-    /// Where a browser signs in.
-    pub fn address(&self, browser: &Secret) -> Result<String, Refusal> {
+    /// Where a browser signs in. If it `has_signed_out`, the provider must not reuse the session of the last person.
+    pub fn address(&self, browser: &Secret, has_signed_out: bool) -> Result<String, Refusal> {
         let mut address = self.endpoints()?.authorization.clone();
         let more = self.settings.scopes.iter().filter(|scope| *scope != "openid");
         let scopes = more.fold("openid".to_owned(), |all, scope| format!("{all} {scope}"));
@@ -67,24 +81,114 @@ impl Provider {
             .query_pairs_mut()
             .append_pair("response_type", "code")
             .append_pair("client_id", &self.settings.client)
-            .append_pair("redirect_uri", &self.back)
+            .append_pair("redirect_uri", &self.redirect_uri())
             .append_pair("scope", &scopes)
             .append_pair("state", &browser.state())
             .append_pair("nonce", &browser.nonce())
             .append_pair("code_challenge", &challenge(&browser.verifier()))
             .append_pair("code_challenge_method", "S256");
+        let levels = Some(self.settings.acr_values.join(" ")).filter(|levels| !levels.is_empty());
+        let prompt = self.settings.prompt.as_deref().or(has_signed_out.then_some("login"));
+        address
+            .query_pairs_mut()
+            .extend_pairs(levels.map(|levels| ("acr_values", levels)))
+            .extend_pairs(prompt.map(|prompt| ("prompt", prompt)));
         Ok(address.into())
     }
 
-    /// The ID token for a code, not yet checked.
-    pub fn redeem(&self, browser: &Secret, code: &str) -> Result<Zeroizing<String>, Refusal> {
-        let (endpoints, verifier) = (self.endpoints()?, browser.verifier());
+    /// Where a browser ends its session at the provider, if the provider and the settings allow that.
+    pub fn sign_out_address(&self, id_token: Option<&Secret>) -> Result<Option<String>, Refusal> {
+        let first_page = format!("{}/", self.portal);
+        let parameter = match self.settings.sign_out {
+            SignOutMethod::Local => return Ok(None),
+            SignOutMethod::IdToken => id_token.map(|token| ("id_token_hint", token.reveal())),
+            SignOutMethod::ClientId => Some(("post_logout_redirect_uri", first_page.as_str())),
+        };
+        let Some(mut address) = self.endpoints()?.end_session.clone() else { return Ok(None) };
+        address
+            .query_pairs_mut()
+            .append_pair("client_id", &self.settings.client)
+            .extend_pairs(parameter);
+        Ok(Some(address.into()))
+    }
+
+    /// The tokens for a code.
+    pub fn redeem(&self, browser: &Secret, code: &str) -> Result<Tokens, Refusal> {
+        let (status, said) = self.request_tokens(browser, code)?;
+        let text = |key: &str| said.get(key).and_then(Value::as_str);
+        match (status, text("id_token"), text("error")) {
+            (200, Some(token), _) => Ok(Tokens {
+                id_token: Secret::of(token),
+                access_token: text("access_token").map(Secret::of),
+            }),
+            (_, _, Some("invalid_grant")) => Err(Refusal::NotBegun),
+            // Its description of the error is left out: some repeat what they were sent.
+            (_, _, Some(error)) => Err(Refusal::unfit(format!(
+                "it answers \"{error}\" to the aggregator's client ID and credentials"
+            ))),
+            _ => Err(Refusal::unfit(format!("it answers with status {status} and no ID token"))),
+        }
+    }
+
+    /// Checks the client's secret or key by redeeming a code that does not exist: a provider authenticates the client before
+    /// it looks at the code (RFC 6749, 4.1.3 and 5.2).
+    pub fn check_credentials(&self) -> Result<(), Refusal> {
+        let unknown = Secret::draw().map_err(Refusal::Here)?;
+        let (status, said) = self.request_tokens(&unknown, &unknown.state())?;
+        let is_refused = match said.get("error").and_then(Value::as_str) {
+            Some("invalid_client" | "unauthorized_client") => true,
+            Some("invalid_grant") => false,
+            _ => status == 401,
+        };
+        if !is_refused {
+            return Ok(());
+        }
+        let setting =
+            if self.key_file.is_some() { "client_key_file" } else { "client_secret_file" };
+        Err(Refusal::unfit(format!(
+            "the provider refuses the client (invalid_client): check sign_in.client and sign_in.{setting}"
+        )))
+    }
+
+    /// The body of the UserInfo response; `None` if the provider has no such endpoint.
+    pub fn user_info(&self, access_token: &Secret) -> Result<Option<Vec<u8>>, Refusal> {
+        let Some(address) = self.endpoints()?.user_info.clone().transpose()? else {
+            return Ok(None);
+        };
+        let header = Zeroizing::new(format!("Bearer {}", access_token.reveal()));
+        match available(&address, self.client.get_authorized(&address, &header))? {
+            Answer { status: 200, body } => Ok(Some(body)),
+            Answer { status, .. } => Err(Refusal::unfit(format!(
+                "its UserInfo endpoint answers with status {status}; check sign_in.scopes, or set sign_in.userinfo = false"
+            ))),
+        }
+    }
+
+    /// The keys that it signs with now, as JSON Web Keys.
+    pub fn keys(&self) -> Result<Vec<Value>, Refusal> {
+        let said = self.document(&self.endpoints()?.keys)?;
+        let keys = said.get("keys").and_then(Value::as_array).filter(|keys| !keys.is_empty());
+        keys.cloned().ok_or_else(|| Refusal::unfit("it publishes no keys"))
+    }
+
+    fn redirect_uri(&self) -> String {
+        format!("{}{}", self.portal, super::BACK)
+    }
+
+    /// Status and body of the token endpoint's answer to a code.
+    fn request_tokens(&self, browser: &Secret, code: &str) -> Result<(u16, Value), Refusal> {
+        let (endpoints, verifier, redirect_uri) =
+            (self.endpoints()?, browser.verifier(), self.redirect_uri());
         let (client, secret) =
             (self.settings.client.as_str(), self.secret().map_err(Refusal::Here)?);
+        let key = self.key().map_err(Refusal::Here)?;
+        let assertion =
+            key.map(|key| key.assertion(&self.settings, endpoints.token.as_str(), unix_now()));
+        let assertion = assertion.transpose().map_err(Refusal::Here)?;
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
-            ("redirect_uri", self.back.as_str()),
+            ("redirect_uri", redirect_uri.as_str()),
             ("code_verifier", verifier.as_str()),
         ];
         let mut header = None;
@@ -95,26 +199,14 @@ impl Provider {
             }
             None => form.push(("client_id", client)),
         }
-        let header = header.as_ref().map(|header| header.as_str());
-        let (status, said) =
-            json(&endpoints.token, self.client.post(&endpoints.token, &form, header))?;
-        let text = |key: &str| said.get(key).and_then(Value::as_str);
-        match (status, text("id_token"), text("error")) {
-            (200, Some(token), _) => Ok(Zeroizing::new(token.to_owned())),
-            (_, _, Some("invalid_grant")) => Err(Refusal::NotBegun),
-            // Its description of the error is left out: some repeat what they were sent.
-            (_, _, Some(error)) => Err(Refusal::unfit(format!(
-                "it answers \"{error}\" to the aggregator's client ID and secret"
-            ))),
-            _ => Err(Refusal::unfit(format!("it answers with status {status} and no ID token"))),
+        if let Some(assertion) = &assertion {
+            form.extend([
+                ("client_assertion_type", ASSERTION_TYPE),
+                ("client_assertion", assertion.as_str()),
+            ]);
         }
-    }
-
-    /// The keys that it signs with now, as JSON Web Keys.
-    pub fn keys(&self) -> Result<Vec<Value>, Refusal> {
-        let said = self.document(&self.endpoints()?.keys)?;
-        let keys = said.get("keys").and_then(Value::as_array).filter(|keys| !keys.is_empty());
-        keys.cloned().ok_or_else(|| Refusal::unfit("it publishes no keys"))
+        let header = header.as_ref().map(|header| header.as_str());
+        json(&endpoints.token, self.client.post(&endpoints.token, &form, header))
     }
 
     fn endpoints(&self) -> Result<Arc<Endpoints>, Refusal> {
@@ -150,6 +242,9 @@ impl Provider {
             authorization: endpoint("authorization_endpoint")?,
             token: endpoint("token_endpoint")?,
             keys: endpoint("jwks_uri")?,
+            user_info: (!text("userinfo_endpoint").is_empty())
+                .then(|| endpoint("userinfo_endpoint")),
+            end_session: endpoint("end_session_endpoint").ok(),
             wants_secret_in_form: takes("client_secret_post") && !takes("client_secret_basic"),
         })
     }
@@ -161,6 +256,11 @@ impl Provider {
                 "{address} answers with status {status}, and not as a provider does"
             ))),
         }
+    }
+
+    fn key(&self) -> Result<Option<ClientKey>, String> {
+        let key = self.key_file.as_deref().map(ClientKey::from_file).transpose();
+        key.map_err(|problem| format!("sign_in.client_key_file: {problem}"))
     }
 
     fn secret(&self) -> Result<Option<Zeroizing<String>>, String> {
@@ -176,12 +276,17 @@ impl Provider {
 
 /// Status and body of an answer; null for a body that is no JSON.
 fn json(address: &Url, answer: Result<Answer, String>) -> Result<(u16, Value), Refusal> {
-    let Answer { status, body } =
-        answer.map_err(|why| Refusal::Away(format!("{address}: {why}")))?;
-    if status >= 500 || status == 429 {
-        return Err(Refusal::Away(format!("{address}: status {status}")));
-    }
+    let Answer { status, body } = available(address, answer)?;
     Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
+}
+
+/// An answer, unless the provider is unreachable or overloaded.
+fn available(address: &Url, answer: Result<Answer, String>) -> Result<Answer, Refusal> {
+    let answer = answer.map_err(|why| Refusal::Away(format!("{address}: {why}")))?;
+    if answer.status >= 500 || answer.status == 429 {
+        return Err(Refusal::Away(format!("{address}: status {}", answer.status)));
+    }
+    Ok(answer)
 }
 
 /// The header that names a client (RFC 6749, 2.3.1).

@@ -45,6 +45,23 @@ pub enum Refusal {
         /// "past" or "future".
         side: &'static str,
     },
+    /// The token lacks a value that the settings require, such as an assurance level.
+    #[error(
+        "This aggregator needs a sign-in whose \"{claim}\" is {accepted}, and your organisation's sign-in says \"{found}\"."
+    )]
+    RequiredClaim {
+        /// The claim's name.
+        claim: String,
+        /// Its values in the token.
+        found: Text,
+        /// The values that the settings accept.
+        accepted: String,
+    },
+    /// Neither a group nor `people` gives a role. It names the person as `people` would.
+    #[error(
+        "You are known to your organisation, but have no role at this aggregator. An operator can give one to {0}."
+    )]
+    NotListed(String),
     /// No group gives a role.
     #[error(
         "You are known to your organisation, but none of your groups gives a role at this aggregator."

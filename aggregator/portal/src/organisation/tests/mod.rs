@@ -2,7 +2,9 @@
 
 mod commands;
 mod floods;
+mod membership;
 mod people;
+mod providers;
 mod refusals;
 mod scene;
 

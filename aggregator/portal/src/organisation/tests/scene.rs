@@ -23,6 +23,7 @@ pub struct Scene {
     pub store: Store,
     pub actor: Actor,
     pub folder: tempfile::TempDir,
+    pub config: Config,
     portals: Vec<SocketAddr>,
 }
 
@@ -57,7 +58,7 @@ impl Scene {
             portals.push(listener.local_addr().unwrap());
             tokio::spawn(Listening { listener, tls: None }.serve(portal));
         }
-        Self { provider, store, actor: Actor::new(key, "test"), folder, portals }
+        Self { provider, store, actor: Actor::new(key, "test"), folder, config, portals }
     }
 
     async fn send(&self, portal: usize, line: &str, cookie: &str, form: &str) -> Page {

@@ -4,6 +4,8 @@
 //! No round waits for it: with one tick go few frames and few writes. Before a job go the project and the study that
 //! it names: a project's charters are studies here, and its other studies wait until an agency has joined.
 
+mod hidden;
+
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use tributary_control_plane::audit::{Act, Actor, SERVICE};
@@ -15,6 +17,7 @@ use tributary_store::{StoreError, StoredAnswer};
 use tributary_value::calendar::utc_day;
 use tributary_wire::session::{Hello, StudyAnswer, StudyOffer, StudyReply, ToNode};
 
+use self::hidden::HiddenFromRequesters;
 use super::ended_studies::Heard;
 use super::joined::Joined;
 use super::{Hub, Session};
@@ -47,6 +50,7 @@ pub(super) struct KnownStudies {
     unwritten: VecDeque<(usize, String)>,
     /// How many answers have counted of each agency, and in which hour.
     counted: HashMap<String, (i64, usize)>,
+    hidden: HiddenFromRequesters,
 }
 
 /// What an agency has heard and said in one session.
@@ -56,7 +60,7 @@ struct InSession {
     id: u64,
     /// How many of the studies it has heard of, if they concern it and are not held.
     next: usize,
-    /// Places of those that wait for it to join their project.
+    /// Places of those that wait for it to join their project, or while a project hides its dataset.
     held: BTreeSet<usize>,
     joined: Joined,
 }
@@ -65,6 +69,7 @@ struct InSession {
 pub(super) struct KnownStudy {
     pub(super) hash: [u8; 32],
     pub(super) study: Study,
+    submitter: String,
     pub(super) offer: StudyOffer,
     /// What each agency said last.
     pub(super) said: HashMap<String, StoredAnswer>,
@@ -162,9 +167,9 @@ impl KnownStudy {
         (!self.is_known_to(agency)).then_some((project, self.study.dataset.as_str()))
     }
 
-    /// Whether it waits for an agency to join its project.
-    fn is_held(&self, agency: &str, joined: &Joined) -> bool {
-        self.needs(agency).is_some_and(|with| !joined.has(with))
+    /// Whether it waits for an agency to join its project, or for the agency's dataset to be shown to its requester.
+    fn is_held(&self, agency: &str, joined: &Joined, hidden: &HiddenFromRequesters) -> bool {
+        self.needs(agency).is_some_and(|with| !joined.has(with)) || hidden.holds(self, agency)
     }
 
     /// Sends it; false if there is no room now.
@@ -190,6 +195,10 @@ impl Hub {
     pub(super) async fn offer_studies(&mut self) {
         if let Err(error) = self.read_studies().await {
             tracing::debug!(%error, "studies are not read yet");
+        }
+        let KnownStudies { all, stored, hidden, .. } = &mut self.studies;
+        if let Err(error) = hidden.refresh(&self.store, all, *stored).await {
+            tracing::debug!(%error, "hidden datasets are not read yet");
         }
         self.send_studies();
         self.send_ends();
@@ -231,7 +240,14 @@ impl Hub {
                 heard.end(&study, &new.submitter);
             }
             self.studies.places.insert(new.hash, self.studies.all.len());
-            self.studies.all.push(KnownStudy { hash: new.hash, study, offer, said, heard });
+            self.studies.all.push(KnownStudy {
+                hash: new.hash,
+                study,
+                submitter: new.submitter,
+                offer,
+                said,
+                heard,
+            });
         }
         self.studies.stored = stored;
         Ok(())
@@ -240,7 +256,7 @@ impl Hub {
     /// Sends what agencies have yet to hear of in their sessions.
     pub(super) fn send_studies(&mut self) {
         let today = utc_day(unix_now());
-        let KnownStudies { all, heard, unwritten, .. } = &mut self.studies;
+        let KnownStudies { all, heard, unwritten, hidden, .. } = &mut self.studies;
         for (agency, session) in &self.sessions {
             let own = heard.entry(agency.clone()).or_default();
             if own.id != session.id {
@@ -250,12 +266,12 @@ impl Hub {
             held.retain(|place| {
                 let Some(known) = all.get_mut(*place) else { return false };
                 let is_open = known.study.until >= today && known.heard.ended.is_none();
-                is_open && (known.is_held(agency, joined) || !known.send(agency, session))
+                is_open && (known.is_held(agency, joined, hidden) || !known.send(agency, session))
             });
             while let Some(known) = all.get_mut(*next) {
                 let is_open = known.study.until >= today;
                 if is_open && known.concerns(agency, &session.hello) {
-                    if known.is_held(agency, joined) {
+                    if known.is_held(agency, joined, hidden) {
                         held.insert(*next);
                     } else if !known.send(agency, session) {
                         break;

@@ -302,3 +302,20 @@ async fn a_project_goes_to_software_that_knows_projects_and_before_its_jobs() {
         .for_each(|offer| frames.try_send(offer).unwrap());
     assert_eq!(titles(&hub, &mut received), ["charter", "study"]);
 }
+
+#[tokio::test]
+async fn an_older_study_is_not_offered_while_a_project_hides_the_dataset_from_its_requester() {
+    use tributary_wire::control::ProjectChange;
+
+    use crate::fixtures::projects::{ADA, EVE, changed, file};
+
+    let (_dir, mut hub) = hub().await;
+    request(&hub, &Study { title: "older".into(), dataset: "flights".into(), ..study() }).await;
+    let project = file("cardio", "hide_datasets = true").replace(ADA, EVE);
+    changed(&hub.store, ProjectChange::Create(project)).await.unwrap();
+    let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
+    assert_eq!(titles(&hub, &mut received), ["Title of cardio"]);
+    changed(&hub.store, ProjectChange::Close(Text::clipped("cardio"))).await.unwrap();
+    hub.offer_studies().await;
+    assert!(titles(&hub, &mut received).contains(&"older".to_owned()));
+}

@@ -1,0 +1,129 @@
+//! What the provider says of a person, from a verified ID token and from UserInfo. No IO.
+
+use serde_json::Value;
+use tributary_wire::Text;
+
+use super::refusal::Refusal;
+use crate::config::SignInConfig;
+
+/// Groups of one person, and bytes of the name of one.
+const MAX_GROUPS: usize = 1000;
+const MAX_GROUP_BYTES: usize = 1000;
+
+/// Longest email address (RFC 5321, 4.5.3.1.3), bytes.
+const MAX_EMAIL_BYTES: usize = 254;
+
+/// What the provider says of a person.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Claims {
+    /// Who it is there, for good.
+    pub subject: String,
+    /// What they are called; perhaps by their own choice, or nothing.
+    pub shown: String,
+    /// The email address that the provider has verified, in lower case; empty without one.
+    pub email: String,
+    /// Their groups, or why the provider names none.
+    pub groups: Result<Vec<String>, Refusal>,
+    /// How they have signed in: the claim `amr`.
+    pub methods: Vec<String>,
+}
+
+impl Claims {
+    /// From the claims of a verified ID token, and of UserInfo where the token lacks them.
+    pub(super) fn new(token: &Value, user_info: Option<&Value>, settings: &SignInConfig) -> Self {
+        let sources = || [token].into_iter().chain(user_info);
+        let text = |key: &str| sources().find_map(|claims| claims.get(key)?.as_str());
+        let shown = ["preferred_username", "name", "email"].into_iter().find_map(text);
+        let with_groups = sources().find(|claims| find_claim(claims, &settings.groups).is_some());
+        Self {
+            subject: text("sub").unwrap_or_default().to_owned(),
+            shown: Text::clipped(shown.unwrap_or_default()).into_string(),
+            email: sources().find_map(verified_email).unwrap_or_default(),
+            groups: groups(with_groups.unwrap_or(token), &settings.groups),
+            methods: texts(token.get("amr")),
+        }
+    }
+}
+
+/// Whether an ID token lacks a claim on which roles or projects depend.
+pub(super) fn needs_user_info(token: &Value, settings: &SignInConfig) -> bool {
+    let lacks_email = settings.has_people_by_email() && verified_email(token).is_none();
+    settings.userinfo && (find_claim(token, &settings.groups).is_none() || lacks_email)
+}
+
+/// Checks `required_claims` and `acr_values`. A browser can remove `acr_values` from its request, so only the token counts.
+pub(super) fn check_required(token: &Value, settings: &SignInConfig) -> Result<(), Refusal> {
+    let required = settings.required_claims.iter().map(|(claim, values)| (claim.as_str(), values));
+    let has_default =
+        !settings.acr_values.is_empty() && !settings.required_claims.contains_key("acr");
+    for (claim, accepted) in required.chain(has_default.then_some(("acr", &settings.acr_values))) {
+        let found = texts(find_claim(token, claim));
+        if !found.iter().any(|value| accepted.contains(value)) {
+            return Err(Refusal::RequiredClaim {
+                claim: claim.to_owned(),
+                found: Text::clipped(found.join(" ")),
+                accepted: accepted.join(" or "),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// At some providers people type their own address, so it counts only with `email_verified`. Cognito writes that as a string.
+fn verified_email(claims: &Value) -> Option<String> {
+    let is_verified = claims.get("email_verified").is_some_and(|is| *is == true || *is == "true");
+    let email = claims.get("email")?.as_str().filter(|_| is_verified)?;
+    (email.len() <= MAX_EMAIL_BYTES && !email.contains(char::is_control))
+        .then(|| email.to_ascii_lowercase())
+}
+
+/// A claim by its name, which may contain dots as addresses do, or by a dotted path.
+fn find_claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+    let nested = || name.split('.').try_fold(claims, |inner, part| inner.get(part));
+    claims.get(name).or_else(nested).filter(|claim| !claim.is_null())
+}
+
+fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, Refusal> {
+    let mut groups = texts(find_claim(claims, claim));
+    // A provider that has left them out says where they are (OpenID Connect Core, 5.6.2).
+    let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
+    if groups.len() > MAX_GROUPS || (groups.is_empty() && is_elsewhere) {
+        return Err(Refusal::TooManyGroups);
+    }
+    groups.retain(|group| group.len() <= MAX_GROUP_BYTES && !group.contains(char::is_control));
+    if groups.is_empty() { Err(Refusal::NoGroups(claim.to_owned())) } else { Ok(groups) }
+}
+
+/// A claim that is one text, or a list of them.
+pub(super) fn texts(claim: Option<&Value>) -> Vec<String> {
+    match claim {
+        Some(Value::String(one)) => vec![one.clone()],
+        Some(Value::Array(all)) => {
+            all.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn groups_are_found_as_providers_write_them() {
+        let claims = json!({
+            "one": "a", "realm_access": {"roles": ["b", 7, "c\0"]}, "https://a.example/groups": ["d"],
+            "_claim_names": {"groups": "src1"}, "all": vec!["e"; MAX_GROUPS + 1], "none": [],
+        });
+        for (claim, group) in
+            [("one", "a"), ("realm_access.roles", "b"), ("https://a.example/groups", "d")]
+        {
+            assert_eq!(groups(&claims, claim).unwrap(), [group]);
+        }
+        assert_eq!(groups(&claims, "groups"), Err(Refusal::TooManyGroups));
+        assert_eq!(groups(&claims, "all"), Err(Refusal::TooManyGroups));
+        assert_eq!(groups(&claims, "none"), Err(Refusal::NoGroups("none".into())));
+    }
+}

@@ -1,0 +1,102 @@
+//! Signing out at the provider (`/sign-out`), and by the provider (`/sign-in/logout`).
+//!
+//! After a sign-out the browser keeps a mark, so that the next sign-in asks who is there even if the provider's session
+//! has survived.
+
+use std::sync::Arc;
+
+use axum::http::header::REFRESH;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::{Extension, Form};
+use maud::html;
+use serde::Deserialize;
+use tributary_control_plane::identity::sign_in::{Refusal, Secret};
+use tributary_daemon::web::to_first_page;
+
+use super::{Organisation, SIGN_OUT};
+use crate::request::page_content::PageContent;
+use crate::request::visitor::Visitor;
+
+/// How long the mark of a sign-out is kept, seconds: longer than providers keep sessions.
+const SIGNED_OUT_SECONDS: i64 = 365 * 24 * 3600;
+
+/// Browsers drop a cookie of more than 4096 bytes. With a longer ID token the provider gets only the client ID.
+const MAX_ID_TOKEN_BYTES: usize = 3900;
+
+/// What the provider posts.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct LogoutRequest {
+    logout_token: String,
+}
+
+impl Organisation {
+    /// The answer to the form that signs out a person who came in by the provider.
+    pub fn after_sign_out(&self) -> Response {
+        self.signed_out.set("1", SIGNED_OUT_SECONDS, Redirect::to(SIGN_OUT))
+    }
+
+    /// Adds to the answer of a sign-in what its sign-out needs, for `seconds`.
+    pub(super) fn after_sign_in(
+        &self,
+        headers: &HeaderMap,
+        id_token: &Secret,
+        seconds: i64,
+        mut answer: Response,
+    ) -> Response {
+        if self.signed_out.read(headers).is_some() {
+            answer = self.signed_out.forget(answer);
+        }
+        match id_token.reveal() {
+            token if token.len() <= MAX_ID_TOKEN_BYTES => self.id_token.set(token, seconds, answer),
+            _ => self.id_token.forget(answer),
+        }
+    }
+}
+
+/// Leads on to the provider's sign-out. A page does that, because browsers let our forms redirect to no other site.
+pub async fn page(
+    visitor: Visitor,
+    Extension(organisation): Extension<Arc<Organisation>>,
+    headers: HeaderMap,
+) -> Response {
+    if visitor.session.is_some() {
+        return to_first_page();
+    }
+    let id_token = organisation.id_token.read(&headers).map(Secret::of);
+    let answer = match organisation.sign_in.sign_out_address(id_token).await {
+        Ok(None) => to_first_page(),
+        Ok(Some(address)) => {
+            let main = html! { p { a href=(address) { "Sign out at your organisation, too" } } };
+            let page = PageContent::new("You are signed out here", main);
+            ([(REFRESH, format!("0; url={address}"))], page).into_response()
+        }
+        Err(refusal) => {
+            organisation.sign_in.log(&refusal, None);
+            let main = html! {
+                p.problem {
+                    "Your organisation's sign-in cannot be reached, so you may still be signed in there. On a shared \
+                     computer, close the browser."
+                }
+            };
+            PageContent::new("You are signed out here", main).into_response()
+        }
+    };
+    organisation.id_token.forget(answer)
+}
+
+/// Takes a logout token from the provider (OpenID Connect Back-Channel Logout, 2.8).
+pub async fn by_provider(
+    visitor: Visitor,
+    Extension(organisation): Extension<Arc<Organisation>>,
+    Form(request): Form<LogoutRequest>,
+) -> StatusCode {
+    let ended = organisation.sign_in.end_sessions(&visitor.portal.store, request.logout_token);
+    let Err(refusal) = ended.await else { return StatusCode::OK };
+    organisation.sign_in.log(&refusal, None);
+    match refusal {
+        Refusal::Away(_) | Refusal::Here(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::BAD_REQUEST,
+    }
+}

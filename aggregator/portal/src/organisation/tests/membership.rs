@@ -1,0 +1,149 @@
+//! Jobs, studies and sessions end with the group, the role or the entry in the settings that they depend on.
+
+use serde_json::json;
+use tributary_control_plane::config::SignInConfig;
+use tributary_control_plane::identity::membership;
+use tributary_control_plane::submission;
+use tributary_job::JobSpec;
+use tributary_store::access::accounts::Vouched;
+use tributary_store::{JobState, Offer};
+use tributary_wire::Text;
+use tributary_wire::control::ProjectChange;
+
+use super::scene::{Scene, WITH_SECRET};
+use crate::fixtures::projects::{ADA, changed, file};
+
+const JOB: &str = include_str!("../../../../../simulations/scenarios/toy-job.toml");
+
+/// A job and a study of one person.
+struct Work {
+    job: String,
+    study: [u8; 32],
+}
+
+/// With the project `cardio`, whose member is the group `hearts`.
+async fn start(settings: &str) -> Scene {
+    let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
+    let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
+    scene.store.put_offers("nih", &[offer]).await.unwrap();
+    let project = file("cardio", "").replace(ADA, "group:hearts");
+    changed(&scene.store, ProjectChange::Create(project)).await.unwrap();
+    scene
+}
+
+async fn submit(scene: &Scene, member: &str, project: Option<&str>) -> Work {
+    let (mut spec, mut study) = (
+        JobSpec::from_toml(JOB).unwrap(),
+        "title = \"T\"\npurpose = \"P\"\ndataset = \"toy\"\nepsilon = 9\nuntil = \"2999-01-01\"\n"
+            .to_owned(),
+    );
+    if let Some(project) = project {
+        spec = spec.in_project(project).unwrap();
+        study += &format!("project = \"{project}\"");
+    }
+    let job = submission::submit(&scene.store, &spec, None, member, &scene.actor).await.unwrap().id;
+    let study =
+        submission::request_study(&scene.store, &study, member, &scene.actor).await.unwrap().hash.0;
+    Work { job, study }
+}
+
+/// Whether job and study are open; they must agree.
+async fn is_open(scene: &Scene, work: &Work) -> bool {
+    let is_open = scene.store.job(&work.job).await.unwrap().unwrap().state == JobState::Waiting;
+    let studies = scene.store.studies().await.unwrap();
+    let study = studies.iter().find(|study| study.hash == work.study).unwrap();
+    assert_eq!(study.ended_at.is_none(), is_open);
+    is_open
+}
+
+/// What the service does when it starts with changed settings.
+async fn restart(scene: &Scene, change: impl FnOnce(&mut SignInConfig)) {
+    let mut settings = scene.config.sign_in.clone().unwrap();
+    change(&mut settings);
+    membership::start(scene.store.clone(), Some(settings), scene.actor.clone())
+        .await
+        .unwrap()
+        .abort();
+}
+
+#[tokio::test]
+async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
+    let scene = start("").await;
+    let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
+    let bob = scene.sign_in("", json!({"sub": "2", "groups": ["research", "hearts"]})).await;
+    let inside = submit(&scene, ada.member(), Some("cardio")).await;
+    let outside = submit(&scene, ada.member(), None).await;
+    let of_bob = submit(&scene, bob.member(), Some("cardio")).await;
+    let (project, remove) = (Text::clipped("cardio"), vec![Text::clipped(ada.member())]);
+    let by_name =
+        changed(&scene.store, ProjectChange::Members { project, add: Vec::new(), remove }).await;
+    assert!(by_name.unwrap_err().contains("through group:hearts"));
+
+    let overage = json!({"groups": null, "_claim_names": {"groups": "a"}});
+    scene.sign_in("", overage).await.refuses("more groups than");
+    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
+    assert!(is_open(&scene, &inside).await, "nothing is known about her groups");
+
+    scene.sign_in("", json!({"groups": ["research"]})).await.session();
+    assert!(!is_open(&scene, &inside).await && is_open(&scene, &outside).await);
+    let reason = scene.store.job(&inside.job).await.unwrap().unwrap().reason;
+    assert_eq!(reason, "cancelled by its submitter's leaving project cardio");
+    scene.sign_in("", json!({"groups": ["ops"], "amr": ["mfa"]})).await.session();
+    assert!(is_open(&scene, &outside).await, "an operator still sees and controls it");
+    scene.sign_in("", json!({"groups": null})).await.refuses("names no groups");
+    assert!(!is_open(&scene, &outside).await && is_open(&scene, &of_bob).await);
+    let record = scene.record().await;
+    assert_eq!(
+        [record.matches("job-cancelled").count(), record.matches("access-ended").count()],
+        [2, 2]
+    );
+}
+
+#[tokio::test]
+async fn a_start_ends_what_the_settings_or_an_interrupted_change_have_taken_away() {
+    let scene = start("people = { 2 = \"researcher\" }").await;
+    let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
+    let bob = scene.sign_in("", json!({"sub": "2", "groups": null})).await;
+    let inside = submit(&scene, ada.member(), Some("cardio")).await;
+    let (of_ada, of_bob) =
+        (submit(&scene, ada.member(), None).await, submit(&scene, bob.member(), None).await);
+    let sessions = async || {
+        [
+            scene.get("/jobs", &ada.session()).await.status(),
+            scene.get("/jobs", &bob.session()).await.status(),
+        ]
+    };
+    // Her account as an earlier release has left it.
+    let (groups, roles) = (["research".to_owned(), "hearts".to_owned()], ["researcher"]);
+    let said = Vouched {
+        issuer: &scene.provider.issuer,
+        subject: "1",
+        shown: "ada",
+        email: "",
+        groups: &groups,
+        group_roles: Some(&[]),
+        roles: &roles,
+        enters_as: None,
+        names: &[],
+    };
+    scene.store.vouch(&said, 1).await.unwrap().unwrap();
+    restart(&scene, |_| {}).await;
+    assert_eq!(sessions().await, [200, 200]);
+    assert!(is_open(&scene, &inside).await && is_open(&scene, &of_bob).await);
+
+    scene.store.change_members("cardio", &[], &["group:hearts".to_owned()]).await.unwrap();
+    restart(&scene, |settings| settings.people.clear()).await;
+    assert_eq!(sessions().await, [200, 401]);
+    assert!(!is_open(&scene, &inside).await && !is_open(&scene, &of_bob).await);
+
+    restart(&scene, |settings| {
+        settings.roles = [("renamed".to_owned(), "researcher".to_owned())].into()
+    })
+    .await;
+    assert_eq!(sessions().await, [401, 401]);
+    restart(&scene, |settings| settings.issuer.push('x')).await;
+    assert!(
+        is_open(&scene, &of_ada).await,
+        "a renamed group or a misspelt issuer must lose no work"
+    );
+}

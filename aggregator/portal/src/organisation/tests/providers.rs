@@ -1,0 +1,158 @@
+//! What providers do differently: groups at UserInfo, assurance levels, roles per person, client credentials, sign-out.
+
+use axum::http::StatusCode;
+use serde_json::{Value, json};
+use tributary_control_plane::identity::sign_in::SignIn;
+use tributary_control_plane::unix_now;
+
+use super::scene::{Page, Scene, WITH_SECRET};
+use crate::fixtures::sign_in::Key;
+
+async fn start_with(settings: &str, endpoint: &str, path: &str) -> Scene {
+    let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
+    scene.provider.says().description[endpoint] = format!("{}{path}", scene.provider.issuer).into();
+    scene
+}
+
+/// Presses the button; returns the answer.
+async fn sign_out(scene: &Scene, session: &str) -> Page {
+    let page = scene.get("/jobs", session).await;
+    let token = format!("token={}", page.after("name=\"token\" value=\"", '"'));
+    scene.post("/leave", session, &token).await
+}
+
+#[tokio::test]
+async fn groups_come_from_user_info_if_the_token_has_none() {
+    let scene = start_with("", "userinfo_endpoint", "/userinfo").await;
+    let thin = async |status, body: String| {
+        scene.provider.says().user_info = (status, body);
+        scene.sign_in("", json!({"groups": null})).await
+    };
+    let info =
+        json!({"sub": "1", "groups": ["audit"], "iss": scene.provider.issuer, "aud": "tributary"});
+    let auditor = thin(StatusCode::OK, info.to_string()).await;
+    assert!(auditor.member().starts_with("auditor/"));
+    thin(StatusCode::OK, scene.provider.key.sign(&info)).await.session();
+    let other = json!({"sub": "2", "groups": ["research"]}).to_string();
+    thin(StatusCode::OK, other).await.refuses("another person");
+    thin(StatusCode::OK, Key::new("first").sign(&info)).await.refuses("neither JSON nor signed");
+    thin(StatusCode::SERVICE_UNAVAILABLE, String::new()).await.refuses("cannot be reached");
+    assert_eq!(
+        scene.store.groups_of(auditor.member()).await.unwrap(),
+        ["audit"],
+        "an outage is no loss"
+    );
+    assert!(scene.sign_in("", json!({})).await.member().starts_with("researcher/"), "not asked");
+
+    let scene = start_with("userinfo = false", "userinfo_endpoint", "/userinfo").await;
+    scene.sign_in("", json!({"groups": null})).await.refuses("names no groups");
+}
+
+#[tokio::test]
+async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level() {
+    let settings = "acr_values = \"level-2 level-3\"\nrequired_claims = { hd = [\"example.gov\"] }\n\
+                    people = { 7 = \"auditor\", \"Ada@example.gov\" = \"researcher\" }";
+    let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
+    scene.get("/sign-in", "").await.says("&acr_values=level-2+level-3");
+    let sign_in = async |changes: Value| {
+        let mut claims = json!({
+            "groups": null, "acr": "level-3", "hd": "example.gov", "email": "ada@EXAMPLE.gov", "email_verified": true,
+        });
+        claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        scene.sign_in("", claims).await
+    };
+    assert!(sign_in(json!({})).await.member().starts_with("researcher/"));
+    assert!(sign_in(json!({"sub": "7", "email": null})).await.member().starts_with("auditor/"));
+    for (changes, says) in [
+        (json!({"sub": "2", "email_verified": false}), "give one to the subject 2"),
+        (json!({"sub": "2", "email_verified": null}), "give one to the subject 2"),
+        (json!({"sub": "2", "email": "bob@example.gov"}), "give one to bob@example.gov"),
+        (json!({"acr": "level-1"}), "is level-2 or level-3"),
+        (json!({"acr": null}), "is level-2 or level-3"),
+        (json!({"hd": "example.com"}), "is example.gov"),
+    ] {
+        sign_in(changes).await.refuses(says);
+    }
+}
+
+#[tokio::test]
+async fn the_check_of_the_settings_finds_a_wrong_secret_and_an_unusable_key() {
+    let mut scene = Scene::start(WITH_SECRET).await;
+    let check = async || {
+        let sign_in = SignIn::of(&scene.config, scene.folder.path()).unwrap().unwrap();
+        tokio::task::spawn_blocking(move || sign_in.try_provider()).await.unwrap()
+    };
+    check().await.unwrap();
+    tributary_files::save(&scene.folder.path().join("secret"), b"of last year", true).unwrap();
+    assert!(check().await.unwrap_err().contains("sign_in.client_secret_file"));
+    let settings = scene.config.sign_in.as_mut().unwrap();
+    settings.client_key_file = settings.client_secret_file.take();
+    let error = SignIn::of(&scene.config, scene.folder.path()).err().unwrap().to_string();
+    assert!(
+        error.contains("must hold an unencrypted PEM key") && !error.contains("last year"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn signing_out_reaches_the_provider_and_the_next_sign_in_asks_who_is_there() {
+    for (settings, expected) in [
+        ("", "/end?client_id=tributary&id_token_hint=ey"),
+        (
+            "sign_out = \"client-id\"",
+            "/end?client_id=tributary&post_logout_redirect_uri=http%3A%2F%2F127.0.0.1%3A8443%2F\r",
+        ),
+        ("sign_out = \"local\"", "location: /\r"),
+    ] {
+        let scene = start_with(settings, "end_session_endpoint", "/end").await;
+        assert!(!scene.get("/sign-in", "").await.0.contains("prompt"));
+        let ada = scene.sign_in("", json!({})).await;
+        scene.get("/sign-out", &ada.session()).await.says("location: /\r");
+        let left = sign_out(&scene, &ada.session()).await;
+        left.says("location: /sign-out\r");
+        assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
+        let onward = scene.get("/sign-out", &ada.cookie("tributary-id-token").unwrap()).await;
+        onward.says(expected);
+        onward.says("tributary-id-token=; Max-Age=0");
+
+        let mark = left.cookie("tributary-signed-out").unwrap();
+        scene.get("/sign-in", &mark).await.says("&prompt=login");
+        let (query, cookie) = scene.away("", &json!({}), |all| scene.provider.key.sign(all)).await;
+        scene
+            .back(&query, &format!("{cookie}; {mark}"))
+            .await
+            .says("tributary-signed-out=; Max-Age=0");
+    }
+    let scene = Scene::start(WITH_SECRET).await;
+    scene.provider.says().is_away = true;
+    scene.get("/sign-out", "").await.says("you may still be signed in there");
+}
+
+#[tokio::test]
+async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
+    let scene = Scene::start(WITH_SECRET).await;
+    let (ada, bob) =
+        (scene.sign_in("", json!({})).await, scene.sign_in("", json!({"sub": "2"})).await);
+    let post = async |key: &Key, claim: &str, value: Value| {
+        let mut claims = json!({
+            "iss": scene.provider.issuer, "aud": "tributary", "sub": "1", "iat": unix_now(), "exp": unix_now() + 120,
+            "events": {"http://schemas.openid.net/event/backchannel-logout": {}},
+        });
+        claims[claim] = value;
+        scene
+            .post("/sign-in/logout", "", &format!("logout_token={}", key.sign(&claims)))
+            .await
+            .status()
+    };
+    let key = &scene.provider.key;
+    assert_eq!(post(&Key::new("first"), "jti", json!("1")).await, 400);
+    for (claim, value) in
+        [("aud", json!("payroll")), ("events", json!({})), ("nonce", json!("1")), ("iat", json!(5))]
+    {
+        assert_eq!(post(key, claim, value).await, 400, "{claim}");
+    }
+    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 200);
+    assert_eq!(post(key, "jti", json!("1")).await, 200);
+    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
+    assert_eq!(scene.get("/jobs", &bob.session()).await.status(), 200);
+}
