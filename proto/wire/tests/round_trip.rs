@@ -109,6 +109,7 @@ fn from_node() -> impl Strategy<Value = FromNode> {
         secagg().prop_map(FromNode::Secagg),
         report().prop_map(FromNode::Report),
         Just(FromNode::Heartbeat),
+        any::<[u8; 32]>().prop_map(FromNode::Computing),
         book_mark().prop_map(FromNode::Book),
         (dataset_name(), some_bytes(), vec(any::<u8>(), 64)).prop_map(
             |(dataset, card, signature)| {
@@ -167,6 +168,7 @@ fn to_node() -> impl Strategy<Value = ToNode> {
         .prop_map(|(manifest, certificate)| JobStart { manifest, certificate });
     let offer = (some_bytes(), vec(any::<u8>(), 64), proptest::option::of(start)).prop_map(
         |(manifest, signature, start)| JobOffer {
+            rank: manifest.first().filter(|byte| **byte > 99).map(|byte| u64::from(*byte) << 56),
             manifest,
             signature: signature.try_into().unwrap(),
             start,

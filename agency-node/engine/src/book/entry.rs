@@ -129,6 +129,13 @@ pub enum BookEntry {
         /// The job's hash, hex.
         job: String,
     },
+    /// A job that has charged nothing gives its reservation back. It is not over, and may reserve again.
+    Released {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+    },
     /// Newer entries of this book are lost for good: every account counts as spent in full, for
     /// nobody knows what the lost entries charged.
     WrittenOff {
@@ -182,6 +189,7 @@ impl BookEntry {
             Self::Charged { .. } => CHARGED,
             Self::Sent { .. } => SENT,
             Self::Closed { .. } => "budget-closed",
+            Self::Released { .. } => "budget-released",
             Self::WrittenOff { .. } => "budget-written-off",
         }
     }

@@ -64,6 +64,9 @@ pub enum BookError {
     /// A charge beyond its reservation, or without one.
     #[error("job {0}: no reservation covers another attempt")]
     NotReserved(String),
+    /// A reservation cannot be released once an attempt is charged to it.
+    #[error("job {0} has charged an attempt, so its reservation stands until the job ends")]
+    InUse(String),
     /// A second charge for one attempt, or for one round of a job without noise.
     #[error(
         "job {job}: round {round}, attempt {attempt}: this node has already uploaded there, or another \

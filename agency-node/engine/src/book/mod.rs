@@ -23,6 +23,7 @@ mod forecast;
 mod grant;
 mod joining;
 mod limits;
+mod release;
 mod reservation;
 mod study;
 mod unit;
@@ -417,6 +418,7 @@ impl Book {
                 self.account_mut(dataset)?.sent(job, (*round, *attempt), payload)?;
             }
             BookEntry::Closed { dataset, job } => self.account_mut(dataset)?.close(job)?,
+            BookEntry::Released { dataset, job } => self.account_mut(dataset)?.release(job)?,
             BookEntry::WrittenOff { .. } => {
                 self.accounts.values_mut().for_each(DatasetBook::write_off);
             }

@@ -197,6 +197,13 @@ pub enum Record {
         /// Canonical manifest.
         manifest: String,
     },
+    /// An accepted job gives way to an older one before any key agreement. It is forgotten, and may be accepted again.
+    Released {
+        /// The book's entry.
+        entry: Entry,
+        /// The job's hash, hex.
+        job: String,
+    },
     /// The epoch's keys and the newest attempt that is used up. Secret.
     Epoch {
         /// The job's hash, hex.
@@ -402,6 +409,8 @@ impl Engine {
 
     /// Takes a policy that was saved again. It counts for the jobs in progress too, from their next step on.
     pub fn set_policy(&mut self, policy: Policy) {
+        // The machine's settings are not in the policy file.
+        let policy = Policy { machine: self.setup.policy.machine, ..policy };
         self.setup.policy = policy;
         self.told_studies.look_again();
         self.recheck_policy();

@@ -225,6 +225,9 @@ fn copy(record: &Record) -> Record {
         Record::Accepted { entry, job, manifest } => {
             Record::Accepted { entry: entry.clone(), job: job.clone(), manifest: manifest.clone() }
         }
+        Record::Released { entry, job } => {
+            Record::Released { entry: entry.clone(), job: job.clone() }
+        }
         Record::Epoch { job, secret } => {
             Record::Epoch { job: job.clone(), secret: Secret(secret.0.clone()) }
         }

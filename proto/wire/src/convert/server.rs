@@ -64,6 +64,7 @@ impl From<ToNode> for v1::ServerFrame {
                     manifest: start.manifest,
                     certificate: start.certificate,
                 }),
+                rank: m.rank,
             }),
             ToNode::Secagg(m) => Frame::Secagg(m.into()),
             ToNode::StateChunk(m) => Frame::StateChunk(v1::StateChunk {
@@ -123,6 +124,7 @@ fn job_offer(m: v1::JobOffer) -> Result<JobOffer, WireError> {
         manifest: bytes("job_offer.manifest", m.manifest, MAX_MANIFEST_BYTES)?,
         signature: array("job_offer.signature", &m.signature)?,
         start: m.start.map(job_start).transpose()?,
+        rank: m.rank,
     })
 }
 

@@ -501,6 +501,9 @@ pub struct Heartbeat {
     /// Where the agency's budget book stands, if it has new entries: said before what they are about is sent.
     #[prost(message, optional, tag = "1")]
     pub book: ::core::option::Option<BookMark>,
+    /// The hash of the job for whose round the node is still computing, or empty. It renews the round's deadline.
+    #[prost(bytes = "vec", tag = "2")]
+    pub computing: ::prost::alloc::vec::Vec<u8>,
 }
 /// Where an agency's budget book stands. Only the agency can tell whether a book has this mark.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -566,6 +569,10 @@ pub struct JobOffer {
     /// The job from whose model this one goes on, if the manifest names one.
     #[prost(message, optional, tag = "3")]
     pub start: ::core::option::Option<JobStart>,
+    /// The job's place in the order in which all nodes reserve: a lower rank goes first, and the lower hash among equal
+    /// ranks. Absent from earlier software, and for questions.
+    #[prost(uint64, optional, tag = "4")]
+    pub rank: ::core::option::Option<u64>,
 }
 /// A job from whose model another one goes on. Its state follows before the first round, in pieces.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

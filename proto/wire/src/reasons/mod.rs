@@ -37,6 +37,58 @@ pub enum WaitReason {
     },
     /// Every agency is there, and other jobs take the capacity that it needs.
     NoCapacity,
+    /// Something that it needs, such as the model that it continues, cannot be read from the aggregator's state.
+    Damaged,
+}
+
+/// Why a job that has begun runs no round at the moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "code", rename_all = "kebab-case")]
+pub enum PauseReason {
+    /// It is ready, and another job has the turn at its agencies.
+    Turn,
+    /// Agencies have not accepted it yet.
+    NotAccepted {
+        /// Their names.
+        agencies: Vec<String>,
+    },
+    /// All other agencies have accepted it, and these have no room beside their other jobs.
+    AgenciesBusy {
+        /// Their names.
+        agencies: Vec<String>,
+    },
+    /// Fewer agencies can take part than a round needs.
+    TooFewAgencies {
+        /// The agencies that take no part.
+        agencies: Vec<String>,
+    },
+    /// Enough agencies take part, and the next attempt begins after a short delay.
+    NextAttempt,
+    /// The process that runs it is stopping, or handing it over to another one.
+    Handover,
+    /// It must not continue until an operator has acted, such as after the restore of an older backup.
+    Halted,
+    /// The aggregator's disk, database or object store is unavailable.
+    StoreUnavailable,
+    /// Its stored state cannot be read.
+    Damaged,
+}
+
+impl PauseReason {
+    /// The value of `code` in its JSON, for labels of metrics.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Turn => "turn",
+            Self::NotAccepted { .. } => "not-accepted",
+            Self::AgenciesBusy { .. } => "agencies-busy",
+            Self::TooFewAgencies { .. } => "too-few-agencies",
+            Self::NextAttempt => "next-attempt",
+            Self::Handover => "handover",
+            Self::Halted => "halted",
+            Self::StoreUnavailable => "store-unavailable",
+            Self::Damaged => "damaged",
+        }
+    }
 }
 
 /// Why a job ended.

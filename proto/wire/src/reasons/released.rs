@@ -114,9 +114,10 @@ pub fn wait_text(reason: &WaitReason, dataset: &str, text: &str) -> String {
             format!("{OUTDATED}{}: {text}", agencies.join(", "))
         }
         // Released clients only display these.
-        WaitReason::Held | WaitReason::ProjectNotJoined { .. } | WaitReason::NoCapacity => {
-            text.to_owned()
-        }
+        WaitReason::Held
+        | WaitReason::ProjectNotJoined { .. }
+        | WaitReason::NoCapacity
+        | WaitReason::Damaged => text.to_owned(),
     }
 }
 

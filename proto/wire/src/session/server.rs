@@ -86,6 +86,9 @@ pub struct JobOffer {
     pub signature: [u8; 64],
     /// The job from whose model this one goes on, if its manifest names one.
     pub start: Option<JobStart>,
+    /// The job's place in the order in which all nodes reserve: a lower rank goes first, and the lower hash among equal
+    /// ranks. `None` from earlier software, and for questions.
+    pub rank: Option<u64>,
 }
 
 /// A job from whose model another one goes on.

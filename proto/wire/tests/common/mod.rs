@@ -156,6 +156,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
         (
             "job_offer",
             ToNode::JobOffer(JobOffer {
+                rank: None,
                 manifest: b"{}".to_vec(),
                 signature: [7; 64],
                 start: None,
@@ -164,6 +165,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
         (
             "job_offer.start",
             ToNode::JobOffer(JobOffer {
+                rank: None,
                 manifest: b"{}".to_vec(),
                 signature: [7; 64],
                 start: Some(JobStart { manifest: b"[]".to_vec(), certificate: vec![6; 4] }),

@@ -3,6 +3,7 @@
 pub(crate) mod deferral;
 pub(crate) mod offer;
 pub(crate) mod postponed;
+pub(crate) mod precedence;
 pub(crate) mod refusals;
-pub(crate) mod room;
+mod room;
 pub(crate) mod unread;

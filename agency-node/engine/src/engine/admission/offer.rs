@@ -11,6 +11,7 @@ use tributary_ledger::Entry;
 use tributary_wire::session::{JobOffer, RefusalCode, RefusalDetail};
 
 use super::deferral::Deferral;
+use super::precedence::Place;
 use super::unread::Unread;
 use crate::audit::Event;
 use crate::book::{BookError, JobCost};
@@ -28,6 +29,8 @@ struct Offered {
     job: Job,
     /// The job from whose model it goes on.
     origin: Option<Origin>,
+    /// Its place in the order of reservations; `None` for a question, and from an aggregator that names no order.
+    place: Option<Place>,
 }
 
 /// An offer that waits in this session for an approval, for a permitted hour or for its trainer.
@@ -97,6 +100,7 @@ impl Engine {
         let (hash, slot) = (offered.job.hash().0, offered.job.spec().slot());
         if let Some(job) = self.jobs.get_mut(&hash) {
             job.expect_start(offered.origin);
+            job.rank = offered.place.map(|(rank, _)| rank);
             self.jobs.heard_of(&hash);
             return self.answer_for_job(now, &hash, out);
         }
@@ -108,7 +112,8 @@ impl Engine {
             let text = format!("in job {}", super::room::told(&job.job));
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
-        if let Err(refusal) = self.check_number(&offered.job) {
+        let younger = self.younger_jobs(offered.place);
+        if let Err(refusal) = self.without(&younger, |engine| engine.check_number(&offered.job)) {
             return self.refuse(now, hash, &refusal.into(), out);
         }
         if let Err(deferral) = self.check_withdrawn(&offered.job.spec().dataset) {
@@ -123,7 +128,10 @@ impl Engine {
         }
         self.waiting.retain(|other| other.hash != hash);
         let questions = self.waiting.iter().filter(|other| other.asks()).count();
-        if slot == Slot::Training {
+        if offered.place.is_some() {
+            self.consider(now, offered, None, out);
+            return self.refuse_surplus(now, out);
+        } else if slot == Slot::Training {
             // The newest offers count, as many as could be taken.
             let others = self.waiting.len() - questions;
             let mut surplus = (others + 1).saturating_sub(self.takes_at_once() as usize);
@@ -140,11 +148,24 @@ impl Engine {
         self.consider(now, offered, None, out);
     }
 
+    /// Keeps as many waiting offers of training jobs as could be taken, the oldest ones. The others are offered again later.
+    fn refuse_surplus(&mut self, now: &Now, out: &mut Vec<Output>) {
+        let training = self.waiting.iter().filter(|waiting| !waiting.asks());
+        let mut places: Vec<_> = training.map(|one| (one.offered.place, one.hash)).collect();
+        places.sort_unstable();
+        for (_, hash) in places.into_iter().skip(self.takes_at_once() as usize) {
+            self.waiting.retain(|waiting| waiting.hash != hash);
+            let busy = Refusal::new(RefusalCode::Busy, "older jobs wait here");
+            self.refuse(now, hash, &busy.into(), out);
+        }
+    }
+
     /// Considers waiting offers again for which an approval, a permitted hour or the trainer has come.
     pub(crate) fn consider_again(&mut self, now: &Now, out: &mut Vec<Output>) {
         for mut waiting in std::mem::take(&mut self.waiting) {
             let is_due = waiting.unread.as_mut().is_none_or(|unread| unread.is_due(now.time()));
-            if !is_due || self.is_still_blocked(now, &waiting) {
+            let younger = self.younger_jobs(waiting.offered.place);
+            if !is_due || self.without(&younger, |engine| engine.is_still_blocked(now, &waiting)) {
                 // Its entry may have found no room, and the aggregator need not offer it again.
                 if let Some(deferral) =
                     waiting.deferral.as_ref().filter(|deferral| deferral.for_steward)
@@ -182,8 +203,14 @@ impl Engine {
         out: &mut Vec<Output>,
     ) {
         let hash = offered.job.hash().0;
-        let admitted = match self.admit(now, &offered) {
-            Ok(admitted) => admitted,
+        let checked = self.check_with_precedence(offered.place, |engine| {
+            engine.admit(now, &offered).map_err(|deferral| match deferral {
+                deferral if deferral.is_temporary() => deferral,
+                deferral => engine.unless_reserved(&offered.job, deferral),
+            })
+        });
+        let (admitted, in_the_way) = match checked {
+            Ok(passed) => passed,
             Err(deferral) if deferral.is_temporary() => {
                 self.ask(now, &offered.job, &deferral, out);
                 let (deferral, epsilon) = (Some(deferral), planned_epsilon(offered.job.plan()));
@@ -191,11 +218,13 @@ impl Engine {
                 self.waiting.push(Waiting { hash, offered, epsilon, cost, deferral, unread: None });
                 return;
             }
-            Err(deferral) => {
-                let deferral = self.unless_reserved(&offered.job, deferral);
-                return self.refuse(now, hash, &deferral, out);
-            }
+            Err(deferral) => return self.refuse(now, hash, &deferral, out),
         };
+        // Their memory is free before this job's model and records are loaded. If loading has failed before, they keep their
+        // room until it succeeds.
+        if unread.is_none() {
+            self.give_way(now, &in_the_way, &offered.job, out);
+        }
         if !self.has_trainer(&offered.job) {
             let name = &offered.job.spec().name;
             let note = format!("job {name} is answered once its model is loaded");
@@ -205,7 +234,7 @@ impl Engine {
             return;
         }
         let again = offered.clone();
-        match self.accept_job(now, offered, admitted, out) {
+        match self.accept_job(now, offered, (admitted, &in_the_way), out) {
             Ok(job) => {
                 let spec = &job.manifest().spec;
                 out.push(Output::Note(format!("accepted job {}: {}", spec.name, spec.purpose())));
@@ -275,7 +304,7 @@ impl Engine {
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }
-        let Offered { job, origin } = offered;
+        let Offered { job, origin, .. } = offered;
         // Thresholds of simulations that mask nothing protect nobody.
         let protects = job.roster().thresholds.check();
         protects.map_err(|e| Refusal::new(RefusalCode::Unsupported, e.to_string()))?;
@@ -402,14 +431,15 @@ impl Engine {
             return Err(bad("calls itself a simulation, and this agency is none of one".into()));
         }
         let origin = start::origin(job.manifest(), offer).map_err(|e| bad(e.to_string()))?;
-        Ok(Offered { job, origin })
+        let rank = offer.rank.filter(|_| !job.spec().is_question());
+        Ok(Offered { place: rank.map(|rank| (rank, job.hash().0)), job, origin })
     }
 
     fn accept_job(
         &mut self,
         now: &Now,
-        Offered { job, origin }: Offered,
-        admitted: Admitted,
+        Offered { job, origin, place }: Offered,
+        (admitted, in_the_way): (Admitted, &[[u8; 32]]),
         out: &mut Vec<Output>,
     ) -> Result<ActiveJob, Deferral> {
         let hidden = self.hidden(job.spec())?;
@@ -417,6 +447,7 @@ impl Engine {
         let trainer = self.take_trainer(&job);
         let mut active = ActiveJob::prepare(&self.setup, job, trainer, &hidden)?;
         active.expect_start(origin);
+        active.rank = place.map(|(rank, _)| rank);
         if let Some((name, version)) = admitted.grounds.approved_version()
             && version != active.dataset_version
         {
@@ -427,6 +458,7 @@ impl Engine {
             let public = Refusal::new(RefusalCode::NotApproved, "");
             return Err(Deferral { local, for_steward: true, ..public.into() });
         }
+        self.give_way(now, in_the_way, &active.job, out);
         let entry = self.reserve(now, &active).map_err(budget)?;
         let asks = active.job.spec().query.is_some();
         if is_unseen || (asks && admitted.grounds == Grounds::Policy) {

@@ -59,6 +59,8 @@ pub struct ActiveJob {
     pub(super) epsilon: Option<f64>,
     pub(super) history: History,
     pub(super) obstacles: Obstacles,
+    /// Its place in the order of reservations, from its newest offer.
+    pub(super) rank: Option<u64>,
 }
 
 /// Epsilon that a job plans for: `None` in mode `none`, infinite if it cannot be stated. Worth keeping.
@@ -103,6 +105,7 @@ impl ActiveJob {
             epsilon,
             history: History::default(),
             obstacles: Obstacles::default(),
+            rank: None,
         })
     }
 

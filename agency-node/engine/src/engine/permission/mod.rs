@@ -25,7 +25,7 @@ const LAST_STEPS: [Kind; 5] =
     [Kind::SurvivorManifest, Kind::SurvivorQc, Kind::SumChunk, Kind::RoundResult, Kind::ResultQc];
 
 /// Bytes that a job leaves besides its manifest, about: entries of the book and of the audit record.
-const OF_ENTRIES: usize = 4096;
+pub(super) const OF_ENTRIES: usize = 4096;
 
 /// A job whose approval is checked.
 #[derive(Clone, Copy)]

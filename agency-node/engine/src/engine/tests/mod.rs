@@ -8,6 +8,7 @@ mod keys;
 mod loading;
 mod offers;
 mod personal;
+mod precedence;
 mod projects;
 mod questions;
 mod questions_during_training;

@@ -22,6 +22,11 @@ pub(super) async fn apply(
             // A job that is known already is an error: one that ended must not come back.
             sqlx::query("INSERT INTO job (hash, manifest) VALUES (?, ?)").bind(job).bind(manifest)
         }
+        Record::Released { entry, job } => {
+            insert_entry(to, entry).await?;
+            pieces::forget(to, (job, START)).await?;
+            sqlx::query("DELETE FROM job WHERE hash = ?").bind(job)
+        }
         Record::Epoch { job, secret } => {
             let update = "UPDATE job SET epoch = ? WHERE hash = ?";
             sqlx::query(update).bind(secret.0.as_slice()).bind(job)

@@ -39,7 +39,7 @@ impl Write<'_> {
 
     fn book_entry(&self) -> Option<&Entry> {
         match self {
-            Self::Record(Record::Book(entry)) => Some(entry),
+            Self::Record(Record::Book(entry) | Record::Released { entry, .. }) => Some(entry),
             Self::Record(Record::Accepted { entry, .. } | Record::Ended { entry, .. }) => {
                 entry.as_ref()
             }

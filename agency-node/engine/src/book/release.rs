@@ -1,0 +1,69 @@
+//! Releasing a reservation that has paid for nothing, so that another job can have the budget first.
+//!
+//! A release equals the end of a job without charges, except that the job may reserve again. That later reservation passes
+//! the same checks as any other, so the account's limit holds whatever the order.
+
+use tributary_ledger::Entry;
+use tributary_secagg::Identity;
+
+use super::account::DatasetBook;
+use super::reservation::Reservation;
+use super::{Book, BookEntry, BookError};
+
+/// Reservations that are left out of the book while an offer is checked: account, job and reservation of each.
+#[must_use = "the reservations are lost unless they are put back"]
+pub(crate) struct SetAside(Vec<(String, String, Reservation)>);
+
+impl Book {
+    /// Whether a job has a reservation and has charged no attempt to it, not even an empty one.
+    pub fn is_unused(&self, job: &str) -> bool {
+        let mut open = self.accounts.values().filter_map(|account| account.open.get(job));
+        open.next().is_some_and(|reservation| reservation.attempts.is_empty())
+    }
+
+    /// Gives a job's reservation back without ending the job. The entry must be durable before another job uses the budget.
+    ///
+    /// # Errors
+    /// [`BookError::InUse`] if the job has charged an attempt, and [`BookError::NotReserved`] if it has no reservation.
+    pub fn release(
+        &mut self,
+        job: &str,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BookError> {
+        let open = self.accounts.iter().find(|(_, account)| account.open.contains_key(job));
+        let (dataset, _) = open.ok_or_else(|| BookError::NotReserved(job.to_owned()))?;
+        let (dataset, job) = (dataset.clone(), job.to_owned());
+        self.write(BookEntry::Released { dataset, job }, at, identity)
+    }
+
+    /// Leaves these jobs' reservations out until [`Book::put_back`]. Nothing may be written in between.
+    pub(crate) fn set_aside(&mut self, jobs: &[String]) -> SetAside {
+        let mut aside = Vec::new();
+        for (name, account) in &mut self.accounts {
+            let removed = jobs.iter().filter_map(|job| account.open.remove_entry(job));
+            aside.extend(removed.map(|(job, reservation)| (name.clone(), job, reservation)));
+        }
+        SetAside(aside)
+    }
+
+    /// Undoes [`Book::set_aside`].
+    pub(crate) fn put_back(&mut self, aside: SetAside) {
+        for (name, job, reservation) in aside.0 {
+            if let Some(account) = self.accounts.get_mut(&name) {
+                account.open.insert(job, reservation);
+            }
+        }
+    }
+}
+
+impl DatasetBook {
+    pub(super) fn release(&mut self, job: &str) -> Result<(), BookError> {
+        let open = self.open.get(job).ok_or_else(|| BookError::NotReserved(job.to_owned()))?;
+        if !open.attempts.is_empty() {
+            return Err(BookError::InUse(job.to_owned()));
+        }
+        self.open.remove(job);
+        Ok(())
+    }
+}

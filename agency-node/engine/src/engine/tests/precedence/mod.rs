@@ -1,0 +1,151 @@
+//! Jobs that compete for a node's budget or places: the younger one gives way, until it has begun.
+
+mod simulation;
+
+use tributary_job::Job;
+use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, ToNode};
+
+use super::consent::{Scene, code};
+use super::several_jobs::end;
+use crate::book::{Book, BookError, BudgetLimit};
+use crate::engine::{Engine, Record, job_cost};
+use crate::fixtures::{Federation, JOB, identity, now, policy};
+use crate::policy::Policy;
+
+/// `None` stands for an acceptance.
+type Answers = Vec<(usize, Option<RefusalCode>)>;
+
+const BUSY: Option<RefusalCode> = Some(RefusalCode::Busy);
+
+/// The smallest of some budgets that holds so many jobs like this one.
+fn limit_for(job: &Job, count: usize) -> BudgetLimit {
+    let cost = job_cost(job).unwrap().unwrap();
+    let holds = |limit: &BudgetLimit| {
+        let (mut book, at, key) = (Book::replay(&[]).unwrap(), now().0, identity(1));
+        book.register("d", *limit, &at, &key).unwrap();
+        (0..count).all(|job| book.reserve("d", &job.to_string(), &cost, &at, &key).is_ok())
+    };
+    let limits = (1..70).filter_map(|step| BudgetLimit::new(f64::from(step) * 0.3, 1e-6));
+    limits.into_iter().find(holds).unwrap()
+}
+
+/// Gives an agency a new book with this limit, and this policy.
+fn renew(federation: &mut Federation, agency: usize, limit: BudgetLimit, policy: Policy) {
+    let mut book = Book::replay(&[]).unwrap();
+    let entry = book.register("d", limit, &now().0, &identity(agency as u8 + 1)).unwrap();
+    federation.persisted[agency] = vec![Record::Book(entry)];
+    federation.engines[agency] = Engine::new(federation.setup(agency), book);
+    federation.engines[agency].set_policy(policy);
+}
+
+/// So many jobs that differ in their nonce alone.
+fn jobs(federation: &mut Federation, count: usize) -> Vec<Job> {
+    let next = |number| {
+        federation.change(|manifest| manifest.nonce = format!("{number:02}"));
+        federation.job.clone()
+    };
+    (0..count).map(next).collect()
+}
+
+/// Three jobs, the oldest first, at a first agency with a budget for so many.
+fn competing(room: usize) -> (Federation, Vec<Job>) {
+    let mut federation = Federation::new(JOB);
+    let jobs = jobs(&mut federation, 3);
+    renew(
+        &mut federation,
+        0,
+        limit_for(&jobs[0], room),
+        Policy { max_training_jobs: 3, ..policy() },
+    );
+    (federation, jobs)
+}
+
+/// Offers a job to the first agency, with its index as its rank if `is_ranked`.
+fn offer(federation: &mut Federation, jobs: &[Job], index: usize, is_ranked: bool) -> Answers {
+    federation.job = jobs[index].clone();
+    let ToNode::JobOffer(mut offer) = federation.offer() else { panic!("no offer") };
+    offer.rank = is_ranked.then_some(index as u64);
+    answers(jobs, federation.give(0, ToNode::JobOffer(offer)))
+}
+
+fn answers(jobs: &[Job], sent: Vec<FromNode>) -> Answers {
+    let answer = |frame| {
+        let FromNode::JobReply(reply) = frame else { panic!("an answer expected: {frame:?}") };
+        let index = jobs.iter().position(|job| job.hash().0 == reply.job).unwrap();
+        (index, (reply.answer != JobAnswer::Accepted).then(|| code(&reply.answer)))
+    };
+    sent.into_iter().map(answer).collect()
+}
+
+#[test]
+fn the_younger_job_gives_way_and_is_accepted_again_later() {
+    let (mut federation, jobs) = competing(1);
+    assert_eq!(offer(&mut federation, &jobs, 1, true), [(1, None)]);
+    assert_eq!(offer(&mut federation, &jobs, 0, true), [(1, BUSY), (0, None)]);
+    assert_eq!(offer(&mut federation, &jobs, 1, true), [(1, BUSY)]);
+    federation.restart(0);
+    let engine = &federation.engines[0];
+    let reserved: Vec<_> = engine.book().account("d").unwrap().open.keys().cloned().collect();
+    assert_eq!((reserved, engine.training_jobs().len()), (vec![jobs[0].hash().to_string()], 1));
+    end(&mut federation, &jobs[0]);
+    assert_eq!(offer(&mut federation, &jobs, 1, true), [(1, None)]);
+}
+
+#[test]
+fn only_the_youngest_job_gives_way_if_that_is_enough() {
+    let (mut federation, jobs) = competing(2);
+    for index in [2, 1] {
+        assert_eq!(offer(&mut federation, &jobs, index, true), [(index, None)]);
+    }
+    assert_eq!(offer(&mut federation, &jobs, 0, true), [(2, BUSY), (0, None)]);
+}
+
+#[test]
+fn nothing_gives_way_without_ranks_or_after_the_first_key_agreement() {
+    let (mut federation, jobs) = competing(1);
+    offer(&mut federation, &jobs, 1, false);
+    assert_eq!(offer(&mut federation, &jobs, 0, false), [(0, BUSY)]);
+    offer(&mut federation, &jobs, 1, true);
+    let start = federation.epoch_start(1);
+    assert_eq!(federation.tell(0, &start).len(), 1);
+    assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, BUSY)]);
+    // Else the aggregator could have the same epoch answered twice.
+    federation.restart(0);
+    offer(&mut federation, &jobs, 1, true);
+    assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, BUSY)]);
+}
+
+#[test]
+fn the_younger_job_gives_way_only_when_the_older_one_is_approved() {
+    let mut scene = Scene::new();
+    let jobs = jobs(&mut scene.federation, 2);
+    let policy = Policy { max_training_jobs: 2, ..scene.policy() };
+    renew(&mut scene.federation, 0, limit_for(&jobs[0], 1), policy);
+    scene.approve("2026-02-01T00:00:00Z");
+    assert_eq!(offer(&mut scene.federation, &jobs, 1, true), [(1, None)]);
+    let asked = offer(&mut scene.federation, &jobs, 0, true);
+    assert_eq!(asked, [(0, Some(RefusalCode::NotApproved))]);
+    assert_eq!(scene.federation.reconsider(0), []);
+    scene.approve("2026-02-01T00:00:00Z");
+    assert_eq!(answers(&jobs, scene.federation.reconsider(0)), [(1, BUSY), (0, None)]);
+}
+
+#[test]
+fn the_oldest_offers_wait_and_the_others_hear_that_they_are_to_be_repeated() {
+    let (mut federation, jobs) = competing(1);
+    federation.engines[0].set_policy(policy());
+    federation.engines[0].suspend("no policy at x");
+    let waits = Some(RefusalCode::NotApproved);
+    assert_eq!(offer(&mut federation, &jobs, 1, true), [(1, waits)]);
+    assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, waits), (1, BUSY)]);
+}
+
+#[test]
+fn a_reservation_that_has_paid_for_an_attempt_is_never_released() {
+    let mut federation = Federation::new(JOB).accepted();
+    let (job, facts) = (federation.job.hash().to_string(), federation.agree(1));
+    federation.attempt(0, &facts, tributary_secagg::NodeSet::full(5));
+    let mut book = Book::replay(&federation.book(0)).unwrap();
+    assert!(!book.is_unused(&job));
+    assert_eq!(book.release(&job, &now().0, &identity(1)), Err(BookError::InUse(job)));
+}
