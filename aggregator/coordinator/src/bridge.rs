@@ -51,7 +51,7 @@ impl Bridge {
     pub fn new(job: &Job, identity: &Arc<Identity>) -> Self {
         let manifest = job.text().as_bytes().to_vec();
         let signature = identity.sign(&offer_digest(&manifest).0);
-        let offer = JobOffer { manifest, signature, start: None };
+        let offer = JobOffer { manifest, signature, start: None, rank: None };
         Self { job: job.hash().0, offer, identity: identity.clone(), start: None }
     }
 
@@ -84,6 +84,11 @@ impl Bridge {
     /// started from.
     pub fn begun(&mut self) {
         self.start = None;
+    }
+
+    /// Sets the rank that offers carry from now on: see [`crate::precedence`].
+    pub fn set_rank(&mut self, rank: Option<u64>) {
+        self.offer.rank = rank;
     }
 
     /// The job's hash.
@@ -154,6 +159,7 @@ impl Bridge {
                 let text = join(r.code.as_str(), &r.text);
                 Some(Event::Reported { node, round, attempt, lacks_state, text })
             }
+            FromNode::Computing(job) => (job == self.job).then_some(Event::Computing(node)),
             FromNode::JobReply(_) | FromNode::Secagg(_) | FromNode::Report(_) => None,
         }
     }
@@ -220,6 +226,7 @@ pub fn job_of(frame: &FromNode) -> Option<[u8; 32]> {
         FromNode::JobReply(reply) => Some(reply.job),
         FromNode::Secagg(secagg) => Some(secagg.job),
         FromNode::Report(report) => Some(report.job),
+        FromNode::Computing(job) => Some(*job),
         FromNode::Hello(_)
         | FromNode::Heartbeat
         | FromNode::Book(_)
@@ -249,7 +256,7 @@ mod tests {
     use tributary_wire::session::{JobReply, Report};
 
     fn bridge() -> Bridge {
-        let offer = JobOffer { manifest: Vec::new(), signature: [0; 64], start: None };
+        let offer = JobOffer { manifest: Vec::new(), signature: [0; 64], start: None, rank: None };
         let identity = Arc::new(Identity::generate().unwrap());
         Bridge { job: [1; 32], offer, identity, start: None }
     }

@@ -10,6 +10,7 @@ pub mod bridge;
 pub mod coordinator;
 pub mod event;
 pub mod gathering;
+pub mod precedence;
 pub mod progress;
 pub mod record;
 pub mod snapshot;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tributary_wire::reasons::AgencyRefusal;
+use tributary_wire::reasons::{AgencyRefusal, PauseReason, ignore_unknown};
 
 /// Coarse phase of a job.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub enum JobPhase {
     Keying,
     /// A secure round runs.
     Round,
-    /// Too few agencies are there.
+    /// Between two attempts: [`Progress::pause`] says why.
     Waiting,
     /// Over.
     Ended,
@@ -30,6 +30,9 @@ pub struct Progress {
     pub phase: JobPhase,
     /// The running step of the round's protocol, in words.
     pub step: String,
+    /// Why no round runs. `None` during a key agreement or a round, after the end, and in what older software stored.
+    #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
+    pub pause: Option<PauseReason>,
     /// Certified rounds.
     pub round: u32,
     /// Rounds in all.

@@ -3,6 +3,7 @@
 //! Counts, times and names that the roster holds anyway: agencies, and the job's identifier. It must
 //! not know frames, sums or models: no number in here depends on a record.
 
+use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +17,7 @@ use prometheus_client::registry::Unit;
 use tributary_daemon::follow::FollowMetrics;
 use tributary_daemon::metrics::{MetricSet, gauge, seconds};
 use tributary_daemon::observe::Observed;
+use tributary_wire::reasons::PauseReason;
 
 /// The hub looks at its work several times a second; silent for this long, it is stuck.
 const SILENT: Duration = Duration::from_secs(120);
@@ -36,6 +38,8 @@ pub struct Metrics {
     seen: AtomicU64,
     /// Why nothing can be written, if that is so.
     disk: Mutex<Option<String>>,
+    /// Why the object store accepts nothing, if that is so.
+    object_store: Mutex<Option<String>>,
     ready: Gauge,
     writable: Gauge,
     sessions: Gauge,
@@ -44,6 +48,9 @@ pub struct Metrics {
     /// The jobs that train, in the order in which they came.
     training: Mutex<Vec<(String, u32, u32)>>,
     certified_of: Family<Label<String>, Gauge>,
+    paused: Family<[(&'static str, String); 2], Gauge>,
+    /// The reason that `paused` has of each job.
+    pauses: Mutex<HashMap<String, &'static str>>,
     round: Gauge,
     rounds: Gauge,
     certified: Counter,
@@ -77,11 +84,13 @@ impl Metrics {
             started: Instant::now(),
             seen: AtomicU64::new(0),
             disk: Mutex::default(),
+            object_store: Mutex::default(),
             training: Mutex::default(),
+            pauses: Mutex::default(),
             ready: set.made("ready", "Whether jobs and sessions are served, as /readyz says"),
             writable: set.made(
                 "state_writable",
-                "Whether the aggregator can write its state: 0 while its disk is full or read-only",
+                "Whether the aggregator can write its state: 0 while its disk, database or object store takes nothing",
             ),
             sessions: set.made("sessions", "Agencies with an open session"),
             connected: set.made(
@@ -90,6 +99,7 @@ impl Metrics {
             ),
             job: set.made("job", "The jobs that train; none if there is no sample"),
             certified_of: set.made("job_certified_rounds", "Certified rounds of each of them"),
+            paused: set.made("job_paused", "Jobs that have begun and run no round, with the reason"),
             round: set.made("job_round", "Certified rounds of the one that began first"),
             rounds: set.made("job_rounds", "Rounds of that job in all"),
             certified: set.made("rounds_certified", "Rounds certified by a quorum"),
@@ -123,7 +133,6 @@ impl Metrics {
             follow: FollowMetrics::new(&mut set),
             set,
         };
-        new.writable.set(1);
         // A counter that first appears with 1 has not increased, as Prometheus sees it.
         for outcome in [true, false].map(outcome) {
             new.jobs.get_or_create(&outcome).inc_by(0);
@@ -140,11 +149,20 @@ impl Metrics {
 
     /// Whether the state can be written, and why not. Says whether that is news.
     pub fn disk(&self, problem: Option<&str>) -> bool {
-        self.writable.set(i64::from(problem.is_none()));
-        let mut known = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_news = known.is_some() != problem.is_some();
-        *known = problem.map(str::to_owned);
-        is_news
+        replace_problem(&self.disk, problem)
+    }
+
+    /// The same for the object store.
+    pub fn object_store(&self, problem: Option<&str>) -> bool {
+        replace_problem(&self.object_store, problem)
+    }
+
+    /// Why nothing can be written, if that is so.
+    fn write_problem(&self) -> Option<String> {
+        let known = [&self.disk, &self.object_store].into_iter();
+        known
+            .filter_map(|known| known.lock().unwrap_or_else(PoisonError::into_inner).clone())
+            .next()
     }
 
     /// A session is open.
@@ -173,8 +191,31 @@ impl Metrics {
         self.show_first(&training);
     }
 
+    /// Why a job runs no round; `None` while it runs one.
+    pub fn job_paused(&self, id: &str, pause: Option<&PauseReason>) {
+        let mut pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
+        let reason = pause.map(PauseReason::code);
+        if pauses.get(id).copied() == reason {
+            return;
+        }
+        let labels = |reason: &str| [("job_id", id.to_owned()), ("reason", reason.to_owned())];
+        if let Some(before) = pauses.remove(id) {
+            self.paused.remove(&labels(before));
+        }
+        if let Some(reason) = reason {
+            self.paused.get_or_create(&labels(reason)).set(1);
+            pauses.insert(id.to_owned(), reason);
+        }
+    }
+
+    /// Whether any job trains in this process.
+    pub fn has_training_jobs(&self) -> bool {
+        !self.training.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
     /// A job trains here no longer.
     pub fn job_gone(&self, id: &str) {
+        self.job_paused(id, None);
         let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
         training.retain(|(known, ..)| known != id);
         let job = [("job_id", id.to_owned())];
@@ -234,8 +275,15 @@ impl Metrics {
     }
 }
 
+/// Returns whether a problem has begun or ended.
+fn replace_problem(known: &Mutex<Option<String>>, problem: Option<&str>) -> bool {
+    let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+    std::mem::replace(&mut *known, problem.map(str::to_owned)).is_some() != problem.is_some()
+}
+
 impl Observed for Metrics {
     fn metrics(&self) -> String {
+        self.writable.set(self.write_problem().is_none().into());
         self.ready.set(Observed::ready(self).is_ok().into());
         self.resident.set(gauge(tributary_process::resident_bytes()));
         self.peak.set(gauge(tributary_process::peak_resident_bytes()));
@@ -243,8 +291,8 @@ impl Observed for Metrics {
     }
 
     fn ready(&self) -> Result<(), String> {
-        if let Some(problem) = &*self.disk.lock().unwrap_or_else(PoisonError::into_inner) {
-            return Err(problem.clone());
+        if let Some(problem) = self.write_problem() {
+            return Err(problem);
         }
         let Some(seen) = self.seen.load(Ordering::Relaxed).checked_sub(1) else {
             return Err("the service is starting".into());
@@ -271,7 +319,9 @@ mod tests {
         assert_eq!(metrics.ready().unwrap_err(), "no room at all");
         assert!(metrics.metrics().contains("tributary_aggregator_state_writable 0\n"));
         assert!(metrics.metrics().contains("tributary_aggregator_ready 0\n"));
-        assert!(metrics.disk(None));
+        assert!(metrics.object_store(Some("no answer")) && metrics.disk(None));
+        assert_eq!(metrics.ready().unwrap_err(), "no answer");
+        assert!(metrics.object_store(None));
         metrics.ready().unwrap();
         metrics.session_opened("nih");
         metrics.session_opened("nasa");
@@ -280,6 +330,9 @@ mod tests {
         metrics.job("b-2", 4, 11);
         metrics.job("c-3", 7, 9);
         assert!(metrics.metrics().contains("tributary_aggregator_job_round 3\n"));
+        metrics.job_paused("a-1", Some(&PauseReason::Turn));
+        metrics.job_paused("c-3", Some(&PauseReason::Turn));
+        metrics.job_paused("c-3", Some(&PauseReason::Damaged));
         metrics.job_gone("a-1");
         metrics.round_certified(Duration::from_millis(250));
         metrics.phase_over("uploading", Duration::from_millis(40));
@@ -296,6 +349,7 @@ mod tests {
             "tributary_aggregator_agency_connected{agency=\"nasa\"} 0",
             "tributary_aggregator_job{job_id=\"b-2\"} 1",
             "tributary_aggregator_job_round 4",
+            "tributary_aggregator_job_paused{job_id=\"c-3\",reason=\"damaged\"} 1",
             "tributary_aggregator_job_certified_rounds{job_id=\"c-3\"} 7",
             "tributary_aggregator_rounds_certified_total 1",
             "tributary_aggregator_received_bytes_total 1000",
@@ -308,6 +362,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|l| l == line), "{line} is not in:\n{text}");
         }
+        assert!(!text.contains("\"turn\""), "a job has one reason");
         assert!(!text.contains("a-1"), "a job that is over is gone");
         metrics.job_gone("b-2");
         assert!(!metrics.metrics().contains("b-2"));

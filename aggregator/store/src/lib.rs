@@ -22,9 +22,10 @@ pub mod values;
 pub use access::former::Left;
 pub use books::StoredBook;
 pub use catalogue::{Offer, Offered, SignedCard};
-pub use copy::{Copied, Destination};
+pub use copy::{BackupIndex, Copied, Destination};
 pub use failure_cause::FailureCause;
 pub use jobs::origins::{ModelExport, StoredWithdrawal};
+pub use jobs::outages::{Outage, OutageKind};
 pub use jobs::owners::{Ownership, Process};
 pub use jobs::queue::Queued;
 pub use jobs::topics::{ListedJob, Topic};
@@ -38,7 +39,10 @@ pub use records::occasions::{JobStanding, Occasion, UnnotedAnswer};
 pub use sql::postgres::Server;
 pub use store::Store;
 pub use studies::{StoredAnswer, StoredStudy};
-pub use values::objects::{BucketAccess, Credentials, Objects};
+pub use values::object_rows::lost::LostObject;
+pub use values::objects::{
+    BucketAccess, CredentialSource, Credentials, Encryption, Objects, WebIdentity,
+};
 pub use values::parts::LargeValue;
 pub use values::piecewise::PiecewiseValue;
 

@@ -14,10 +14,13 @@ use tributary_control_plane::unix_now;
 use tributary_control_plane::view::View;
 use tributary_daemon::data_dir::disk::{self, DiskCause};
 use tributary_render::{Section, Table, in_lines};
-use tributary_store::{Agency, Certificate, Connected, JobState, Process, Store};
+use tributary_store::{
+    Agency, Certificate, Connected, FailureCause, JobState, LostObject, Outage, Process, Store,
+};
 use tributary_value::calendar::utc;
+use tributary_wire::reasons::{PauseReason, WaitReason};
 
-use crate::administration::check;
+use crate::administration::{check, store};
 
 /// Jobs that are over of which people hear: the newest.
 const OVER: usize = 10;
@@ -39,10 +42,14 @@ struct Overview {
     connected: Vec<Connected>,
     /// Why the state cannot be written, and what to do.
     problem: Option<String>,
+    /// What the running processes report about that.
+    outages: Vec<Outage>,
+    /// Also those of retired jobs.
+    lost: Vec<LostObject>,
     jobs: Vec<JobStatus>,
 }
 
-/// Shows it; an error, once all is shown, if the service does not run.
+/// Shows it; an error, once all is shown, if the service does not run or cannot write its state.
 pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let service = running::service(dir)?;
     let store = dir.store().await?;
@@ -56,7 +63,12 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let shut_out = shut_out(&store.certificates().await?, unix_now());
     // Whoever looks may have fewer rights than the service.
     let problem = disk::problem(dir.path()).filter(|problem| problem.cause != DiskCause::Denied);
-    let problem = problem.map(|problem| problem.to_string());
+    let outages = if is_served { store.outages().await? } else { Vec::new() };
+    let problem = match problem {
+        Some(problem) => Some(problem.to_string()),
+        None if is_served => store_problem(&store, &outages).await,
+        None => None,
+    };
     let away = store.away().await?;
     let kept = (store.name(), store.objects_place());
     let overview = Overview {
@@ -69,6 +81,8 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         away,
         connected,
         problem,
+        outages,
+        lost: store.lost_objects().await?,
         jobs,
     };
     if json {
@@ -99,6 +113,23 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         "the service is not running{port}: no agency can connect and no job goes on. `aggregator serve`, or your \
          service manager, starts it"
     )
+}
+
+/// Why the database or the object store takes nothing. The service probes the object store seldom while no job trains, so
+/// this command tries it too.
+async fn store_problem(store: &Store, outages: &[Outage]) -> Option<String> {
+    if let Some(Outage { process, problem, .. }) = outages.first() {
+        let whose = if process.is_empty() { String::new() } else { format!("process {process}: ") };
+        return Some(format!("{whose}{problem}"));
+    }
+    if let Some(problem) = store.server_problem().await {
+        return Some(problem.to_string());
+    }
+    // This user may lack the service's credentials or rights.
+    let problem = store.object_store_problem().await?;
+    let is_denied =
+        matches!(problem.failure_cause(), FailureCause::Refused | FailureCause::ReadOnly);
+    (!is_denied).then(|| problem.to_string())
 }
 
 /// The processes on a server, each with its jobs.
@@ -154,10 +185,11 @@ impl Overview {
         json!({
             "serving": self.service.is_some(),
             "problem": self.problem,
+            "outages": self.outages,
             "service": self.service,
             "processes": self.processes.iter().map(process).collect::<Vec<_>>(),
             "listen": self.config.listen,
-            "store": {"database": self.kept.0, "objects": self.kept.1},
+            "store": {"database": self.kept.0, "objects": self.kept.1, "lost_objects": self.lost.len()},
             "portal": self.portal(),
             "agencies": self.agencies.iter().map(agency).collect::<Vec<_>>(),
             "jobs": self.jobs,
@@ -192,6 +224,10 @@ impl Overview {
         let runs = self.jobs.iter().any(|job| job.state == JobState::Training);
         let jobs = Section::new("Jobs")
             .say_all((self.is_served() && !runs).then_some("no job runs"))
+            .warn(self.jobs.iter().filter(|job| is_damaged(job)).map(|job| {
+                format!("job {} cannot go on, because stored data that it needs is damaged", job.id)
+            }))
+            .warn(store::lost_lines(&self.lost).take(OVER))
             .say_all(
                 (earlier > 0).then(|| format!("{earlier} earlier jobs: `aggregator job list`")),
             );
@@ -227,6 +263,10 @@ impl Overview {
                 (!missing.is_empty()).then(|| format!("not connected: {}", missing.join(", "))),
             )
     }
+}
+
+fn is_damaged(job: &JobStatus) -> bool {
+    job.pause_reason == Some(PauseReason::Damaged) || job.wait_reason == Some(WaitReason::Damaged)
 }
 
 /// Members whose certificates have all ended or been revoked.
@@ -291,6 +331,8 @@ mod tests {
             shut_out: BTreeSet::new(),
             away: BTreeMap::new(),
             problem: None,
+            outages: Vec::new(),
+            lost: Vec::new(),
             jobs: Vec::new(),
         }
     }

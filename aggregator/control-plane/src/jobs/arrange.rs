@@ -10,7 +10,7 @@ use tributary_wire::control::Arrangement;
 
 use crate::audit::{Act, Actor};
 use crate::error::OperationError;
-use crate::jobs::status::JobStatus;
+use crate::jobs::status::{JobStatus, cannot_write};
 use crate::jobs::{StoredJob, job_list, job_names};
 use crate::unix_now;
 use crate::view::{JobWalls, View};
@@ -23,8 +23,10 @@ const LOOKS: (u32, Duration) = (15, Duration::from_millis(100));
 pub struct QueuePositions {
     queue: Vec<Queued>,
     retired: BTreeSet<String>,
-    /// Why no job goes on, if the store is to blame.
-    obstacle: Option<String>,
+    /// By job, the values of which an object is lost.
+    lost: BTreeMap<String, Vec<String>>,
+    /// Jobs that cannot store a round now, with the cause.
+    stalled: BTreeMap<String, String>,
     /// Agencies whose nodes stay away until somebody there acts, and since when.
     away: BTreeMap<String, i64>,
     walls: JobWalls,
@@ -40,12 +42,18 @@ impl QueuePositions {
         let retired = store.retired().await?.into_iter().collect();
         let mut queue = store.queue().await?;
         let trains = queue.iter().any(|queued| queued.state == JobState::Training);
-        // Whoever looks may have fewer rights than the service.
-        let obstacle = if trains { store.obstacle().await } else { None };
+        let stalled = if trains { store.stalled_jobs().await? } else { BTreeMap::new() };
         let away = if trains { store.away().await? } else { BTreeMap::new() };
         let walls = view.job_walls().await?;
         queue.retain(|queued| walls.shows(&queued.id));
-        Ok(Self { queue, retired, obstacle, away, walls })
+        let mut lost = BTreeMap::<_, Vec<_>>::new();
+        for object in store.lost_objects().await? {
+            let (what, values) = (object.value(), lost.entry(object.job).or_default());
+            if values.last() != Some(&what) {
+                values.push(what);
+            }
+        }
+        Ok(Self { queue, retired, lost, stalled, away, walls })
     }
 
     /// Where a job stands, its place included. Its project is left out.
@@ -63,10 +71,11 @@ impl QueuePositions {
         let mut status = JobStatus::about(job, topic);
         status.retired = self.retired.contains(&job.id);
         status.project = project;
+        status.lost_objects = self.lost.get(&job.id).cloned().unwrap_or_default();
         status.texts_mut().for_each(|text| *text = self.walls.told(text));
         status.stay_away(&self.away);
-        if let Some(cause) = self.obstacle.as_ref().filter(|_| job.state == JobState::Training) {
-            status.stand_still(&format!("the aggregator cannot write its state, {cause}"));
+        if let Some(cause) = self.stalled.get(&job.id).filter(|_| job.state == JobState::Training) {
+            status.stand_still(&cannot_write(cause));
         }
         let position = self.queue.iter().position(|queued| queued.id == job.id);
         let Some(position) = position.filter(|_| job.state == JobState::Waiting) else {
@@ -247,23 +256,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_stands_still_while_the_object_store_takes_nothing() {
+    async fn a_job_stands_still_while_its_process_reports_an_outage() {
+        use tributary_store::{Outage, OutageKind};
+        use tributary_wire::reasons::PauseReason;
+
         let dir = tempfile::tempdir().unwrap();
-        let (store, place) =
-            (Store::open(&dir.path().join("a.db")).await.unwrap(), dir.path().join("objects"));
-        let store =
-            store.with_objects(tributary_store::Objects::folder(place.clone())).await.unwrap();
+        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         store.submit("a", "toy", "spec", "local", 1, None).await.unwrap();
         let training = Some((JobState::Training, String::new()));
         store.commit("a", &Commit { state: training, ..Commit::default() }).await.unwrap();
-        let step = async || status(&View::whole(&store), "a").await.unwrap().step;
-        let round = Commit { sum: Some((0, vec![1])), ..Commit::default() };
-        std::fs::write(&place, "no folder").unwrap();
-        store.commit("a", &round).await.unwrap_err();
-        let said = step().await;
-        assert!(said.starts_with("stands still") && said.contains("object store"), "{said}");
-        std::fs::remove_file(&place).unwrap();
-        store.commit("a", &round).await.unwrap();
-        assert_eq!(step().await, "");
+        let (process, problem) = (String::new(), "s3://secret-place: refused".to_owned());
+        let outage = Outage { process, kind: OutageKind::ObjectStore, problem };
+        store.report_outage(&outage, Duration::from_secs(600)).await.unwrap();
+        let JobStatus { step, pause_reason, .. } = status(&View::whole(&store), "a").await.unwrap();
+        assert_eq!(pause_reason, Some(PauseReason::StoreUnavailable));
+        assert!(step.starts_with("stands still") && step.contains("object store"), "{step}");
+        assert!(!step.contains("secret-place"), "{step}");
+        store.end_outage("").await.unwrap();
+        assert_eq!(status(&View::whole(&store), "a").await.unwrap().step, "");
     }
 }

@@ -8,6 +8,7 @@ use crate::audit::{Act, Actor};
 use crate::error::OperationError;
 use crate::jobs::job_names::named;
 use crate::jobs::reasons;
+use crate::jobs::status::JobStatus;
 use crate::view::View;
 
 /// Ends a job that waits or runs. `who` is in the reason; `own_only` names the one whose jobs
@@ -31,7 +32,8 @@ pub async fn cancel(
         )));
     }
     if matches!(job.state, JobState::Done | JobState::Failed) {
-        let problem = format!("job {} is over already ({})", job.id, job.state);
+        let problem =
+            format!("job {} is over already ({})", job.id, JobStatus::of(&job).state_word());
         return Err(OperationError::Refused(problem));
     }
     let state = Some((JobState::Failed, format!("cancelled by {who}")));

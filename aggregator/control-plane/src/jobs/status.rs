@@ -9,14 +9,20 @@ use tributary_model_files::card::Fairness;
 use tributary_render::Section;
 use tributary_store::{Job, JobState, Topic};
 use tributary_value::calendar::utc;
-use tributary_wire::reasons::{AgencyRefusal, EndReason, WaitReason, ignore_unknown, released};
+use tributary_wire::reasons::{
+    AgencyRefusal, EndReason, PauseReason, WaitReason, ignore_unknown, released,
+};
 
+use crate::jobs::archived::ArchiveSummary;
 use crate::jobs::job_names::hash_of;
 use crate::jobs::{StoredJob, reasons};
 use crate::text::clean;
 
 /// Digits of a job's hash that agencies' nodes show.
 const SHOWN_DIGITS: usize = 12;
+
+/// Lost values that a status names for people.
+const SHOWN_LOST: usize = 3;
 
 /// The fields that released clients parse, each with the field to which [`JobStatus::to_wire`] may move its sentence.
 const MOVED_TEXTS: [(&str, &str); 2] = [("reason", "reason_text"), ("step", "step_text")];
@@ -52,6 +58,9 @@ pub struct JobStatus {
     /// Why it waits in the queue, once the service has looked at it.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub wait_reason: Option<WaitReason>,
+    /// Why it runs no round at the moment, once it has begun.
+    #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
+    pub pause_reason: Option<PauseReason>,
     /// Why it ended, if it is done or has failed.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub end_reason: Option<EndReason>,
@@ -66,7 +75,7 @@ pub struct JobStatus {
     /// Agencies that keep it waiting because they take no part yet, such as for an approval.
     #[serde(default)]
     pub deferrals: Vec<AgencyRefusal>,
-    /// Whether it stands still because the aggregator cannot write its state.
+    /// Whether it stands still because the aggregator cannot read or write its state.
     #[serde(default)]
     pub stalled: bool,
     /// Agencies that somebody waits for.
@@ -89,6 +98,12 @@ pub struct JobStatus {
     /// Whether it is put away.
     #[serde(default)]
     pub retired: bool,
+    /// When its record, sums and model were moved to an archive, if they were.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_at: Option<String>,
+    /// Its stored values of which an object is missing or changed, such as `sum of round 3`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_objects: Vec<String>,
     /// The job from whose model it goes on.
     #[serde(default)]
     pub from_job: Option<String>,
@@ -115,6 +130,9 @@ impl JobStatus {
         let code = job.reason_code.as_deref();
         let deferrals =
             progress.deferrals.unwrap_or_else(|| released::parse_deferrals(&progress.step));
+        let pause_reason = progress.pause.filter(|_| job.state == JobState::Training);
+        let stalled =
+            matches!(pause_reason, Some(PauseReason::Damaged | PauseReason::StoreUnavailable));
         let status = Self {
             id: job.id.clone(),
             hash: hash_of(job),
@@ -127,13 +145,14 @@ impl JobStatus {
             state: job.state,
             reason: job.reason.clone(),
             wait_reason: reasons::decode(code),
+            pause_reason,
             end_reason: reasons::decode(code),
             round: progress.round,
             rounds: progress.rounds,
             attempt: progress.attempt,
             step: progress.step,
             deferrals,
-            stalled: false,
+            stalled,
             waiting_for: progress.waiting_for,
             missing: progress.missing,
             sits_out: progress.sits_out,
@@ -142,6 +161,11 @@ impl JobStatus {
             before: Vec::new(),
             held: false,
             retired: false,
+            archived_at: ArchiveSummary::from_job(job)
+                .ok()
+                .flatten()
+                .map(|summary| utc(summary.at)),
+            lost_objects: Vec::new(),
             from_job: job.from_job.clone(),
             fairness: None,
             specification: None,
@@ -214,7 +238,12 @@ impl JobStatus {
     /// It stands still for a reason that lies at the aggregator, and no agency is waited for. What was written down last
     /// is from before.
     pub fn stand_still(&mut self, why: &str) {
+        // A damaged job does not go on when the store is back.
+        if self.pause_reason == Some(PauseReason::Damaged) {
+            return;
+        }
         self.step = format!("stands still: {why}; it goes on by itself");
+        self.pause_reason = Some(PauseReason::StoreUnavailable);
         self.stalled = true;
         self.deferrals.clear();
         for blamed in [&mut self.waiting_for, &mut self.missing, &mut self.asked] {
@@ -254,9 +283,19 @@ impl JobStatus {
         self.hash.iter().flat_map(|hash| hash.chars().take(SHOWN_DIGITS)).collect()
     }
 
+    /// Whether a person has cancelled it. Its `state` is `failed` all the same, as released programs know no other.
+    pub fn is_cancelled(&self) -> bool {
+        self.end_reason == Some(EndReason::Cancelled)
+    }
+
+    /// Its state in one word, for people.
+    pub fn state_word(&self) -> String {
+        if self.is_cancelled() { "cancelled".to_owned() } else { self.state.to_string() }
+    }
+
     /// Its state in a few words.
     pub fn stands(&self) -> String {
-        let mut words = self.state.to_string();
+        let mut words = self.state_word();
         if self.rounds > 0 {
             words += &format!(", round {} of {}", self.round, self.rounds);
         }
@@ -268,7 +307,7 @@ impl JobStatus {
 
     /// Its line in lists.
     pub fn to_line(&self) -> String {
-        let mut out = format!("{}  {}  {}", self.id, self.name, self.state);
+        let mut out = format!("{}  {}  {}", self.id, self.name, self.state_word());
         if self.rounds > 0 {
             out += &format!("  round {} of {}", self.round, self.rounds);
         }
@@ -289,6 +328,8 @@ impl JobStatus {
             ("goes on from", self.from_job.clone().unwrap_or_default()),
             ("reason", self.reason.clone()),
             ("before it", self.before.join(", ")),
+            ("archived", self.archived_at.clone().unwrap_or_default()),
+            ("lost objects", self.lost_in_words()),
         ];
         if self.state == JobState::Training {
             facts.extend([
@@ -313,11 +354,27 @@ impl JobStatus {
         }
     }
 
+    /// The first few of its lost values, with what to do; empty if there are none.
+    fn lost_in_words(&self) -> String {
+        let (shown, others) = self.lost_objects.split_at(self.lost_objects.len().min(SHOWN_LOST));
+        let others =
+            if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        if shown.is_empty() {
+            return String::new();
+        }
+        format!("{}{others}: an operator runs `aggregator store check`", shown.join(", "))
+    }
+
     /// Whether the model passes its gate; empty where groups are not compared.
     fn groups_in_words(&self) -> String {
         let Some(found) = &self.fairness else { return String::new() };
         format!("{} (`aggregator fairness show {}`)", Fairness::in_short(found), self.id)
     }
+}
+
+/// Why a job stands still, given the cause from [`Store::stalled_jobs`](tributary_store::Store::stalled_jobs).
+pub(crate) fn cannot_write(cause: &str) -> String {
+    format!("the aggregator cannot write its state, {cause}")
 }
 
 /// Why a node stays away whose budget book falls short of the one that is known of its agency.
@@ -357,6 +414,18 @@ mod tests {
         status.state = JobState::Done;
         status.sits_out.insert("va".to_owned(), "excluded".to_owned());
         assert!(status.section().to_string().contains("sits out      va: excluded"));
+    }
+
+    #[test]
+    fn people_read_cancelled_and_programs_failed() {
+        let ended = |reason: &str| {
+            let json = OLDER.replace(r#""waiting""#, r#""failed""#);
+            JobStatus::from_afar(&json.replace("waiting for agencies", reason)).unwrap()
+        };
+        let cancelled = ended("cancelled by ada");
+        assert_eq!(cancelled.to_line(), "toy-1  toy  cancelled");
+        assert_eq!(cancelled.to_wire().unwrap()["state"], "failed");
+        assert_eq!(ended("no quorum").stands(), "failed");
     }
 
     #[test]

@@ -173,3 +173,37 @@ async fn what_lasts_is_noted_once_after_its_time_and_a_short_absence_never() {
     look(&mut watch, 31 * DAY).await;
     assert!(scene.store.noted_conditions().await.unwrap().is_empty());
 }
+
+#[tokio::test]
+async fn a_job_is_said_to_wait_only_without_new_rounds_and_with_its_real_cause() {
+    use tributary_coordinator::{JobPhase, Progress};
+    use tributary_store::{Outage, OutageKind};
+    use tributary_wire::reasons::PauseReason;
+
+    let mut scene = Scene::new().await;
+    scene.job("a", JobState::Training, "").await;
+    let (store, mut watch, mut now) = (scene.store.clone(), scene.watch(), Instant::now());
+    // Looks three times, ten minutes apart, while the job has these rounds.
+    let mut look = async |pause: PauseReason, rounds: [u32; 3]| {
+        for round in rounds {
+            let (phase, pause) = (JobPhase::Waiting, Some(pause.clone()));
+            let progress = Progress { phase, pause, round, ..Progress::default() };
+            let progress = serde_json::to_string(&progress).ok();
+            store.commit("a", &Commit { progress, ..Commit::default() }).await.unwrap();
+            now += Duration::from_secs(600);
+            watch.note_conditions(now, 0).await.unwrap();
+        }
+    };
+    let too_few = PauseReason::TooFewAgencies { agencies: Vec::new() };
+    look(PauseReason::Turn, [1, 1, 1]).await;
+    look(too_few.clone(), [2, 3, 4]).await;
+    assert_eq!(scene.news().await, [""; 0]);
+    look(too_few, [4, 4, 4]).await;
+    assert_eq!(scene.news().await, ["waits: job a waits: too few agencies take part"]);
+    let outage =
+        Outage { process: String::new(), kind: OutageKind::ObjectStore, problem: "x".into() };
+    scene.store.report_outage(&outage, Duration::from_secs(600)).await.unwrap();
+    look(PauseReason::Turn, [5, 5, 5]).await;
+    let cause = "the aggregator cannot write its state, its object store accepts nothing";
+    assert_eq!(scene.news().await, [format!("waits: job a waits: {cause}")]);
+}

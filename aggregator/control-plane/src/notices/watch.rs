@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use tributary_coordinator::{JobPhase, Progress};
 use tributary_store::{JobStanding, JobState, Occasion, Store, StoreError};
 use tributary_value::calendar::utc;
+use tributary_wire::reasons::PauseReason;
 use tributary_wire::session::StudyAnswer;
 
 use super::certificates;
@@ -17,6 +18,7 @@ use crate::audit::{AWAY, Act, Actor};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::jobs::reasons;
+use crate::jobs::status::cannot_write;
 use crate::unix_now;
 
 /// How often the store is asked what has happened.
@@ -32,11 +34,13 @@ pub(super) struct Watch {
     service: Actor,
     /// Conditions that hold, with their entries as they were first seen, and when that was.
     seen: BTreeMap<String, (Act, Instant)>,
+    /// Certified rounds of each open job at the last look.
+    rounds: BTreeMap<String, u32>,
 }
 
 impl Watch {
     pub(super) fn new(dir: DataDir, config: Config, store: Store, service: Actor) -> Self {
-        Self { dir, config, store, service, seen: BTreeMap::new() }
+        Self { dir, config, store, service, seen: BTreeMap::new(), rounds: BTreeMap::new() }
     }
 
     pub(super) async fn run(mut self) -> Infallible {
@@ -93,7 +97,7 @@ impl Watch {
                 holding.push(Act::AgencyAway { agency: agency.name, since: utc(unix) });
             }
         }
-        holding.extend(self.store.unheld_jobs().await?.into_iter().filter_map(waiting));
+        holding.extend(self.waiting_jobs().await?);
         let mut over = self.store.noted_conditions().await?;
         let (mut seen, mut due) = (BTreeMap::new(), Vec::new());
         for act in holding {
@@ -125,18 +129,44 @@ impl Watch {
         }
         Ok(())
     }
+
+    /// The entries for jobs that get no further. A job that has certified a round since the last look does not wait, whatever
+    /// it is doing at this moment.
+    async fn waiting_jobs(&mut self) -> Result<Vec<Act>, StoreError> {
+        let (jobs, stalled) = (self.store.unheld_jobs().await?, self.store.stalled_jobs().await?);
+        let (before, mut acts) = (std::mem::take(&mut self.rounds), Vec::new());
+        for job in jobs {
+            let progress: Option<Progress> = serde_json::from_str(&job.progress).ok();
+            let round = progress.as_ref().map_or(0, |progress| progress.round);
+            self.rounds.insert(job.id.clone(), round);
+            if before.get(&job.id).is_none_or(|before| *before == round) {
+                let cause = stalled.get(&job.id);
+                acts.extend(waiting(job, progress, cause));
+            }
+        }
+        Ok(acts)
+    }
 }
 
-/// The entry for a job that gets no further at the moment.
-fn waiting(job: JobStanding) -> Option<Act> {
+/// The entry for a job that gets no further at the moment. `stalled` is why it cannot store a round, if that is so.
+fn waiting(job: JobStanding, progress: Option<Progress>, stalled: Option<&String>) -> Option<Act> {
     if job.state == JobState::Waiting {
         return Some(Act::JobWaits { job: job.id, stage: "queue", reason: job.reason });
     }
-    let progress: Progress = serde_json::from_str(&job.progress).ok()?;
-    let (stage, why) = match progress.phase {
-        JobPhase::Offering => ("offer", "agencies have yet to accept it"),
-        JobPhase::Waiting => ("rounds", "too few agencies take part"),
-        _ => return None,
+    let progress = progress?;
+    let stage = if progress.phase == JobPhase::Offering { "offer" } else { "rounds" };
+    let at_aggregator = |reason| Some(Act::JobWaits { job: job.id.clone(), stage, reason });
+    let why = match (&progress.pause, stalled) {
+        (Some(PauseReason::Damaged | PauseReason::Halted), _)
+        | (Some(PauseReason::StoreUnavailable), None) => return at_aggregator(progress.step),
+        (_, Some(cause)) => return at_aggregator(cannot_write(cause)),
+        (Some(PauseReason::NotAccepted { .. }), _) => "agencies have yet to accept it",
+        (Some(PauseReason::AgenciesBusy { .. }), _) => "agencies are busy with other jobs",
+        (Some(PauseReason::TooFewAgencies { .. }), _) => "too few agencies take part",
+        // These end by themselves. If the job that has the turn gets no further, that one has the entry.
+        (Some(PauseReason::Turn | PauseReason::NextAttempt | PauseReason::Handover) | None, _) => {
+            return None;
+        }
     };
     let mut reason = vec![why.to_owned()];
     for (label, names) in [("not connected", progress.missing), ("not answered", progress.asked)] {

@@ -33,7 +33,10 @@ impl Missing {
             WaitReason::AgenciesOutdated { agencies } => {
                 (agencies, "its software is too old for this question, and needs an update")
             }
-            WaitReason::Held | WaitReason::ProjectNotJoined { .. } | WaitReason::NoCapacity => {
+            WaitReason::Held
+            | WaitReason::ProjectNotJoined { .. }
+            | WaitReason::NoCapacity
+            | WaitReason::Damaged => {
                 return None;
             }
         };

@@ -79,7 +79,7 @@ impl Coordinator {
         }
     }
 
-    /// Milliseconds that the newest attempt took which is over; 0 if there was none in this process.
+    /// Milliseconds that the newest attempt took which ended without losing an agency; 0 if there was none in this process.
     pub fn last_attempt(&self) -> u64 {
         self.last_attempt
     }

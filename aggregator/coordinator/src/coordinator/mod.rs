@@ -17,7 +17,6 @@ use tributary_wire::reasons::EndReason;
 
 use crate::attempts::AttemptPolicy;
 use crate::event::{Capacity, DurableUpdate, Effect, Event, Now, Setup, Timeouts};
-use crate::progress::{JobPhase, Progress};
 use crate::record::{KIND_END, KIND_MANIFEST};
 use crate::snapshot::Snapshot;
 
@@ -27,6 +26,7 @@ mod keying;
 mod members;
 mod pauses;
 mod rounds;
+mod status;
 mod turns;
 
 use members::Member;
@@ -65,7 +65,7 @@ pub struct Coordinator {
     halted: Option<String>,
     /// No further attempt begins for now: another job has its turn.
     on_hold: bool,
-    /// Milliseconds that the newest attempt took which is over.
+    /// Milliseconds that the newest attempt took which ended without losing an agency.
     last_attempt: u64,
 }
 
@@ -324,6 +324,7 @@ impl Coordinator {
                 self.refused(now, node, refusal, reason, &mut effects);
             }
             Event::Secagg(node, frame) => self.secagg(now, node, &frame, &mut effects),
+            Event::Computing(node) => self.still_computing(now, node),
             Event::Reported { node, round, attempt, lacks_state, text } => {
                 // True whatever attempt it speaks of.
                 if lacks_state {
@@ -335,58 +336,6 @@ impl Coordinator {
             Event::Tick => self.tick(now, &mut effects),
         }
         effects
-    }
-
-    /// Progress as of now.
-    pub fn progress(&self) -> Progress {
-        let its_turn = || "waits for its turn beside another job".to_owned();
-        let (phase, step, waiting, attempt) = match &self.stage {
-            Stage::Offering { .. } => {
-                let waiting = self.members_where(|m| !m.accepted && m.excluded.is_none());
-                let step = self.with_waits("agencies look at the offer");
-                (JobPhase::Offering, if self.is_kept() { its_turn() } else { step }, waiting, 0)
-            }
-            Stage::Keying { epoch, .. } => {
-                let waiting = self.names(&epoch.waiting_for());
-                (JobPhase::Keying, "agreeing on keys".to_owned(), waiting, 0)
-            }
-            Stage::Running(a) => {
-                let waiting = self.names(&a.round.waiting_for());
-                (JobPhase::Round, a.round.phase().to_string(), waiting, a.attempt)
-            }
-            Stage::Waiting { .. } => {
-                let away = |m: &Member| !m.connected || m.not_yet.is_some();
-                let waiting = self.members_where(|m| away(m) && m.excluded.is_none());
-                let step = match &self.halted {
-                    Some(reason) => reason.clone(),
-                    None if self.is_kept() => its_turn(),
-                    None => self.with_waits("too few agencies are there"),
-                };
-                (JobPhase::Waiting, step, waiting, 0)
-            }
-            Stage::Ended { reason, .. } => (JobPhase::Ended, reason.clone(), Vec::new(), 0),
-        };
-        let waits_for_agencies = match &self.stage {
-            Stage::Offering { .. } => !self.is_kept(),
-            Stage::Waiting { .. } => self.halted.is_none() && !self.is_kept(),
-            Stage::Ended { end, .. } => {
-                matches!(end, EndReason::NotAccepted { .. } | EndReason::AgenciesLost { .. })
-            }
-            Stage::Keying { .. } | Stage::Running(_) => false,
-        };
-        Progress {
-            phase,
-            step,
-            round: self.state.completed,
-            rounds: self.job.plan().rounds,
-            attempt,
-            waiting_for: waiting,
-            missing: self.missing(),
-            asked: self.asked(),
-            sits_out: self.sits_out(),
-            deferrals: Some(if waits_for_agencies { self.deferrals() } else { Vec::new() }),
-            survivors_last: self.survivors_last.clone(),
-        }
     }
 
     fn secagg(&mut self, now: Now, node: NodeIndex, frame: &[u8], effects: &mut Vec<Effect>) {

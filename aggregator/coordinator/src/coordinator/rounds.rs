@@ -370,7 +370,11 @@ impl Coordinator {
         let waiting = Stage::Waiting { deadline: u64::MAX, not_before: 0 };
         match std::mem::replace(&mut self.stage, waiting) {
             Stage::Running(attempt) => {
-                self.last_attempt = now.millis.saturating_sub(attempt.started);
+                // Waiting for an agency that fell silent is no measure of the job's work, and other jobs get as much time
+                // as this says before the job's next turn.
+                if attempt.late.is_empty() && attempt.gone.is_empty() {
+                    self.last_attempt = now.millis.saturating_sub(attempt.started);
+                }
                 Some(*attempt)
             }
             other => {

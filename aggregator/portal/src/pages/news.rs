@@ -52,9 +52,11 @@ impl Item {
         let (word, section) = match job.state {
             JobState::Done if question.is_some() => ("answer", "answers"),
             JobState::Done => ("model", "models"),
+            JobState::Failed if job.is_cancelled() => ("cancelled", "jobs"),
             JobState::Failed => ("failed", "jobs"),
             JobState::Waiting if job.held => ("held back", "jobs"),
             JobState::Waiting => ("waits", "jobs"),
+            JobState::Training if job.stalled => ("stands still", "jobs"),
             JobState::Training if !job.deferrals.is_empty() => ("waits", "jobs"),
             JobState::Training => ("runs", "jobs"),
         };
@@ -68,11 +70,14 @@ impl Item {
         };
         let why = if why.is_empty() { why } else { format!(": {why}") };
         let purpose = if job.purpose.is_empty() { &job.name } else { &job.purpose };
+        // Jobs that differ only in their settings often have the same purpose.
+        let needs_no_name = question.is_some() || *purpose == job.name;
+        let name = if needs_no_name { String::new() } else { format!("{}: ", job.name) };
         Self {
             kind: (progress::tone(job), word),
             title: question.unwrap_or(purpose).to_owned(),
             address: format!("/{section}/{}", job.id),
-            note: format!("{}, by {}{why}", job.dataset, job.submitted()).into(),
+            note: format!("{name}{}, by {}{why}", job.dataset, job.submitted()).into(),
         }
     }
 

@@ -54,7 +54,15 @@ mod tests {
 
     fn queued(id: &str, submitter: &str) -> Queued {
         let (id, submitter) = (id.to_owned(), submitter.to_owned());
-        Queued { id, submitter, state: JobState::Waiting, held: false, first: false }
+        Queued {
+            id,
+            submitter,
+            state: JobState::Waiting,
+            held: false,
+            first: false,
+            place: 0,
+            submitted_at: 0,
+        }
     }
 
     #[test]

@@ -68,8 +68,12 @@ pub struct Hub {
     waiting: HashMap<String, waiting::Waiting>,
     /// Jobs whose tasks have ended before they did. Their agencies' hellos are out of date.
     left: HashSet<String>,
-    /// Jobs that cannot be taken up until somebody has mended the state and started the service again.
-    stuck: HashSet<String>,
+    /// Jobs whose tasks have failed, and that are tried again later.
+    set_aside: jobs::SetAside,
+    /// Jobs that have begun and whose end no task has told the nodes yet.
+    unended: HashSet<String>,
+    /// A deadlock whose jobs have been offered again, to see whether it is real.
+    suspected: Option<jobs::SuspectedDeadlock>,
     /// `None` where a file has one process.
     sharing: Option<sharing::Sharing>,
     turns: Turns,
@@ -125,7 +129,9 @@ impl Hub {
             queue: Vec::new(),
             waiting: HashMap::new(),
             left: HashSet::new(),
-            stuck: HashSet::new(),
+            set_aside: jobs::SetAside::new(),
+            unended: HashSet::new(),
+            suspected: None,
             sharing: None,
             turns: Turns::default(),
             askers: Default::default(),
@@ -165,7 +171,7 @@ impl Hub {
     /// loses nothing but what is running even then. While the disk takes nothing, everything waits.
     ///
     /// # Errors
-    /// When the state is damaged, or the service is to stop while the disk takes nothing.
+    /// When the database as a whole is damaged, or the service is to stop while the disk takes nothing.
     pub async fn run(
         mut self,
         mut messages: mpsc::Receiver<Message>,
@@ -184,6 +190,10 @@ impl Hub {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let submitted = self.submitted.clone();
+        let process = self.sharing.as_ref().map(|sharing| sharing.cluster.name.clone());
+        // Dropping the set stops the task.
+        let mut background = JoinSet::new();
+        background.spawn(crate::outage::watch(self.writer.clone(), process.unwrap_or_default()));
         // Jobs that were running are taken up before any node is heard.
         let mut done = self.tick().await;
         loop {
@@ -201,7 +211,7 @@ impl Hub {
                 () = submitted.notified() => tick.reset_immediately(),
                 _ = tick.tick() => done = self.tick().await,
                 Some(report) = self.reports.1.recv() => self.on_report(report),
-                Some(ended) = self.tasks.join_next_with_id() => done = self.on_exit(ended?),
+                Some(ended) = self.tasks.join_next_with_id() => done = self.on_exit(ended),
                 message = messages.recv() => match message {
                     Some(message) => done = self.on_message(message).await,
                     None => break,
@@ -213,7 +223,11 @@ impl Hub {
         // Each task ends between two steps.
         self.jobs.clear();
         while let Some(ended) = self.tasks.join_next().await {
-            self.tolerate_temporary(ended?.map(drop))?;
+            match ended.map_err(anyhow::Error::from).and_then(|exit| exit) {
+                Err(error) if jobs::is_store_unavailable(&error) => return Err(error),
+                Err(error) => tracing::warn!("{error:#}"),
+                Ok(_) => {}
+            }
         }
         Ok(())
     }
@@ -227,6 +241,7 @@ impl Hub {
         self.note_books().await;
         self.show_sessions().await;
         self.check_queue().await?;
+        self.break_deadlock().await?;
         self.note_withdrawals().await;
         self.note_offers().await;
         // Agencies do not say when they are free.

@@ -18,8 +18,14 @@ impl Hub {
         let here = self.share().await?;
         let is_here = |id: &str| here.as_ref().is_none_or(|here| here.contains(id));
         let mut queue = self.store.queue().await?;
+        self.announce_ends(&queue).await?;
         let open: HashSet<&str> = queue.iter().map(|job| job.id.as_str()).collect();
         self.waiting.retain(|id, _| open.contains(id.as_str()) && is_here(id));
+        for (id, _) in
+            self.set_aside.extract_if(|id, _| !open.contains(id.as_str()) || !is_here(id))
+        {
+            self.metrics.job_paused(&id, None);
+        }
         self.left.retain(|id| open.contains(id.as_str()));
         self.jobs.iter_mut().for_each(|job| job.tick(open.contains(job.id.as_str())));
         if self.draining {
@@ -27,10 +33,12 @@ impl Hub {
         }
         let runs: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
         queue.retain(|job| !runs.contains(job.id.as_str()) && is_here(&job.id));
-        queue.retain(|job| !self.stuck.contains(&job.id));
+        self.show_causes(&queue).await?;
+        queue.retain(|job| !self.is_set_aside(&job.id));
         // One that has begun goes first, whoever was put before it.
         for job in queue.iter().filter(|job| job.state == JobState::Training) {
-            self.take_up(&job.id).await?;
+            let taken_up = self.take_up(job).await;
+            self.isolate(&job.id, taken_up)?;
         }
         queue.retain(|job| job.state == JobState::Waiting);
         // After the queue: a job's project was there before it.
@@ -41,14 +49,19 @@ impl Hub {
         let enrolled = agencies.iter().filter(|agency| agency.revoked_at.is_none());
         let keys = enrolled.map(|agency| (agency.name.as_str(), agency.signing_key)).collect();
         for job in &queue {
-            self.gather(job, &keys, &projects).await?;
+            let gathered = self.gather(job, &keys, &projects).await;
+            if gathered.is_err() {
+                self.waiting.remove(&job.id);
+            }
+            self.isolate(&job.id, gathered)?;
         }
         self.queue = queue;
         self.schedule();
         self.say_reasons().await
     }
 
-    async fn take_up(&mut self, id: &str) -> anyhow::Result<()> {
+    async fn take_up(&mut self, queued: &Queued) -> anyhow::Result<()> {
+        let id = queued.id.as_str();
         let job = self.store.job(id).await?.filter(|job| job.state == JobState::Training);
         let Some(job) = job else { return Ok(()) };
         match tributary_job::json::manifest(job.manifest.as_deref().unwrap_or_default()) {
@@ -57,7 +70,7 @@ impl Hub {
                 if self.left.remove(id) {
                     manifest.spec.agencies.iter().for_each(|agency| drop(self.close(agency)));
                 }
-                self.start(job.id.clone(), manifest.spec, None, Opening::Restore(Box::new(job)));
+                self.start(queued, manifest.spec, None, Opening::Restore(Box::new(job)));
             }
             Err(error) => self.fail(id, format!("its manifest cannot be read: {error}")).await?,
         }

@@ -106,15 +106,17 @@ impl Hub {
     }
 
     fn begin(&mut self, id: String) {
+        let Some(queued) = self.queue.iter().find(|queued| queued.id == id).cloned() else {
+            return;
+        };
         let Some(job) = self.waiting.remove(&id) else { return };
         let Some(manifest) = job.ready else { return };
-        let queued = self.queue.iter().find(|queued| queued.id == id);
-        if let Some(queued) = queued.filter(|_| manifest.spec.is_question()) {
+        if manifest.spec.is_question() {
             self.askers.begins(&queued.submitter);
         }
         let spec = manifest.spec.clone();
         let opening = Opening::Begin { manifest: Box::new(manifest), from_job: job.from_job };
-        self.start(id, spec, job.memory, opening);
+        self.start(&queued, spec, job.memory, opening);
     }
 }
 

@@ -125,8 +125,17 @@ impl Hub {
         }
         self.remind(agency, hello, known, frames);
         self.withdrawals.hear(agency, hello);
-        self.let_go(agency, hello, frames).await?;
-        self.answer_for_waiting(hello, frames).await?;
+        let told = match self.let_go(agency, hello, frames).await {
+            Ok(()) => self.answer_for_waiting(hello, frames).await,
+            failed => failed,
+        };
+        match told {
+            // A job's damaged row must not keep agencies out.
+            Err(error) if !super::is_temporary(&error) => {
+                tracing::error!(%agency, "it cannot be told which of its jobs are over: {error:#}");
+            }
+            told => told?,
+        }
         self.metrics.session_opened(agency);
         self.sessions.insert(agency.to_owned(), session);
         self.send_studies();

@@ -146,10 +146,13 @@ impl Hub {
             if own.rosters.contains_key(id) {
                 continue;
             }
-            let Some(job) = self.store.job(id).await? else { continue };
-            let job = StoredJob::new(job);
-            // Whoever takes one that cannot be read ends it.
-            let roster = job.spec().map(|spec| (spec.agencies.clone(), spec.is_question()));
+            let job = match self.store.job(id).await {
+                Err(error) if error.failure_cause().is_temporary() => return Err(error),
+                job => job.ok().flatten().map(StoredJob::new),
+            };
+            // The process that takes a job which cannot be read ends it or sets it aside.
+            let spec = job.as_ref().and_then(|job| job.spec().ok());
+            let roster = spec.map(|spec| (spec.agencies.clone(), spec.is_question()));
             own.rosters.insert(id.clone(), roster.unwrap_or_default());
         }
         Ok(())

@@ -64,11 +64,13 @@ impl Runner {
         let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
         let (certified, finished) = (update.certified.is_some(), update.finished.clone());
-        if update.progress.is_some() {
+        let commit =
+            Commit { sources: std::mem::take(&mut self.sources.new), ..commit_of(update)? };
+        if let Some(progress) = &commit.progress {
+            self.progress_said.clone_from(progress);
             self.progress_at = Instant::now();
         }
-        let sources = std::mem::take(&mut self.sources.new);
-        if !self.commit(Commit { sources, ..commit_of(update)? }).await? {
+        if !self.commit(commit).await? {
             return Ok(());
         }
         if let Some((complete, reason)) = finished {
@@ -152,6 +154,7 @@ impl Runner {
         }
         let (round, plan) = (self.coordinator.state().completed, self.coordinator.job().plan());
         metrics.job(&self.id, round, plan.rounds);
+        metrics.job_paused(&self.id, self.coordinator.pause().as_ref());
     }
 
     pub(super) fn send(&mut self, node: NodeIndex, frames: Vec<ToNode>) {

@@ -1,8 +1,10 @@
 //! What the hub and the task of a job say to each other.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tributary_coordinator::precedence::Claim;
 use tributary_coordinator::{Capacity, Standing, Timeouts};
 use tributary_job::Manifest;
 use tributary_wire::session::{FromNode, Hello, ToNode};
@@ -14,6 +16,8 @@ pub(crate) struct Context {
     pub(crate) writer: Writer,
     pub(crate) timeouts: Timeouts,
     pub(crate) capacity: Capacity,
+    /// The rank of the job's position in the queue.
+    pub(crate) rank: u64,
     pub(crate) reports: mpsc::UnboundedSender<Report>,
 }
 
@@ -62,7 +66,7 @@ pub(crate) enum Command {
     Tick {
         is_open: bool,
     },
-    /// Whoever was busy may be free, and does not say so. While an older job trains at one of its agencies, being busy is
+    /// Whoever was busy may be free, and does not say so. While another job goes first at one of its agencies, being busy is
     /// no reason to end: the node may lack memory or budget for both.
     AskBusy {
         is_behind: bool,
@@ -89,7 +93,7 @@ impl Command {
 }
 
 /// Where a job stands.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct View {
     /// Commands that it has carried out, the opening among them.
     pub(crate) handled: u64,
@@ -103,6 +107,8 @@ pub(crate) struct View {
     pub(crate) in_attempt: bool,
     /// Milliseconds that its newest attempt took.
     pub(crate) last_attempt: u64,
+    /// What it holds at its agencies; `None` for a question, and until it is opened.
+    pub(crate) claim: Option<Arc<Claim>>,
 }
 
 impl View {
@@ -115,6 +121,7 @@ impl View {
         is_offered: true,
         in_attempt: false,
         last_attempt: 0,
+        claim: None,
     };
 }
 

@@ -13,6 +13,7 @@ mod sources;
 pub(crate) mod storing;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Instant;
 
 use tokio::sync::{mpsc, watch};
@@ -53,7 +54,7 @@ struct Runner {
 /// Runs a job until it is over, or the hub lets go of its commands.
 ///
 /// # Errors
-/// If the state cannot be read or written, for a reason that is not this job's alone.
+/// If its state cannot be read or written. The hub shows the cause and starts it again later.
 pub(crate) async fn run(
     id: String,
     opening: Opening,
@@ -61,12 +62,7 @@ pub(crate) async fn run(
     mut commands: mpsc::UnboundedReceiver<Command>,
     view: watch::Sender<View>,
 ) -> anyhow::Result<Exit> {
-    let stop = storing::asked(context.writer.stop.clone());
     let opened = opening::open(id, opening, context, &view).await;
-    if opened.is_err() {
-        // The hub would have the model read again with every tick.
-        let _ = tokio::time::timeout(storing::AGAIN, stop).await;
-    }
     let Some(mut job) = opened? else { return Ok(Exit::Over(HashSet::new())) };
     // The opening counts as one.
     let (mut handled, mut is_about_turn) = (1, true);
@@ -187,6 +183,7 @@ impl Runner {
         let head = self.coordinator.checkpoint();
         let checkpoint = head.and_then(|head| self.bridge.checkpoint(head));
         self.send(node, checkpoint.into_iter().collect());
+        self.bridge.set_rank(self.coordinator.offer_rank(self.context.rank));
         self.handle(Event::Connected(node, resume)).await
     }
 
@@ -229,17 +226,22 @@ impl Runner {
 
     /// Lets the hub see where the job stands, and wakes it if turns may depend on that.
     fn show(&self, view: &watch::Sender<View>, handled: u64, is_awaited: bool) {
-        let (before, job) = (*view.borrow(), &self.coordinator);
+        let (before, job) = (view.borrow().clone(), &self.coordinator);
+        // Past the offer the claim stays the same, and frames are many.
+        let may_change = !self.is_question() && (before.is_offered || job.is_offered());
+        let claim = may_change.then(|| Arc::new(job.claim(self.context.rank)));
         let now = View {
             handled,
             standing: job.standing(),
             is_offered: job.is_offered(),
             in_attempt: job.in_attempt(),
             last_attempt: job.last_attempt(),
+            claim: claim.or(before.claim),
             ..before
         };
+        let has_changed = (now.standing, now.in_attempt) != (before.standing, before.in_attempt);
         view.send_replace(now);
-        if is_awaited || (now.standing, now.in_attempt) != (before.standing, before.in_attempt) {
+        if is_awaited || has_changed {
             self.context.report(Report::Changed);
         }
     }

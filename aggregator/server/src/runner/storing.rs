@@ -1,8 +1,8 @@
 //! Writing the state while rounds run. A store that takes nothing is waited for: whoever has to write stands still, and goes
 //! on by itself.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Mutex, watch};
@@ -18,7 +18,7 @@ use crate::blocking;
 use crate::metrics::Metrics;
 
 /// Until a store is tried again.
-pub(super) const AGAIN: Duration = Duration::from_secs(2);
+const AGAIN: Duration = Duration::from_secs(2);
 
 /// Until it is said again what is wrong with it.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
@@ -35,17 +35,33 @@ pub(crate) struct Writer {
     /// The term in which this process has the job, where there are several.
     term: Option<i64>,
     /// How many wait for the store.
-    stalled: Arc<AtomicUsize>,
+    stalled: Arc<Stalls>,
     /// SQLite has one writer, and lets the others sleep and try again: here they stand in line.
     line: Arc<Mutex<()>>,
 }
 
+/// The writes that wait for the store.
+#[derive(Default)]
+struct Stalls {
+    count: AtomicUsize,
+    /// The newest error of the object store among them.
+    refused: std::sync::Mutex<Option<String>>,
+}
+
+impl Stalls {
+    fn refused(&self) -> std::sync::MutexGuard<'_, Option<String>> {
+        self.refused.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Counts among those who wait for as long as it lives.
-struct Stalled<'a>(&'a AtomicUsize);
+struct Stalled<'a>(&'a Stalls);
 
 impl Drop for Stalled<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        if self.0.count.fetch_sub(1, Ordering::Relaxed) == 1 {
+            *self.0.refused() = None;
+        }
     }
 }
 
@@ -74,6 +90,11 @@ impl Writer {
         self.insist(|| self.store.commit_piecewise(job, &commit)).await
     }
 
+    /// Stores a step without large values if the store takes it now.
+    pub(crate) async fn try_commit(&self, job: &str, commit: Commit) -> Result<(), StoreError> {
+        self.store.commit(job, &Commit { term: self.term, ..commit }).await
+    }
+
     /// Appends to the aggregator's own record, in the same way.
     pub(crate) async fn note(&self, act: Act) -> Result<(), StoreError> {
         let actor = Actor::new(self.identity.clone(), SERVICE);
@@ -91,7 +112,12 @@ impl Writer {
 
     /// Whether somebody waits for the store.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.stalled.load(Ordering::Relaxed) > 0
+        self.stalled.count.load(Ordering::Relaxed) > 0
+    }
+
+    /// The error of a write that waits for the object store, if there is one.
+    pub(crate) fn refused_write(&self) -> Option<String> {
+        self.stalled.refused().clone()
     }
 
     async fn insist<F>(&self, write: impl Fn() -> F) -> Result<(), StoreError>
@@ -107,9 +133,12 @@ impl Writer {
             };
             drop(turn);
             stalled.get_or_insert_with(|| {
-                self.stalled.fetch_add(1, Ordering::Relaxed);
+                self.stalled.count.fetch_add(1, Ordering::Relaxed);
                 Stalled(&self.stalled)
             });
+            if matches!(error, StoreError::Objects { .. }) {
+                *self.stalled.refused() = Some(error.to_string());
+            }
             // They may hold the room that is missing.
             blocking(|| self.scratch_folder.close_idle());
             self.metrics.disk(Some(&error.to_string()));

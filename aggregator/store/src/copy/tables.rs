@@ -12,8 +12,12 @@ const ROWS: usize = 64;
 /// Most bytes at a time, unless one row has more.
 const BYTES: u64 = 1 << 20;
 
-/// They say where the state and its large values lie, which is each store's own matter.
-const NOT_COPIED: [&str; 5] = ["moved", "piece", "object", "unnamed_object", "object_folder"];
+/// Tables that describe where a state lies. No copy and no backup has their rows.
+pub(super) const LOCAL: [&str; 5] =
+    ["moved", "outage", "unnamed_object", "object_folder", "object_store"];
+
+/// Tables that describe how large values are cut, which a copy does anew.
+const OF_PIECES: [&str; 3] = ["piece", "object", "lost_object"];
 
 /// Columns with the first piece of a large value: the values are copied by themselves.
 const FIRST_PIECES: [(&str, &str); 2] = [("published_sum", "lanes"), ("state", "bytes")];
@@ -33,20 +37,37 @@ pub(super) struct Table {
     pub(super) first_piece: Option<&'static str>,
 }
 
-/// All that are copied, each after those that it refers to.
+/// Some rows of a table.
+#[derive(Debug)]
+pub(super) struct Filter {
+    pub(super) condition: &'static str,
+    /// The values of its placeholders.
+    pub(super) values: Vec<Value>,
+}
+
+/// All that are copied without their large values, each after those that it refers to.
 pub(super) async fn all() -> Result<Vec<Table>, StoreError> {
+    from_schema(false).await
+}
+
+/// The same with large values in the pieces in which they are stored.
+pub(super) async fn verbatim() -> Result<Vec<Table>, StoreError> {
+    from_schema(true).await
+}
+
+async fn from_schema(with_pieces: bool) -> Result<Vec<Table>, StoreError> {
     let empty = SqlitePoolOptions::new().max_connections(1);
     let empty = empty.connect_with(SqliteConnectOptions::new().in_memory(true)).await?;
     schema::of_file().run(&empty).await?;
     let (empty, mut tables) = (Pool::Sqlite(empty), Vec::new());
     let names = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB '*sql*_*' ORDER BY rowid";
     for name in query_scalar::<String>(names).fetch_all(&empty).await? {
-        if NOT_COPIED.contains(&name.as_str()) {
+        if LOCAL.contains(&name.as_str()) || (!with_pieces && OF_PIECES.contains(&name.as_str())) {
             continue;
         }
         let select = "SELECT name, type, pk FROM pragma_table_info($1) ORDER BY pk = 0, pk, cid";
         let found = query_as::<(String, String, i64)>(select).bind(&name).fetch_all(&empty).await?;
-        tables.push(Table::new(name, found)?);
+        tables.push(Table::new(name, found, with_pieces)?);
     }
     empty.close().await;
     Ok(tables)
@@ -54,9 +75,15 @@ pub(super) async fn all() -> Result<Vec<Table>, StoreError> {
 
 impl Table {
     /// Of columns with their types and places in the primary key.
-    fn new(name: String, found: Vec<(String, String, i64)>) -> Result<Self, StoreError> {
-        let first_piece =
-            FIRST_PIECES.iter().find(|(table, _)| *table == name).map(|found| found.1);
+    fn new(
+        name: String,
+        found: Vec<(String, String, i64)>,
+        with_pieces: bool,
+    ) -> Result<Self, StoreError> {
+        let first_piece = FIRST_PIECES
+            .iter()
+            .find(|(table, _)| *table == name && !with_pieces)
+            .map(|found| found.1);
         let (mut columns, mut key) =
             (Vec::new(), found.iter().filter(|column| column.2 > 0).count());
         if WITH_ROWID.contains(&name.as_str()) {
@@ -83,16 +110,20 @@ impl Table {
         &self,
         from: &mut Transaction,
         after: &[Value],
+        filter: Option<&Filter>,
     ) -> Result<Vec<Vec<Value>>, StoreError> {
         let (name, key) = (&self.name, self.names(self.key));
+        let (condition, values) =
+            filter.map_or(("1 = 1", &[][..]), |filter| (filter.condition, &filter.values));
         let behind = match after.len() {
             0 => String::new(),
-            count => format!("WHERE ({key}) > ({})", places(0, count)),
+            count => format!("AND ({key}) > ({})", places(values.len(), count)),
         };
         let select = |what: &str, most: usize| {
-            let select =
-                query(format!("SELECT {what} FROM {name} {behind} ORDER BY {key} LIMIT {most}"));
-            select.bind_all(after.to_vec())
+            let select = query(format!(
+                "SELECT {what} FROM {name} WHERE {condition} {behind} ORDER BY {key} LIMIT {most}"
+            ));
+            select.bind_all([values, after].concat())
         };
         let (mut fitting, mut bytes) = (0, 0);
         for row in select(&self.size(), ROWS).fetch_all(&mut *from).await? {
@@ -100,6 +131,9 @@ impl Table {
             fitting += usize::from(fitting == 0 || bytes <= BYTES);
         }
         let mut rows = Vec::new();
+        if fitting == 0 {
+            return Ok(rows);
+        }
         for row in select(&self.names(self.columns.len()), fitting).fetch_all(from).await? {
             let mut values = Vec::new();
             for (number, (_, null)) in self.columns.iter().enumerate() {

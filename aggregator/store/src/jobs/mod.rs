@@ -1,9 +1,12 @@
 //! The rows of jobs: submitting one, and where each stands.
 
+mod archive;
 pub(crate) mod commit;
 pub(crate) mod excerpts;
 pub mod origins;
+pub(crate) mod outages;
 pub(crate) mod owners;
+mod process_settings;
 pub mod queue;
 pub mod topics;
 
@@ -80,5 +83,6 @@ pub(crate) fn job_of_row(row: &Row) -> Result<Job, StoreError> {
         progress: row.try_get("progress")?,
         manifest: row.try_get("manifest")?,
         snapshot: row.try_get("snapshot")?,
+        archive: row.try_get("archive")?,
     })
 }

@@ -106,7 +106,7 @@ impl Store {
 
     /// Whether a row has changed. Without the lock that other writes take: a frozen process may hold that for as long as a
     /// lease lasts.
-    async fn change(&self, statement: Query) -> Result<bool, StoreError> {
+    pub(super) async fn change(&self, statement: Query) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin_rows().await?;
         let done = statement.execute(&mut tx).await?;
         tx.commit().await.map(|()| done.rows_affected() > 0)

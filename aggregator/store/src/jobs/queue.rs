@@ -10,7 +10,7 @@ use crate::sql::{each, query, query_scalar};
 /// read every job.
 const QUEUE: &str =
     "SELECT job.id, job.state, coalesce(arrangement.held, 0), coalesce(arrangement.place, 0),
-         job.submitter
+         job.submitter, job.submitted_at
      FROM job LEFT JOIN arrangement ON arrangement.job = job.id
      WHERE job.state IN ('waiting', 'training')
      ORDER BY coalesce(arrangement.place, 0), job.submitted_at, job.id";
@@ -28,15 +28,23 @@ pub struct Queued {
     pub first: bool,
     /// Who submitted it: role and name, or the word `local`.
     pub submitter: String,
+    /// 0, or negative for a job that was put first: the lower the further ahead.
+    pub place: i64,
+    /// When it was submitted, Unix seconds.
+    pub submitted_at: i64,
 }
 
 impl Store {
     /// Jobs that wait or train, the next one first: cheap enough to ask all the time.
     pub async fn queue(&self) -> Result<Vec<Queued>, StoreError> {
         let rows = query(QUEUE).fetch_all(&self.pool).await?;
-        each(&rows, |(id, state, held, place, submitter): (_, String, _, i64, _)| {
-            Ok(Queued { id, state: state.parse()?, held, first: place < 0, submitter })
-        })
+        each(
+            &rows,
+            |(id, state, held, place, submitter, submitted_at): (_, String, _, i64, _, _)| {
+                let (state, first) = (state.parse()?, place < 0);
+                Ok(Queued { id, state, held, first, submitter, place, submitted_at })
+            },
+        )
     }
 
     /// Holds a waiting job back, or lets it go on; false if no such job waits.

@@ -35,6 +35,10 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (150, "owners", include_str!("../../migrations/0150_owners.sql")),
     (160, "manifest version", include_str!("../../migrations/0160_manifest_version.sql")),
     (170, "reason code", include_str!("../../migrations/0170_reason_code.sql")),
+    (180, "object store", include_str!("../../migrations/0180_object_store.sql")),
+    (181, "archive", include_str!("../../migrations/0181_archive.sql")),
+    (190, "outage", include_str!("../../migrations/0190_outage.sql")),
+    (200, "account roles", include_str!("../../migrations/0200_account_roles.sql")),
 ];
 
 pub(crate) fn of_file() -> Migrator {

@@ -89,6 +89,26 @@ impl Store {
         checked
     }
 
+    /// As [`Store::look`], and checks the object store as [`Store::check_objects`] does. Returns its warning, and
+    /// [`Store::process_settings`].
+    ///
+    /// # Errors
+    /// As those two.
+    pub async fn look_with_objects(
+        server: &Server,
+        signing_key: &[u8; 32],
+        objects: Option<Objects>,
+    ) -> Result<(Option<String>, Vec<(String, String)>), StoreError> {
+        let store = Self::on_server(server, Path::new("")).await?;
+        let checked = async {
+            store.check(Expected::Own(signing_key)).await?;
+            Ok((store.clone().inspect_objects(objects).await?, store.process_settings().await?))
+        };
+        let checked = checked.await;
+        store.close().await;
+        checked
+    }
+
     /// Lets a state in a file be opened again that has moved; returns where it had moved to.
     ///
     /// # Errors
@@ -139,10 +159,11 @@ impl Store {
         select.fetch_one(&self.pool).await.map_or_else(Some, |is| is.then_some(read_only))
     }
 
-    /// Why no round can be stored now, if disk, database or object store is to blame: in words for every member, which
-    /// name no place.
-    pub async fn obstacle(&self) -> Option<String> {
-        let disk = disk::problem(&self.folder).map(|problem| problem.cause);
+    /// Why the database takes nothing now, in words for every member, which name no place. No process can report that
+    /// as an [`Outage`](crate::Outage).
+    pub(crate) async fn obstacle(&self) -> Option<String> {
+        let disk = if self.is_shared() { None } else { disk::problem(&self.folder) };
+        let disk = disk.map(|problem| problem.cause);
         // A command may run as somebody who may not write where the service does.
         if let Some(cause) = disk.filter(|cause| *cause != DiskCause::Denied) {
             return Some(cause.to_string());
@@ -150,9 +171,6 @@ impl Store {
         let words = match self.server_problem().await.map(|problem| problem.failure_cause()) {
             Some(FailureCause::ReadOnly) => "its database is read-only",
             Some(_) => "its database does not answer",
-            None if self.objects.as_ref().is_some_and(Objects::is_failing) => {
-                "its object store takes nothing"
-            }
             None => return None,
         };
         Some(words.to_owned())
@@ -174,7 +192,7 @@ impl Store {
     }
 
     /// As it is found.
-    async fn on_file(path: &Path) -> Result<Self, StoreError> {
+    pub(crate) async fn on_file(path: &Path) -> Result<Self, StoreError> {
         let folder = path.parent().unwrap_or(Path::new("")).to_owned();
         let pool = Pool::Sqlite(sqlite::open(sqlite::options(path)).await?);
         Ok(Self { pool, folder, piece: PIECE, objects: None })

@@ -16,9 +16,11 @@ const OPEN: usize = 20;
 pub fn tone(job: &JobStatus) -> Tone {
     match job.state {
         JobState::Waiting => Tone::Waits,
+        JobState::Training if job.stalled => Tone::Bad,
         JobState::Training if !job.deferrals.is_empty() => Tone::Waits,
         JobState::Training => Tone::Busy,
         JobState::Done => Tone::Good,
+        JobState::Failed if job.is_cancelled() => Tone::Plain,
         JobState::Failed => Tone::Bad,
     }
 }
@@ -66,8 +68,10 @@ pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) ->
     let way: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
     let mut words = format!("{done} of {all} rounds are certified");
     // Nothing can be said of one that lacks somebody.
-    let goes_on =
-        job.state == JobState::Training && job.missing.is_empty() && job.deferrals.is_empty();
+    let goes_on = job.state == JobState::Training
+        && !job.stalled
+        && job.missing.is_empty()
+        && job.deferrals.is_empty();
     let pace = figures.and_then(|figures| figures.pace).filter(|pace| goes_on && *pace > 0);
     if let Some(pace) = pace {
         let left = pace.saturating_mul(u64::from(all.saturating_sub(done))) / 1000;

@@ -12,6 +12,8 @@ use super::*;
 use crate::fixtures::catalogue::published;
 use crate::fixtures::studies::study;
 
+mod damaged;
+mod precedence;
 mod projects;
 
 const AGENCIES: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -145,7 +147,7 @@ impl Scene {
             if let Ok(report) = hub.reports.1.try_recv() {
                 hub.on_report(report);
             } else if let Some(ended) = hub.tasks.try_join_next_with_id() {
-                hub.on_exit(ended.unwrap()).unwrap();
+                hub.on_exit(ended).unwrap();
             } else if is_idle {
                 return;
             } else {
@@ -530,25 +532,6 @@ async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
             assert!(study < at(|frame| matches!(frame, ToNode::JobOffer(_))), "{frames:?}");
         }
     }
-}
-
-#[tokio::test]
-async fn a_job_whose_predecessor_is_lost_waits_for_a_backup_and_is_not_ended() {
-    let (scene, ..) = Scene::begun().await;
-    let store = scene.hub.store.clone();
-    let manifest = store.job("long").await.unwrap().unwrap().manifest;
-    store.submit("old", "toy", "", "local", 1, None).await.unwrap();
-    store.submit("next", "toy", "", "local", 2, Some("old")).await.unwrap();
-    // The old one has no state any more.
-    for (job, state) in [("old", JobState::Failed), ("next", JobState::Training)] {
-        let (state, manifest) = (Some((state, String::new())), manifest.clone());
-        store.commit(job, &Commit { state, manifest, ..Commit::default() }).await.unwrap();
-    }
-    let (_sessions, messages) = mpsc::channel(1);
-    let run = hub(store.clone(), &scene.identity).run(messages, std::future::pending(), TICK);
-    let error = run.await.unwrap_err().to_string();
-    assert!(error.contains("model of job old") && error.contains("backup restore"), "{error}");
-    assert_eq!(store.job_state("next").await.unwrap().unwrap().0, JobState::Training);
 }
 
 /// A node may lack the memory or the budget for both.

@@ -5,16 +5,14 @@
 //! Must not know: which rows name an object.
 
 mod bucket;
-mod connector;
 mod folder;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, OnceLock};
 
 use aws_lc_rs::digest::{SHA256, digest};
 
-pub use bucket::{BucketAccess, Credentials};
+pub use bucket::{BucketAccess, CredentialSource, Credentials, Encryption, WebIdentity};
 
 use self::bucket::Bucket;
 use self::folder::Folder;
@@ -24,8 +22,12 @@ use crate::model::StoreError;
 /// The SHA-256 of an object's bytes.
 pub(crate) type Name = [u8; 32];
 
-/// Longer than one write takes to fail.
-const STILL_TRYING: Duration = Duration::from_secs(180);
+/// The faults of [`StoreError::BadObject`].
+pub(crate) const MISSING: &str = "is missing";
+pub(crate) const CHANGED: &str = "was changed: its SHA-256 is not its name";
+
+/// The content of a marker file, for an administrator who finds it. Only its name is checked.
+const MARKER_TEXT: &str = "This folder belongs to the state of a Tributary aggregator, which does not start without this file.\n";
 
 /// A place for objects.
 #[derive(Debug, Clone)]
@@ -35,8 +37,8 @@ pub struct Objects {
     /// The state's own folder there.
     below: String,
     kind: Kind,
-    /// When the last write failed, if it did.
-    failed: Arc<Mutex<Option<Instant>>>,
+    /// The state's marker, once this process has found it there.
+    marker: Arc<OnceLock<String>>,
 }
 
 #[derive(Debug, Clone)]
@@ -87,7 +89,47 @@ impl Objects {
     }
 
     pub(crate) fn below(self, below: String) -> Self {
-        Self { below, ..self }
+        Self { below, marker: Arc::default(), ..self }
+    }
+
+    /// The bucket's address or the folder's real path, which is the same however the setting spells it.
+    #[must_use]
+    pub fn location(&self) -> String {
+        match &self.kind {
+            Kind::Folder(folder) => folder.real_path().display().to_string(),
+            Kind::Bucket(_) | Kind::Unusable(_) => self.place.trim_end_matches('/').to_owned(),
+        }
+    }
+
+    pub(crate) fn marker(&self) -> Option<&str> {
+        self.marker.get().map(String::as_str)
+    }
+
+    pub(crate) fn set_marker(&self, marker: String) {
+        self.marker.get_or_init(|| marker);
+    }
+
+    pub(crate) async fn put_marker(&self, marker: &str) -> Result<(), StoreError> {
+        self.write(&self.marker_key(marker), MARKER_TEXT.into()).await
+    }
+
+    pub(crate) async fn has_marker(&self, marker: &str) -> Result<bool, StoreError> {
+        Ok(self.fetch(&self.marker_key(marker), 0).await?.is_some())
+    }
+
+    /// Fails if the marker that this process has found is gone, as when a share is unmounted.
+    pub(crate) async fn require_marker(&self) -> Result<(), StoreError> {
+        match self.marker() {
+            Some(marker) if !self.has_marker(marker).await? => {
+                let problem = format!(
+                    "its marker file {} is missing. Mount the folder again, or put the file back. If the objects are \
+                     gone for good, stop the service and run `aggregator store adopt`",
+                    self.marker_key(marker)
+                );
+                Err(self.named((FailureCause::Away, problem)))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Where this state's objects are, for people.
@@ -97,37 +139,40 @@ impl Objects {
 
     /// Durable when it returns. One that is there is written again, which mends it.
     pub(crate) async fn put(&self, name: &Name, bytes: Vec<u8>) -> Result<(), StoreError> {
-        let key = self.key(name);
-        let done = match &self.kind {
-            Kind::Folder(folder) => folder.put(&key, bytes).await,
-            Kind::Bucket(bucket) => bucket.put(&key, bytes).await,
-            Kind::Unusable(why) => Err(refused(why)),
-        };
-        *self.failed.lock().unwrap_or_else(PoisonError::into_inner) =
-            done.is_err().then(Instant::now);
-        done.map_err(|failure| self.named(failure))
+        self.write(&self.key(name), bytes).await
     }
 
-    /// Whether this process's last write has failed, so lately that somebody is still trying. Asks nobody.
-    pub(crate) fn is_failing(&self) -> bool {
-        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
-        failed.is_some_and(|at| at.elapsed() < STILL_TRYING)
+    async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
+        let done = match &self.kind {
+            // Writing would create the folders again on the disk below a share that is no longer mounted.
+            Kind::Folder(folder) => match self.require_marker().await {
+                Err(StoreError::Objects { cause, problem, .. }) => Err((cause, problem)),
+                _ => folder.put(key, bytes).await,
+            },
+            Kind::Bucket(bucket) => bucket.put(key, bytes).await,
+            Kind::Unusable(why) => Err(refused(why)),
+        };
+        done.map_err(|failure| self.named(failure))
     }
 
     /// The bytes that have this name and size.
     pub(crate) async fn read(&self, name: &Name, size: u64) -> Result<Vec<u8>, StoreError> {
         let key = self.key(name);
-        let found = match &self.kind {
-            Kind::Folder(folder) => folder.read(&key, size).await,
-            Kind::Bucket(bucket) => bucket.read(&key).await,
-            Kind::Unusable(why) => Err(refused(why)),
-        };
-        let fault = match found.map_err(|failure| self.named(failure))? {
+        let fault = match self.fetch(&key, size).await? {
             Some(bytes) if name_of(&bytes) == *name => return Ok(bytes),
-            Some(_) => "was changed: its SHA-256 is not its name",
-            None => "is missing",
+            Some(_) => CHANGED,
+            None => MISSING,
         };
         Err(StoreError::BadObject { object: format!("{}/{key}", self.place), fault })
+    }
+
+    async fn fetch(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
+        let found = match &self.kind {
+            Kind::Folder(folder) => folder.read(key, size).await,
+            Kind::Bucket(bucket) => bucket.read(key).await,
+            Kind::Unusable(why) => Err(refused(why)),
+        };
+        found.map_err(|failure| self.named(failure))
     }
 
     /// No error if it is not there.
@@ -154,11 +199,15 @@ impl Objects {
     }
 
     fn new(place: String, kind: Kind) -> Self {
-        Self { place, below: String::new(), kind, failed: Arc::default() }
+        Self { place, below: String::new(), kind, marker: Arc::default() }
     }
 
     fn key(&self, name: &Name) -> String {
         format!("{}/{}", self.below, hex::encode(name))
+    }
+
+    fn marker_key(&self, marker: &str) -> String {
+        format!("{}/marker-{marker}", self.below)
     }
 
     fn named(&self, (cause, problem): Failure) -> StoreError {

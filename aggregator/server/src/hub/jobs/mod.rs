@@ -1,10 +1,19 @@
 //! The hub's side of the jobs' tasks: starting one, telling it who is there, and what follows when it ends.
 
-use tokio::sync::{mpsc, watch};
-use tokio::task::{AbortHandle, Id};
-use tributary_job::JobSpec;
+mod deadlock;
+mod set_aside;
 
-use super::{Hub, ended_jobs, is_temporary};
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, watch};
+use tokio::task::{AbortHandle, Id, JoinError};
+use tributary_coordinator::precedence::{self, Claim};
+use tributary_job::JobSpec;
+use tributary_store::Queued;
+
+pub(super) use self::deadlock::SuspectedDeadlock;
+pub(super) use self::set_aside::{SetAside, is_store_unavailable};
+use super::{Hub, ended_jobs};
 use crate::runner;
 use crate::runner::messages::{Command, Context, Exit, Link, Opening, Report, View};
 
@@ -26,7 +35,7 @@ pub(super) struct Begun {
 
 impl Begun {
     pub(super) fn view(&self) -> View {
-        *self.view.borrow()
+        self.view.borrow().clone()
     }
 
     pub(super) fn has(&self, agency: &str) -> bool {
@@ -72,13 +81,21 @@ impl Begun {
 
 impl Hub {
     /// Gives a job a task, and tells it who is there.
-    pub(super) fn start(&mut self, id: String, spec: JobSpec, estimate: Option<u64>, how: Opening) {
+    pub(super) fn start(
+        &mut self,
+        queued: &Queued,
+        spec: JobSpec,
+        estimate: Option<u64>,
+        how: Opening,
+    ) {
+        let id = queued.id.clone();
         let ((commands, heard), (shown, view)) =
             (mpsc::unbounded_channel(), watch::channel(View::OPENING));
         let context = Context {
             writer: self.writer_of(&id),
             timeouts: self.timeouts,
             capacity: self.capacity,
+            rank: precedence::rank(queued.place, queued.submitted_at),
             reports: self.reports.0.clone(),
         };
         let task = self.tasks.spawn(runner::run(id.clone(), how, context, heard, shown));
@@ -110,15 +127,26 @@ impl Hub {
 
     /// Has these jobs ask again whoever was busy.
     pub(super) fn ask_busy(&mut self, is_meant: impl Fn(&Begun) -> bool) {
-        for place in 0..self.jobs.len() {
-            let (older, job) = (&self.jobs[..place], &self.jobs[place]);
-            if job.view().is_offered && is_meant(job) {
-                let trains = |job: &Begun| !job.spec.is_question();
-                let is_behind =
-                    trains(job) && older.iter().any(|o| trains(o) && o.shares_with(job));
-                self.jobs[place].tell(Command::AskBusy { is_behind });
+        let claims = self.claims();
+        for job in self.jobs.iter_mut().filter(|job| is_meant(job)) {
+            let view = job.view();
+            if view.is_offered {
+                let waits = |own: Arc<Claim>| claims.iter().any(|(_, other)| own.waits_for(other));
+                job.tell(Command::AskBusy { is_behind: view.claim.is_some_and(waits) });
             }
         }
+    }
+
+    /// What each training job holds at its agencies, by its identifier. A job that is set aside keeps what it had.
+    fn claims(&self) -> Vec<(String, Arc<Claim>)> {
+        let running = self.jobs.iter().filter_map(|job| Some((job.id.clone(), job.view().claim?)));
+        let mut claims: Vec<_> = running.collect();
+        for (id, failed) in &self.set_aside {
+            if claims.iter().all(|(other, _)| other != id) {
+                claims.extend(failed.claim.clone().map(|claim| (id.clone(), claim)));
+            }
+        }
+        claims
     }
 
     pub(super) fn on_report(&mut self, report: Report) {
@@ -128,14 +156,15 @@ impl Hub {
         }
     }
 
-    /// A task has ended. A job that is not over is taken up again with a later tick.
+    /// A task has ended. A job that is not over is taken up again with a later tick; if the task has failed, after a pause.
     ///
     /// # Errors
-    /// The task's.
+    /// If the service is to stop, and the task could not store its last step.
     pub(super) fn on_exit(
         &mut self,
-        (task, exit): (Id, anyhow::Result<Exit>),
+        ended: Result<(Id, anyhow::Result<Exit>), JoinError>,
     ) -> anyhow::Result<()> {
+        let (task, exit) = ended.unwrap_or_else(|panicked| (panicked.id(), Err(panicked.into())));
         let Some(place) = self.jobs.iter().position(|job| job.task.id() == task) else {
             return Ok(());
         };
@@ -144,6 +173,7 @@ impl Hub {
         self.metrics.job_gone(&job.id);
         hash.into_iter().for_each(|hash| self.begun.add(hash, &job.id));
         if let (Ok(Exit::Over(heard)), Some(hash)) = (&exit, hash) {
+            self.unended.remove(&job.id);
             // Who came while it was ending.
             let sessions = job.spec.agencies.iter().filter_map(|name| self.sessions.get(name));
             for session in sessions.filter(|session| !heard.contains(&session.id)) {
@@ -152,18 +182,19 @@ impl Hub {
         }
         if hash.is_some() && !matches!(exit, Ok(Exit::Over(_))) {
             self.left.insert(job.id.clone());
+            self.unended.insert(job.id.clone());
         }
-        // Whoever was busy with it is free.
-        self.ask_busy(|other| other.shares_with(&job));
-        self.schedule();
+        let has_failed = exit.is_err();
         match exit {
-            // If this process ended for it, so would the next one that takes it.
-            Err(error) if hash.is_none() && self.sharing.is_some() && !is_temporary(&error) => {
-                tracing::error!(job = %job.id, "the job waits, and others go on: {error:#}");
-                self.stuck.insert(job.id);
-                Ok(())
+            Err(error) if *self.writer.stop.borrow() && is_store_unavailable(&error) => {
+                return Err(error);
             }
-            exit => exit.map(drop),
+            Err(error) => self.set_aside(&job.id, Some(&job.spec), &error),
+            Ok(_) => {}
         }
+        // Agencies that were busy with it are free, unless it has only failed.
+        self.ask_busy(|other| !has_failed && other.shares_with(&job));
+        self.schedule();
+        Ok(())
     }
 }

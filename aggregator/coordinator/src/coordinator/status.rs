@@ -1,0 +1,132 @@
+//! What a job says about itself: its progress, why it runs no round, and what it holds at its agencies.
+//!
+//! Everything here is derived from the members and the stage as they are, so a job never blames agencies for a wait that is
+//! the aggregator's.
+
+use tributary_wire::reasons::{EndReason, PauseReason};
+
+use super::members::Member;
+use super::{Coordinator, Stage};
+use crate::precedence::{Claim, FIRST};
+use crate::progress::{JobPhase, Progress};
+
+impl Coordinator {
+    /// Progress as of now.
+    pub fn progress(&self) -> Progress {
+        let pause = self.pause();
+        let between = || pause.as_ref().map(|pause| self.describe(pause)).unwrap_or_default();
+        let blamed = match &pause {
+            Some(
+                PauseReason::NotAccepted { agencies }
+                | PauseReason::AgenciesBusy { agencies }
+                | PauseReason::TooFewAgencies { agencies },
+            ) => Some(agencies.clone()),
+            _ => None,
+        };
+        let ended_by_agencies = matches!(
+            self.stage,
+            Stage::Ended {
+                end: EndReason::NotAccepted { .. } | EndReason::AgenciesLost { .. },
+                ..
+            }
+        );
+        let waits_for_agencies = blamed.is_some() || ended_by_agencies;
+        let (phase, step, waiting_for, attempt) = match &self.stage {
+            Stage::Offering { .. } => {
+                (JobPhase::Offering, between(), blamed.unwrap_or_default(), 0)
+            }
+            Stage::Keying { epoch, .. } => {
+                let waiting = self.names(&epoch.waiting_for());
+                (JobPhase::Keying, "agreeing on keys".to_owned(), waiting, 0)
+            }
+            Stage::Running(a) => {
+                let waiting = self.names(&a.round.waiting_for());
+                (JobPhase::Round, a.round.phase().to_string(), waiting, a.attempt)
+            }
+            Stage::Waiting { .. } => (JobPhase::Waiting, between(), blamed.unwrap_or_default(), 0),
+            Stage::Ended { reason, .. } => (JobPhase::Ended, reason.clone(), Vec::new(), 0),
+        };
+        Progress {
+            phase,
+            step,
+            pause,
+            round: self.state.completed,
+            rounds: self.job.plan().rounds,
+            attempt,
+            waiting_for,
+            missing: self.missing(),
+            asked: self.asked(),
+            sits_out: self.sits_out(),
+            deferrals: Some(if waits_for_agencies { self.deferrals() } else { Vec::new() }),
+            survivors_last: self.survivors_last.clone(),
+        }
+    }
+
+    /// Why no key agreement and no round runs; `None` while one does, and after the end.
+    pub fn pause(&self) -> Option<PauseReason> {
+        let is_absent = |m: &Member| !m.accepted && m.excluded.is_none();
+        let has_enough = || self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min);
+        Some(match &self.stage {
+            Stage::Keying { .. } | Stage::Running(_) | Stage::Ended { .. } => return None,
+            _ if self.halted.is_some() => PauseReason::Halted,
+            Stage::Offering { .. } if self.everybody_accepted() => PauseReason::Turn,
+            Stage::Offering { .. } => {
+                let agencies = self.members_where(is_absent);
+                if self.members.iter().all(|m| !is_absent(m) || m.busy.is_some()) {
+                    PauseReason::AgenciesBusy { agencies }
+                } else {
+                    PauseReason::NotAccepted { agencies }
+                }
+            }
+            Stage::Waiting { .. } if self.draining => PauseReason::Handover,
+            Stage::Waiting { .. } if has_enough() && self.on_hold => PauseReason::Turn,
+            Stage::Waiting { .. } if has_enough() => PauseReason::NextAttempt,
+            Stage::Waiting { .. } => {
+                let agencies = self.members_where(is_absent);
+                // After a restart, connected agencies need a moment to answer the offer again.
+                let is_asked = |m: &Member| m.connected && m.not_yet.is_none();
+                let all_asked = self.members.iter().all(|m| !is_absent(m) || is_asked(m));
+                if all_asked && !agencies.is_empty() {
+                    PauseReason::NotAccepted { agencies }
+                } else {
+                    PauseReason::TooFewAgencies { agencies }
+                }
+            }
+        })
+    }
+
+    /// The rank for this job's offers, given that of its position in the queue; `None` once it is past the offer.
+    pub fn offer_rank(&self, in_queue: u64) -> Option<u64> {
+        let is_ranked = self.is_offered() && !self.job.spec().is_question();
+        is_ranked.then_some(if self.epoch > 0 { FIRST } else { in_queue })
+    }
+
+    /// What this job holds at its agencies and what it waits for there, given the rank of its position in the queue.
+    pub fn claim(&self, in_queue: u64) -> Claim {
+        let is_offered = self.is_offered();
+        Claim {
+            order: (self.offer_rank(in_queue).unwrap_or(FIRST), self.job.hash().0),
+            agencies: self.job.spec().agencies.clone(),
+            has_begun: !is_offered,
+            accepted: self.members_where(|m| is_offered && m.accepted),
+            busy: self.members_where(|m| is_offered && m.busy.is_some()),
+        }
+    }
+
+    fn describe(&self, pause: &PauseReason) -> String {
+        match pause {
+            PauseReason::Turn => "waits for its turn beside another job".to_owned(),
+            PauseReason::NotAccepted { .. } => self.with_waits("agencies look at the offer"),
+            PauseReason::AgenciesBusy { .. } => "waits for room at busy agencies".to_owned(),
+            PauseReason::TooFewAgencies { .. } => self.with_waits("too few agencies are there"),
+            PauseReason::NextAttempt => "the next attempt is about to begin".to_owned(),
+            PauseReason::Handover => {
+                "its process is stopping or handing it over to another".to_owned()
+            }
+            // The driver reports the last two.
+            PauseReason::Halted | PauseReason::StoreUnavailable | PauseReason::Damaged => {
+                self.halted.clone().unwrap_or_default()
+            }
+        }
+    }
+}

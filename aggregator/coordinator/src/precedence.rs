@@ -1,0 +1,149 @@
+//! The order in which training jobs reserve budget and memory at nodes, and what the driver does where nodes cannot follow it.
+//!
+//! Offers carry a rank, and a node makes a job that has not begun give way to one of a lower rank. Nodes of earlier releases
+//! ignore ranks, so jobs can still wait for each other there: [`find_deadlock`] names the one to end. Must not know: sessions,
+//! clocks and the store.
+
+use std::collections::BTreeSet;
+
+/// The rank of a job that was interrupted in its key agreement. Nodes that have answered cannot release it any more, so it has
+/// to go first at the others.
+pub(crate) const FIRST: u64 = 0;
+
+/// Bits of a rank that hold the time of submission.
+const TIME_BITS: u32 = 40;
+
+/// The rank of a job by its position in the queue: `place` is 0, or negative for a job that was put first, and `submitted_at`
+/// is in Unix seconds. Every process derives the same rank, also after a restart.
+pub fn rank(place: i64, submitted_at: i64) -> u64 {
+    let highest_place = (1 << (u64::BITS - TIME_BITS)) - 1;
+    let place = place.saturating_add(highest_place).clamp(1, highest_place).unsigned_abs();
+    (place << TIME_BITS) | submitted_at.clamp(0, (1 << TIME_BITS) - 1).unsigned_abs()
+}
+
+/// What a training job holds at its agencies, and what it waits for there.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Claim {
+    /// Rank and hash. The lower one goes first.
+    pub order: (u64, [u8; 32]),
+    /// All of its agencies.
+    pub agencies: Vec<String>,
+    /// Whether it is past the offer. Then it holds room at all of its agencies until it ends.
+    pub has_begun: bool,
+    /// Agencies that have accepted the offer.
+    pub accepted: Vec<String>,
+    /// Agencies that have answered the offer with `busy`.
+    pub busy: Vec<String>,
+}
+
+impl Claim {
+    /// Whether this job's time to gather its agencies starts anew, because `other` may be what keeps them busy.
+    ///
+    /// A job never waits for a younger one that is blocked too, so no two jobs extend each other's deadline for ever.
+    pub fn waits_for(&self, other: &Self) -> bool {
+        let shares = other.agencies.iter().any(|agency| self.agencies.contains(agency));
+        let goes_first = other.order < self.order || other.busy.is_empty();
+        other.order != self.order && shares && goes_first
+    }
+
+    fn holds(&self, agency: &String) -> bool {
+        if self.has_begun { self.agencies.contains(agency) } else { self.accepted.contains(agency) }
+    }
+}
+
+/// Jobs that wait for each other, as indices of their claims.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Deadlock {
+    /// All jobs that cannot advance.
+    pub blocked: BTreeSet<usize>,
+    /// The youngest of them that holds what an older one needs.
+    pub younger: usize,
+    /// That older job.
+    pub older: usize,
+    /// Where it needs the room.
+    pub agency: String,
+}
+
+/// Finds jobs that only each other keep from beginning. Answers may be out of date, so the driver offers the blocked jobs again
+/// and ends the younger one only if the deadlock is still there afterwards.
+pub fn find_deadlock(claims: &[Claim]) -> Option<Deadlock> {
+    let all = || claims.iter().enumerate();
+    let mut blocked: BTreeSet<usize> = (0..claims.len()).collect();
+    // A job stays blocked while one of its busy agencies is held by blocked jobs alone.
+    loop {
+        let is_blocked = |(_, claim): &(usize, &Claim)| {
+            claim.busy.iter().any(|agency| {
+                let mut holders = all().filter(|(_, other)| other.holds(agency)).peekable();
+                holders.peek().is_some() && holders.all(|(index, _)| blocked.contains(&index))
+            })
+        };
+        let still: BTreeSet<usize> = all().filter(is_blocked).map(|(index, _)| index).collect();
+        if still == blocked {
+            break;
+        }
+        blocked = still;
+    }
+    let mut by_age: Vec<_> = all().filter(|(index, _)| blocked.contains(index)).collect();
+    by_age.sort_by_key(|(_, claim)| claim.order);
+    while let Some((younger, holder)) = by_age.pop() {
+        for &(older, claim) in &by_age {
+            if let Some(agency) = claim.busy.iter().find(|agency| holder.holds(agency)) {
+                return Some(Deadlock { blocked, younger, older, agency: agency.clone() });
+            }
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Claims in the order of their age, each as the letters of the agencies that have accepted it and of those that are busy.
+    fn claims(answers: &[(&str, &str)]) -> Vec<Claim> {
+        let names = |letters: &str| letters.chars().map(String::from).collect();
+        let claim = |(age, (accepted, busy)): (u64, &(&str, &str))| Claim {
+            order: (age, [0; 32]),
+            agencies: names("abc"),
+            has_begun: false,
+            accepted: names(accepted),
+            busy: names(busy),
+        };
+        (1..).zip(answers).map(claim).collect()
+    }
+
+    #[test]
+    fn ranks_follow_the_queue() {
+        let ranks = [rank(i64::MIN, 0), rank(-2, 900), rank(-1, 5), rank(0, -1), rank(0, 4)];
+        assert!(ranks.is_sorted_by(|a, b| a < b) && ranks[0] > FIRST, "{ranks:?}");
+    }
+
+    #[test]
+    fn only_jobs_that_wait_for_each_other_are_a_deadlock() {
+        for (answers, younger) in [
+            (&[("a", "bc"), ("bc", "a")][..], Some(1)),
+            (&[("a", "b"), ("b", "c"), ("c", "a")], Some(2)),
+            // The youngest only waits for the two.
+            (&[("a", "b"), ("b", "a"), ("c", "ab")], Some(1)),
+            // The younger job waits for a data steward, and has a deadline.
+            (&[("a", "b"), ("b", "")], None),
+            // A third job may be what takes the room.
+            (&[("b", ""), ("a", "b"), ("b", "a")], None),
+            // Busy for a reason of the node's own.
+            (&[("a", "c"), ("b", "c")], None),
+        ] {
+            let found = find_deadlock(&claims(answers));
+            assert_eq!(found.map(|deadlock| deadlock.younger), younger, "{answers:?}");
+        }
+        let mut beside_a_running_job = claims(&[("a", "b"), ("b", "a"), ("", "")]);
+        beside_a_running_job[2].has_begun = true;
+        assert_eq!(find_deadlock(&beside_a_running_job), None);
+    }
+
+    #[test]
+    fn two_blocked_jobs_do_not_extend_each_others_deadline() {
+        let all = claims(&[("", "c"), ("", "c"), ("abc", "")]);
+        assert!(all[1].waits_for(&all[0]) && !all[0].waits_for(&all[1]));
+        assert!(all[0].waits_for(&all[2]) && !all[2].waits_for(&all[2]));
+    }
+}

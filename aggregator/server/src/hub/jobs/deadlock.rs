@@ -1,0 +1,63 @@
+//! Ends a deadlock that nodes do not resolve by themselves, as those of earlier releases cannot release a reservation.
+
+use std::time::{Duration, Instant};
+
+use tributary_coordinator::precedence::{Claim, find_deadlock};
+
+use crate::hub::Hub;
+use crate::runner::messages::Command;
+
+/// A deadlock whose jobs have been offered again.
+pub(in crate::hub) struct SuspectedDeadlock {
+    /// The job that would be ended.
+    younger: String,
+    /// Each blocked job with the number of the command that has it offered again.
+    asked: Vec<(String, u64)>,
+    since: Instant,
+}
+
+impl Hub {
+    /// Offers jobs that wait for each other again, and ends the younger one if the nodes answer as before.
+    pub(in crate::hub) async fn break_deadlock(&mut self) -> anyhow::Result<()> {
+        // Before the claims are read: they are then no older than the new offers.
+        let was_offered_again = self.suspected.as_ref().is_some_and(|suspected| {
+            suspected.asked.iter().all(|(id, command)| {
+                self.jobs.iter().all(|job| job.id != *id || job.view().handled >= *command)
+            })
+        });
+        let claims = self.claims();
+        if claims.iter().filter(|(_, claim)| !claim.busy.is_empty()).count() < 2 {
+            return Ok(());
+        }
+        let (ids, claims): (Vec<String>, Vec<Claim>) =
+            claims.into_iter().map(|(id, claim)| (id, Claim::clone(&claim))).unzip();
+        let Some(deadlock) = find_deadlock(&claims) else { return Ok(()) };
+        let (younger, older) = (&ids[deadlock.younger], &ids[deadlock.older]);
+        let patience = Duration::from_millis(self.timeouts.step);
+        let is_suspected = self.suspected.as_ref().is_some_and(|suspected| {
+            suspected.younger == *younger && suspected.since.elapsed() <= patience
+        });
+        if !is_suspected {
+            let is_blocked = |id: &String| deadlock.blocked.iter().any(|index| ids[*index] == *id);
+            self.ask_busy(|job| is_blocked(&job.id));
+            let asked = self.jobs.iter().filter(|job| is_blocked(&job.id));
+            let asked = asked.map(|job| (job.id.clone(), job.told)).collect();
+            let (younger, since) = (younger.clone(), Instant::now());
+            self.suspected = Some(SuspectedDeadlock { younger, asked, since });
+        } else if was_offered_again {
+            self.suspected = None;
+            // The other job may belong to a project that this one's submitter does not see, and the record is signed.
+            let reason = format!(
+                "it gives way to an older job: each held a reservation that the other needs, and the node of {} cannot \
+                 release one. Submit it again when the older job has begun, and ask that agency to upgrade its node",
+                deadlock.agency
+            );
+            tracing::warn!(job = %younger, %older, "the two jobs wait for each other");
+            self.writer_of(younger).fail(younger, reason).await?;
+            if let Some(job) = self.jobs.iter_mut().find(|job| job.id == *younger) {
+                job.tell(Command::Tick { is_open: false });
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,185 @@
+//! Jobs without a task: one whose task has failed or cannot start shows the cause and is tried again, while all others go on.
+//! Its end reaches the nodes all the same.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tributary_control_plane::jobs::reasons;
+use tributary_coordinator::precedence::Claim;
+use tributary_coordinator::{JobPhase, Progress};
+use tributary_job::{JobHash, JobSpec};
+use tributary_store::{Commit, JobState, Queued, StoreError};
+use tributary_wire::reasons::{PauseReason, WaitReason};
+
+use crate::hub::{Hub, ended_jobs, is_temporary};
+
+/// The pause after a job's first failure. Each further failure doubles it.
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+
+/// The longest pause: an object that is put back is found within this time.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// The same for a job whose task had been running. Starting it again ends its agencies' sessions, which disturbs other jobs.
+const MAX_PAUSE_AFTER_RUNNING: Duration = Duration::from_secs(600);
+
+/// By the job's identifier. An entry stays until its job is over, so that the pause grows.
+pub(in crate::hub) type SetAside = HashMap<String, FailedJob>;
+
+/// A job whose task has failed.
+pub(in crate::hub) struct FailedJob {
+    pause: Duration,
+    pub(in crate::hub) retry_at: Instant,
+    /// The cause, until the store has it.
+    unwritten: Option<(PauseReason, String)>,
+    /// What it may hold at its agencies, if it trains.
+    pub(super) claim: Option<Arc<Claim>>,
+}
+
+impl Hub {
+    /// Takes a job out for a while after an error that is its own, or that its task could not wait for.
+    pub(in crate::hub) fn set_aside(
+        &mut self,
+        id: &str,
+        spec: Option<&JobSpec>,
+        error: &anyhow::Error,
+    ) {
+        if let Some(StoreError::NotOwner(_)) = error.downcast_ref() {
+            tracing::warn!("{error}");
+            return;
+        }
+        let (reason, text) = cause(id, error);
+        let longest = match reason {
+            PauseReason::StoreUnavailable => FIRST_PAUSE,
+            _ if self.left.contains(id) => MAX_PAUSE_AFTER_RUNNING,
+            _ => MAX_PAUSE,
+        };
+        let before = self.set_aside.get(id);
+        let pause = before.map_or(FIRST_PAUSE, |before| (before.pause * 2).min(longest));
+        if before.is_none() || self.outage.next(Instant::now()).is_some() {
+            tracing::error!(job = %id, "the job waits and is tried again, and others go on: {error:#}");
+        }
+        self.metrics.job_paused(id, Some(&reason));
+        let claim = spec.filter(|spec| !spec.is_question()).map(|spec| {
+            Arc::new(Claim { agencies: spec.agencies.clone(), has_begun: true, ..Claim::default() })
+        });
+        let (retry_at, unwritten) = (Instant::now() + pause, Some((reason, text)));
+        self.set_aside.insert(id.to_owned(), FailedJob { pause, retry_at, unwritten, claim });
+    }
+
+    /// Sets a job aside if a step of the hub has failed for it alone.
+    ///
+    /// # Errors
+    /// The step's, if the store is unavailable or the job is another process's: the next tick tries again.
+    pub(in crate::hub) fn isolate(
+        &mut self,
+        id: &str,
+        step: anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        match step {
+            Err(error) if !is_temporary(&error) => self.set_aside(id, None, &error),
+            step => return step,
+        }
+        Ok(())
+    }
+
+    /// Whether a job's pause after a failure has yet to end.
+    pub(in crate::hub) fn is_set_aside(&self, id: &str) -> bool {
+        self.set_aside.get(id).is_some_and(|failed| Instant::now() < failed.retry_at)
+    }
+
+    /// Writes down why these jobs stand still, where that is news. None of them has a task.
+    pub(in crate::hub) async fn show_causes(&mut self, jobs: &[Queued]) -> anyhow::Result<()> {
+        for job in jobs {
+            let unwritten = self.set_aside.get(&job.id).and_then(|failed| failed.unwritten.clone());
+            let Some((reason, text)) = unwritten else { continue };
+            let commit = if job.state == JobState::Waiting {
+                let reason_code = reasons::encode(&WaitReason::Damaged);
+                Commit { state: Some((JobState::Waiting, text)), reason_code, ..Commit::default() }
+            } else {
+                // The row itself may be what cannot be read.
+                let stored = match self.store.job(&job.id).await {
+                    Err(error) if error.failure_cause().is_temporary() => return Err(error.into()),
+                    stored => stored.ok().flatten(),
+                };
+                let before = stored.and_then(|stored| serde_json::from_str(&stored.progress).ok());
+                let Progress { round, rounds, survivors_last, .. } = before.unwrap_or_default();
+                let progress = Progress {
+                    phase: JobPhase::Waiting,
+                    step: format!("stands still: {text}"),
+                    pause: Some(reason),
+                    round,
+                    rounds,
+                    survivors_last,
+                    ..Progress::default()
+                };
+                Commit { progress: Some(serde_json::to_string(&progress)?), ..Commit::default() }
+            };
+            if let Err(error) = self.writer_of(&job.id).try_commit(&job.id, commit).await {
+                tracing::debug!(job = %job.id, %error, "why it stands still is not written yet");
+            } else if let Some(failed) = self.set_aside.get_mut(&job.id) {
+                failed.unwritten = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells nodes of the jobs that have ended without a task to say so, such as one that was cancelled while set aside.
+    /// `queue` has all jobs that are not over.
+    pub(in crate::hub) async fn announce_ends(&mut self, queue: &[Queued]) -> anyhow::Result<()> {
+        let begun = queue.iter().filter(|job| job.state == JobState::Training);
+        self.unended.extend(begun.map(|job| job.id.clone()));
+        let open = queue.iter().map(|job| &job.id).chain(self.jobs.iter().map(|job| &job.id));
+        let open: HashSet<&String> = open.collect();
+        let ended: Vec<String> =
+            self.unended.iter().filter(|id| !open.contains(id)).cloned().collect();
+        for id in ended {
+            let job = match self.store.job(&id).await {
+                Err(error) if error.failure_cause().is_temporary() => return Err(error.into()),
+                job => job.ok().flatten(),
+            };
+            self.unended.remove(&id);
+            let failed = job.filter(|job| job.state == JobState::Failed);
+            let Some(manifest) = failed.and_then(|job| job.manifest) else { continue };
+            let hash = JobHash::of(manifest.as_bytes()).0;
+            let agencies = tributary_job::json::manifest(&manifest).map(|read| read.spec.agencies);
+            let agencies = agencies.unwrap_or_default();
+            for session in agencies.iter().filter_map(|agency| self.sessions.get(agency)) {
+                let _ = session.frames.try_send(ended_jobs::end_of(hash));
+            }
+            self.ask_busy(|other| agencies.iter().any(|agency| other.has(agency)));
+        }
+        Ok(())
+    }
+}
+
+/// Whether an error is about the store as a whole, and not about one job's data in it.
+pub(in crate::hub) fn is_store_unavailable(error: &anyhow::Error) -> bool {
+    match error.downcast_ref() {
+        Some(StoreError::BadObject { .. }) | None => false,
+        Some(error) => error.failure_cause().is_temporary(),
+    }
+}
+
+/// The typed reason and the sentence for a job's status. Every member may read that, so it names no path and no server.
+fn cause(id: &str, error: &anyhow::Error) -> (PauseReason, String) {
+    if is_store_unavailable(error) {
+        let text = "the aggregator cannot read the job's state now; it goes on by itself";
+        return (PauseReason::StoreUnavailable, text.to_owned());
+    }
+    let text = match error.downcast_ref() {
+        Some(StoreError::BadObject { object, fault }) => {
+            let name = object.rsplit('/').next().unwrap_or_default();
+            format!(
+                "the object {name} of a model that it needs {fault}. It goes on when an operator has put the object back; \
+                 `aggregator job cancel {id}` ends it"
+            )
+        }
+        Some(_) => format!(
+            "its stored state cannot be read, and the aggregator's log says why. It goes on when an operator has repaired \
+             that; `aggregator job cancel {id}` ends it"
+        ),
+        None => format!("{error:#}"),
+    };
+    (PauseReason::Damaged, text)
+}

@@ -1,0 +1,82 @@
+//! Background task that checks whether this process can store rounds, and reports an outage in the database and the metrics.
+//!
+//! It runs beside the hub, because a frozen bucket keeps jobs waiting for minutes without an error.
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use tributary_daemon::data_dir::disk;
+use tributary_store::{Outage, OutageKind};
+
+use crate::blocking;
+use crate::runner::storing::Writer;
+
+/// How often the outcome of the jobs' own writes is read.
+const TICK: Duration = Duration::from_millis(500);
+
+/// Time between two probes during an outage, while jobs train, and otherwise. Each probe is a billed request to a bucket.
+const PROBE_IN_OUTAGE: Duration = Duration::from_secs(1);
+const PROBE_WITH_JOBS: Duration = Duration::from_secs(5);
+const PROBE_WHEN_IDLE: Duration = Duration::from_secs(30);
+
+/// How long a report counts, and after how long it is renewed. A probe that times out delays the renewal.
+const REPORT_VALID: Duration = Duration::from_secs(40);
+const REPORT_RENEWAL: Duration = Duration::from_secs(5);
+
+/// Runs until it is dropped. `process` is empty where a file has one process.
+pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
+    let (mut probed, mut probed_at) = (None, None::<Instant>);
+    // `None` at first, so that the report of an earlier run of this process is withdrawn.
+    let mut reported = None::<(Option<Outage>, Instant)>;
+    loop {
+        let interval = if probed.is_some() {
+            PROBE_IN_OUTAGE
+        } else if writer.metrics.has_training_jobs() {
+            PROBE_WITH_JOBS
+        } else {
+            PROBE_WHEN_IDLE
+        };
+        // A bucket may take a few bytes and refuse a model, so a job's failed write counts first.
+        let refused = writer.refused_write().map(|problem| (OutageKind::ObjectStore, problem));
+        if refused.is_none() && probed_at.is_none_or(|at| at.elapsed() >= interval) {
+            probed = probe(&writer).await;
+            probed_at = Some(Instant::now());
+        }
+        let outage = refused.or_else(|| probed.clone());
+        let outage =
+            outage.map(|(kind, problem)| Outage { process: process.clone(), kind, problem });
+        let of_objects = outage.as_ref().filter(|outage| outage.kind == OutageKind::ObjectStore);
+        let problem = of_objects.map(|outage| outage.problem.as_str());
+        if writer.metrics.object_store(problem) {
+            match problem {
+                Some(problem) => tracing::error!("{problem}"),
+                None => tracing::info!("the object store accepts writes again"),
+            }
+        }
+        let is_due = reported.as_ref().is_none_or(|(before, at)| {
+            *before != outage || (outage.is_some() && at.elapsed() >= REPORT_RENEWAL)
+        });
+        if is_due {
+            let written = match &outage {
+                Some(outage) => writer.store.report_outage(outage, REPORT_VALID).await,
+                None => writer.store.end_outage(&process).await,
+            };
+            match written {
+                Ok(()) => reported = Some((outage, Instant::now())),
+                Err(error) => tracing::debug!(%error, "the outage report is not written yet"),
+            }
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+async fn probe(writer: &Writer) -> Option<(OutageKind, String)> {
+    let store = &writer.store;
+    // A file's database lies on that disk, so every command finds out by itself.
+    if store.is_shared()
+        && let Some(problem) = blocking(|| disk::problem(store.folder()))
+    {
+        return Some((OutageKind::Disk, problem.to_string()));
+    }
+    Some((OutageKind::ObjectStore, store.object_store_problem().await?.to_string()))
+}

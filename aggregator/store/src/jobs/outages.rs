@@ -1,0 +1,184 @@
+//! Why processes cannot store rounds at the moment. Each process reports its own outage here, so that all processes and
+//! commands give the same reason for a job that stands still.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::Store;
+use crate::failure_cause::FailureCause;
+use crate::model::StoreError;
+use crate::sql::{each, query};
+use crate::values::objects::{name_of, new_folder_name};
+
+/// A bucket that has not stored a few bytes after this long counts as unavailable.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What a process cannot write to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OutageKind {
+    /// The disk of its data directory.
+    Disk,
+    /// The bucket or folder for models and sums.
+    ObjectStore,
+}
+
+/// Why a process cannot store rounds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Outage {
+    /// The process; empty where a file has one process.
+    pub process: String,
+    /// What it cannot write to.
+    pub kind: OutageKind,
+    /// The error with its remedy. It names places, so it is for operators only.
+    pub problem: String,
+}
+
+impl OutageKind {
+    /// In words for every member, which name no place.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Disk => "its disk is full or read-only",
+            Self::ObjectStore => "its object store accepts nothing",
+        }
+    }
+
+    fn stored(self) -> &'static str {
+        match self {
+            Self::Disk => "disk",
+            Self::ObjectStore => "object-store",
+        }
+    }
+
+    fn from_stored(text: &str) -> Result<Self, StoreError> {
+        let found = [Self::Disk, Self::ObjectStore].into_iter().find(|kind| kind.stored() == text);
+        found.ok_or(StoreError::Corrupt("outage.kind"))
+    }
+}
+
+impl Store {
+    /// Reports a process's outage. It counts for `valid`, so that the report of a process that has died goes away.
+    pub async fn report_outage(&self, outage: &Outage, valid: Duration) -> Result<(), StoreError> {
+        let upsert = format!(
+            "INSERT INTO outage (process, kind, problem, until) VALUES ($1, $2, $3, {} + $4)
+             ON CONFLICT (process) DO UPDATE SET kind = excluded.kind, problem = excluded.problem, until = excluded.until",
+            self.pool.clock()
+        );
+        let upsert = query(upsert).bind(&outage.process).bind(outage.kind.stored());
+        let millis = i64::try_from(valid.as_millis()).unwrap_or(i64::MAX);
+        self.change(upsert.bind(&outage.problem).bind(millis)).await.map(drop)
+    }
+
+    /// Withdraws a process's report, and removes reports that no longer count.
+    pub async fn end_outage(&self, process: &str) -> Result<(), StoreError> {
+        let clock = self.pool.clock();
+        let delete = format!("DELETE FROM outage WHERE process = $1 OR until <= {clock}");
+        self.change(query(delete).bind(process)).await.map(drop)
+    }
+
+    /// The outages that processes report now, by process.
+    pub async fn outages(&self) -> Result<Vec<Outage>, StoreError> {
+        let clock = self.pool.clock();
+        // The report of a process that has died ends with its lease.
+        let select = format!(
+            "SELECT process, kind, problem FROM outage WHERE until > {clock}
+             AND (process = '' OR process IN (SELECT name FROM process WHERE until > {clock})) ORDER BY process"
+        );
+        let rows = query(select).fetch_all(&self.pool).await?;
+        each(&rows, |(process, kind, problem): (_, String, _)| {
+            Ok(Outage { process, kind: OutageKind::from_stored(&kind)?, problem })
+        })
+    }
+
+    /// The jobs that have begun and cannot store a round now, each with the cause in words for every member.
+    pub async fn stalled_jobs(&self) -> Result<BTreeMap<String, String>, StoreError> {
+        let (common, outages) = (self.obstacle().await, self.outages().await?);
+        if common.is_none() && outages.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let cause = |owner: Option<&String>| {
+            let is_its = |outage: &&Outage| !self.is_shared() || Some(&outage.process) == owner;
+            let reported = outages.iter().find(is_its).map(|outage| outage.kind.describe());
+            common.as_deref().or(reported).map(str::to_owned)
+        };
+        let begun = self.owners().await?.into_iter().filter(|job| job.has_begun);
+        Ok(begun.filter_map(|job| Some((job.job, cause(job.owner.as_ref())?))).collect())
+    }
+
+    /// Writes a few bytes among the state's objects and deletes them again; returns why that failed. `None` also where there
+    /// is no object store.
+    pub async fn object_store_problem(&self) -> Option<StoreError> {
+        let objects = self.objects.as_ref()?;
+        let bytes = new_folder_name().ok()?.into_bytes();
+        let name = name_of(&bytes);
+        let silent = |_| {
+            let problem = format!(
+                "no answer within {} s. Check the bucket's server and the network",
+                PROBE_TIMEOUT.as_secs()
+            );
+            Err(StoreError::Objects { place: objects.place(), cause: FailureCause::Away, problem })
+        };
+        let write = async {
+            self.confirm_objects(objects).await?;
+            objects.put(&name, bytes).await
+        };
+        let written = tokio::time::timeout(PROBE_TIMEOUT, write).await;
+        let problem = written.unwrap_or_else(silent).err();
+        if problem.is_none() {
+            // Rounds need no deletion, and the sweeper removes an object that is left.
+            let _ = tokio::time::timeout(PROBE_TIMEOUT, objects.delete(&name)).await;
+        }
+        problem
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::owners::{self, tests::LONG};
+    use crate::testing::on_both;
+    use crate::{Commit, JobState, Objects};
+
+    #[tokio::test]
+    async fn an_outage_stalls_the_jobs_of_its_process_until_it_ends_or_expires() {
+        on_both(async |store| {
+            for (job, owner) in [("here", "a"), ("there", "b"), ("waits", "a")] {
+                store.submit(job, "n", "spec", "local", 1, None).await.unwrap();
+                let state = (job != "waits").then(|| (JobState::Training, String::new()));
+                store.commit(job, &Commit { state, ..Commit::default() }).await.unwrap();
+                let all = store.owners().await.unwrap();
+                store.claim(all.iter().find(|one| one.job == job).unwrap(), owner).await.unwrap();
+            }
+            let stalled = async || Vec::from_iter(store.stalled_jobs().await.unwrap().into_keys());
+            let (process, problem) = ("a".to_owned(), "s3://bucket: refused".to_owned());
+            let outage = Outage { process, kind: OutageKind::ObjectStore, problem };
+            store.report_outage(&outage, LONG).await.unwrap();
+            assert_eq!(store.outages().await.unwrap(), [], "it holds no lease");
+            store.join(&owners::tests::process("a"), LONG).await.unwrap();
+            assert_eq!(store.outages().await.unwrap(), std::slice::from_ref(&outage));
+            let expected = if store.is_shared() { &["here"][..] } else { &["here", "there"] };
+            assert_eq!(stalled().await, expected);
+            store.end_outage("a").await.unwrap();
+            assert_eq!(stalled().await, [""; 0]);
+            store.report_outage(&outage, Duration::ZERO).await.unwrap();
+            assert_eq!(store.outages().await.unwrap(), []);
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn the_probe_finds_an_object_store_that_accepts_nothing_and_leaves_nothing_behind() {
+        let dir = tempfile::tempdir().unwrap();
+        let (place, away) = (dir.path().join("objects"), dir.path().join("away"));
+        std::fs::create_dir(&place).unwrap();
+        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+        let store = store.with_objects(Objects::folder(place.clone())).await.unwrap();
+        assert!(store.object_store_problem().await.is_none());
+        assert!(store.objects.as_ref().unwrap().list().await.unwrap().is_empty());
+        std::fs::rename(&place, &away).unwrap();
+        std::fs::write(&place, "no folder").unwrap();
+        assert!(matches!(store.object_store_problem().await, Some(StoreError::Objects { .. })));
+    }
+}
