@@ -120,7 +120,9 @@ pub(crate) async fn refuse_as(
     let (is_begun, approved) =
         (approvals > 0, approvals >= context.policy.approval.people as usize);
     let decision = if revoke {
-        ensure!(is_begun, "this {what} is not approved; `study deny` denies it");
+        // Revoking is the emergency stop, so it also ends a job that the policy or its study has let pass.
+        let has_passed = !is_begun && study.is_none() && is_granted(context, &job).await?;
+        ensure!(is_begun || has_passed, "this {what} is not approved; `study deny` denies it");
         Decision::Revoked { by: by.clone(), at, reason }
     } else {
         ensure!(!approved, "this {what} is approved; `study revoke` revokes that");
@@ -135,6 +137,12 @@ pub(crate) async fn refuse_as(
         (true, "job") => "revoked; if the job is in progress here it ends before its next charge",
         (true, _) => "revoked; jobs of it that are in progress here end before their next charge",
     })
+}
+
+/// Whether a job may run here now, on whatever grounds.
+async fn is_granted(context: &CommandContext, job: &str) -> anyhow::Result<bool> {
+    let job = context.read(&context.request(job).await?)?;
+    Ok(matches!(context.verdict(&job, &context.consent), Verdict::Granted(_)))
 }
 
 /// Takes one steward's approval back, and leaves those of others. Says what follows.

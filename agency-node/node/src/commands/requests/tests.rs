@@ -55,6 +55,17 @@ async fn an_approval_is_stored_recorded_and_taken_back() {
 }
 
 #[tokio::test]
+async fn a_job_that_the_policy_lets_pass_can_be_revoked() {
+    let (_root, dir, job) = waiting().await;
+    let mut context = context(&dir).await;
+    let waits = record_refusal(&context, &job, "stop", true).await.unwrap_err().to_string();
+    assert!(waits.contains("not approved"), "{waits}");
+    context.policy.approval.required = false;
+    record_refusal(&context, &job, "stop", true).await.unwrap();
+    assert!(self::context(&dir).await.consent.refusal(&job).is_some());
+}
+
+#[tokio::test]
 async fn an_approval_does_not_replace_what_was_decided_meanwhile() {
     let (_root, dir, job) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;

@@ -38,6 +38,9 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     }
     // Reading the tables themselves could take longer than a service may take to start.
     let states = DatasetState::all(dir, &storage, &book).await?;
+    for warning in states.iter().filter_map(|dataset| dataset.unlisted(&policy.datasets)) {
+        eprintln_hint!("warning: {warning}");
+    }
     for DatasetState { row, problem, beyond, .. } in
         states.into_iter().filter(DatasetState::is_offered)
     {

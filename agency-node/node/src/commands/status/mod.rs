@@ -58,6 +58,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "larger_models": crate::trainers::noted(dir.path()),
             "last_refusal": overview.refused, "record_conflicts": overview.contradictions,
             "roster": overview.roster, "policy_problem": overview.no_policy,
+            "unlisted_datasets": overview.unlisted,
         });
         println!("{status}");
         return daemon.verdict();

@@ -20,6 +20,8 @@ const LOOK_BACK: u32 = 500;
 pub(crate) struct Overview {
     /// Registered datasets by name.
     pub(crate) datasets: Vec<DatasetState>,
+    /// A warning for each of them that the policy does not list.
+    pub(crate) unlisted: Vec<String>,
     /// Jobs in progress that train.
     pub(crate) jobs: Vec<Manifest>,
     /// Questions in progress.
@@ -76,6 +78,7 @@ impl Overview {
         let policy = dir.policy(config);
         let roster = policy.as_ref().ok().map(|policy| policy.roster.name());
         let no_policy = policy.as_ref().err().map(|problem| format!("{problem:#}"));
+        let listed = policy.as_ref().ok().map(|policy| policy.datasets.clone());
         let (book, requests, clock_problem) = match policy {
             Ok(policy) => {
                 let context = CommandContext::over(config.clone(), policy, storage.clone()).await?;
@@ -86,7 +89,9 @@ impl Overview {
             Err(_) => (Book::replay(&storage.book().await?)?, Vec::new(), None),
         };
         let datasets = DatasetState::all(dir, storage, &book).await?;
+        let unlisted = |dataset: &DatasetState| dataset.unlisted(listed.as_ref()?);
         Ok(Self {
+            unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
             jobs,
             questions,
@@ -104,6 +109,17 @@ impl DatasetState {
     /// Whether new jobs may use it.
     pub(crate) fn is_offered(&self) -> bool {
         self.retired.is_none() && self.withdrawn.is_none()
+    }
+
+    /// A warning if it is on offer and not among the policy's `datasets`.
+    pub(crate) fn unlisted(&self, listed: &[String]) -> Option<String> {
+        let name = &self.row.name;
+        (self.is_offered() && !listed.contains(name)).then(|| {
+            format!(
+                "dataset {name}: researchers see it in the catalogue, and every job on it is refused, because `datasets` in \
+                 the policy does not list it. Add it there, or run `agency-node dataset retire`"
+            )
+        })
     }
 
     /// All of them.

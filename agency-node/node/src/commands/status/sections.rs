@@ -37,6 +37,7 @@ impl Overview {
     pub(crate) fn problems(&self) -> Vec<String> {
         let no_policy = self.no_policy.iter().map(|why| format!("no job can run here: {why}"));
         let mut all: Vec<String> = no_policy.chain(self.contradictions.clone()).collect();
+        all.extend(self.unlisted.iter().cloned());
         for DatasetState { row, problem, beyond, .. } in &self.datasets {
             let problems = problem.iter().chain(beyond);
             all.extend(problems.map(|problem| format!("dataset {}: {problem}", row.name)));
@@ -141,6 +142,9 @@ mod tests {
             assert!(text.contains(words), "{words}: {text}");
         }
         assert!(overview.problems().is_empty(), "{:?}", overview.problems());
+        assert!(
+            overview.datasets[0].unlisted(&["other".into()]).unwrap().contains("does not list")
+        );
         std::fs::remove_file(root.path().join("t.csv")).unwrap();
         let problems = Overview::of(&dir, &config, &storage).await.unwrap().problems();
         assert!(matches!(&problems[..], [one] if one.starts_with("dataset d: ")), "{problems:?}");
