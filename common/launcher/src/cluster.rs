@@ -26,8 +26,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Sets up so many below `root`, with further settings, and one directory more that never serves: commands on that
-    /// one answer whatever happens to the processes.
+    /// Sets up so many below `root`, with further settings that continue `[store]`, and one directory more that never
+    /// serves: commands on that one answer whatever happens to the processes.
     pub(crate) fn init(
         program: &Path,
         (root, logs): (&Path, &Path),
@@ -38,8 +38,8 @@ impl Cluster {
         let settings = |aggregator: &Aggregator, file: &Path| {
             let (listen, name) = (aggregator.address(), free_address()?.to_string());
             let text = format!(
-                "listen = \"{listen}\"\nhosts = [\"127.0.0.1\"]\n[store]\ndatabase = \"{database}\"\n\
-                 [cluster]\naddress = \"{name}\"\n{further}"
+                "listen = \"{listen}\"\nhosts = [\"127.0.0.1\"]\n[cluster]\naddress = \"{name}\"\n\
+                 [store]\ndatabase = \"{database}\"\n{further}"
             );
             fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
             anyhow::Ok(name)

@@ -39,12 +39,24 @@ impl S3 {
     /// # Errors
     /// If it does not start.
     pub fn start() -> Result<Option<Self>> {
-        let Some(program) = program() else {
+        let Some(program) = program(std::env::var_os("TRIBUTARY_ALL").is_some()) else {
             println!(
                 "skipped: weed is not on the PATH; `cargo xtask test --all` brings it if it can"
             );
             return Ok(None);
         };
+        Self::launch(&program).map(Some)
+    }
+
+    /// Starts one if `weed` is on the `PATH` or in `target/tools/bin`.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub fn start_if_installed() -> Result<Option<Self>> {
+        program(true).map(|program| Self::launch(&program)).transpose()
+    }
+
+    fn launch(program: &Path) -> Result<Self> {
         let mut free = BTreeSet::new();
         while free.len() < 2 * PARTS.len() {
             free.insert(free_address()?.port());
@@ -80,7 +92,7 @@ impl S3 {
         filer.read_to_string(&mut answer)?;
         ensure!(answer.contains(" 201 "), "making the bucket: {answer}");
         server.process = Some(process);
-        Ok(Some(server))
+        Ok(server)
     }
 
     /// Its address.
@@ -105,10 +117,10 @@ impl Drop for S3 {
     }
 }
 
-fn program() -> Option<PathBuf> {
+fn program(also_in_target: bool) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/bin");
-    let brought = std::env::var_os("TRIBUTARY_ALL").map(|_| tools);
+    let brought = also_in_target.then_some(tools);
     let mut places = std::env::split_paths(&path).chain(brought).map(|folder| folder.join("weed"));
     places.find(|program| program.is_file())
 }

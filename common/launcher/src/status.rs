@@ -7,6 +7,9 @@ use serde::Deserialize;
 pub struct JobStatus {
     /// Where the job stands.
     pub state: State,
+    /// The hash by which agencies know it, hex; `None` before it begins.
+    #[serde(default)]
+    pub hash: Option<String>,
     /// Rounds done.
     #[serde(default)]
     pub round: u32,

@@ -27,6 +27,6 @@ fn processes_that_die_all_the_time_lose_nothing() {
     for key in ["wrong_sums", "lost_rounds", "overcharged", "undercharged"] {
         assert_eq!(summary[key], 0, "{key}: {said}");
     }
-    assert!(summary["kills"].as_u64() >= Some(12) && summary["runs"].as_u64() >= Some(1), "{text}");
+    assert!(summary["kills"].as_u64() >= Some(12) && summary["runs"].as_u64() >= Some(2), "{text}");
     assert_eq!(summary["findings"], serde_json::json!([]), "{text}");
 }

@@ -63,11 +63,6 @@ impl Book {
         Ok(book)
     }
 
-    /// The job that charged last.
-    pub fn newest(&self) -> Option<&str> {
-        self.charges.last().map(|(job, ..)| job.as_str())
-    }
-
     /// Charges of a job.
     pub fn attempts(&self, job: &str) -> u64 {
         self.charges.iter().filter(|(j, ..)| j == job).count() as u64

@@ -11,6 +11,7 @@ use tributary_launcher::{Postgres, Who, call, edit, least_survivors, table};
 
 use super::draw::Victim;
 use super::job::{AGENCIES, DATASET};
+use super::objects::{ObjectStore, Outage};
 
 /// Records of each agency.
 const RECORDS: usize = 300;
@@ -27,6 +28,10 @@ pub struct Federation {
     due: Vec<(Instant, Who)>,
     /// Processes of the aggregator are killed in turn.
     turn: usize,
+    /// Of a cluster.
+    objects: Option<ObjectStore>,
+    /// When the object store's outage ends, while it has one.
+    outage_ends: Option<Instant>,
 }
 
 impl Federation {
@@ -36,12 +41,15 @@ impl Federation {
             ("step_seconds = 30", "step_seconds = 2"),
             ("train_seconds = 900", "train_seconds = 20"),
         ];
+        let mut objects = None;
         let mut processes = if aggregators == 1 {
             tributary_launcher::Federation::begin(programs, work, logs, "reference", &short)?
         } else {
             let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
-            let timeouts = format!("[timeouts]\n{}\n{}\n", short[0].1, short[1].1);
-            let how = (aggregators, timeouts.as_str());
+            let (store, settings) = ObjectStore::start(work)?;
+            objects = Some(store);
+            let settings = format!("{settings}[timeouts]\n{}\n{}\n", short[0].1, short[1].1);
+            let how = (aggregators, settings.as_str());
             tributary_launcher::Federation::cluster(programs, (work, logs), postgres, how)?
         };
         for (seed, agency) in (0..).zip(AGENCIES) {
@@ -64,7 +72,29 @@ impl Federation {
             logs,
             due: Vec::new(),
             turn: 0,
+            objects,
+            outage_ends: None,
         })
+    }
+
+    /// Where models and sums are kept.
+    pub fn object_store(&self) -> &'static str {
+        self.objects.as_ref().map_or("database", ObjectStore::kind)
+    }
+
+    /// Makes the object store fail for so long; false if there is none, or it fails already.
+    pub fn begin_outage(&mut self, outage: Outage, length: Duration) -> Result<bool> {
+        let Some(objects) = self.objects.as_ref().filter(|_| self.outage_ends.is_none()) else {
+            return Ok(false);
+        };
+        objects.set_outage(Some(outage))?;
+        self.outage_ends = Some(Instant::now() + length);
+        Ok(true)
+    }
+
+    /// Whether the object store fails at the moment.
+    pub fn has_outage(&self) -> bool {
+        self.outage_ends.is_some()
     }
 
     /// Kills; whoever is hit is started again after the pause. Returns how many died.
@@ -91,9 +121,12 @@ impl Federation {
         Ok(killed)
     }
 
-    /// Starts whoever is due.
+    /// Starts the processes that are due, and ends an outage that is. With `all`, everything is due.
     pub fn revive(&mut self, all: bool) -> Result<()> {
         let now = Instant::now();
+        if self.outage_ends.take_if(|ends| all || *ends <= now).is_some() {
+            self.objects.iter().try_for_each(|objects| objects.set_outage(None))?;
+        }
         let is_due = |(when, _): &mut (Instant, Who)| all || *when <= now;
         let due: Vec<_> = self.due.extract_if(.., is_due).collect();
         due.into_iter().try_for_each(|(_, who)| self.processes.start(who))

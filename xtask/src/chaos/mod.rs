@@ -1,8 +1,8 @@
 //! `cargo xtask chaos`: a federation of real processes that are killed without warning, over and
 //! over, and whether anything is lost, released twice or paid for wrongly.
 //!
-//! Jobs run one after the other. At times drawn from a seed a process (or all of them at once) gets
-//! SIGKILL and is started again a moment later. Afterwards the evidence and every agency's budget
+//! Two jobs overlap at the same agencies. At times drawn from a seed a process (or all of them at once) gets
+//! SIGKILL and is started again a moment later, and a cluster's object store fails. Afterwards the evidence and every agency's budget
 //! book are read as an auditor would, through the command lines. It uses none of the binaries' code.
 
 mod books;
@@ -10,6 +10,7 @@ mod draw;
 mod federation;
 mod job;
 mod model;
+mod objects;
 mod run;
 mod summary;
 mod takeover;
@@ -38,7 +39,7 @@ pub struct ChaosArgs {
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub kills: u32,
     /// Processes of the aggregator. Several share a PostgreSQL, and the one that has the job is also frozen, or stays dead
-    /// until another has taken it.
+    /// until another has taken it. They also share a bucket that fails now and then; without SeaweedFS, a folder.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
     pub aggregators: u8,
     /// What is killed when follows from this number, as far as the machine keeps time.
@@ -69,20 +70,22 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     files::make_folder(&out)?;
     let programs = binaries::find_or_build(repo, args.binaries.as_deref(), args.profile)?;
 
+    if args.aggregators > 1 {
+        crate::setup::apt::bring_s3_server(repo.root());
+    }
+
     ui::heading("Chaos");
     let work = out.join("federation");
     let mut federation =
         Federation::start(&programs, &work, &out.join("logs"), args.aggregators.into())?;
-    let mut summary = Summary { seed: args.seed, ..Summary::default() };
+    let object_store = federation.object_store();
+    let mut summary = Summary { seed: args.seed, object_store, ..Summary::default() };
     println!(
         "  a first job runs undisturbed: the models of the others are checked against its model"
     );
     let reference = run::undisturbed(&mut federation, args.rounds)?;
     let mut draw = Draw::new(args.seed);
-    while summary.kills < args.kills {
-        let outcome = run::disturbed(&mut federation, args, &mut draw, &mut summary, &reference)?;
-        println!("  {outcome}");
-    }
+    run::disturbed(&mut federation, args, &mut draw, &mut summary, &reference)?;
     federation.processes.stop()?;
     files::write(&out.join("summary.json"), serde_json::to_string_pretty(&summary)? + "\n")?;
     println!("\n  {}: {}", out.join("summary.json").display(), summary.in_a_line());

@@ -1,10 +1,10 @@
-//! One job while processes die, and what is checked afterwards.
+//! Overlapping jobs while processes die, and what is checked afterwards.
 
 use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use tributary_launcher::{Node, State};
+use tributary_launcher::{JobStatus, Node, State};
 
 use super::ChaosArgs;
 use super::books::{Book, rounds};
@@ -12,6 +12,7 @@ use super::draw::{Draw, Victim};
 use super::federation::Federation;
 use super::job::{self, DATASET};
 use super::model;
+use super::objects::Outage;
 use super::summary::Summary;
 use super::takeover;
 use crate::support::interrupt;
@@ -25,6 +26,11 @@ const FAR: f64 = 20.0;
 /// Longest time between two kills, and until a dead process is started again, milliseconds.
 const CALM: u64 = 700;
 const DEAD: u64 = 500;
+/// Jobs that train at a time: as many as a node takes by default.
+const AT_ONCE: usize = 2;
+/// The object store fails once in so many kills, for a second and up to so many milliseconds more.
+const KILLS_PER_OUTAGE: u32 = 12;
+const OUTAGE: u64 = 6000;
 const POLL: Duration = Duration::from_millis(60);
 
 /// Runs a job with nobody disturbing it; returns its model.
@@ -46,84 +52,147 @@ pub fn undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f32>>
     model::parameters(&folder.join("model.safetensors"))
 }
 
-/// Runs a job while processes die; adds what came of it to the summary and says it in a line.
+/// A disturbed job that is not over.
+struct OpenJob {
+    id: String,
+    watch: Watch,
+    /// Certified rounds at the last look.
+    round: u32,
+    /// Whether it has certified a round while another job had rounds too.
+    has_overlapped: bool,
+}
+
+/// Keeps jobs running while processes die, until enough have; adds what came of it to the summary.
 pub fn disturbed(
     federation: &mut Federation,
     args: &ChaosArgs,
     draw: &mut Draw,
     summary: &mut Summary,
     reference: &[f32],
-) -> Result<String> {
-    let begun = Instant::now();
-    let before = summary.kills;
-    let id = federation.submit(&job::text(summary.runs + 1, args.rounds))?;
-    let (mut newest, mut watch) = (0, Watch::new(&id, STALL));
+) -> Result<()> {
+    let (begun, mut submitted) = (Instant::now(), 0);
+    let mut open: Vec<OpenJob> = Vec::new();
     let mut next = Instant::now() + draw.millis(CALM);
-    let status = loop {
-        federation.revive(summary.kills >= args.kills)?;
-        let status = watch.status(&mut federation.processes)?;
-        if status.round < newest {
-            summary.lost_rounds += u64::from(newest - status.round);
-            summary.findings.push(format!("{id}: back from round {newest} to {}", status.round));
+    while summary.kills < args.kills || !open.is_empty() {
+        let is_calm = summary.kills >= args.kills;
+        federation.revive(is_calm)?;
+        // The next job is offered in the middle of another's rounds.
+        let has_room = open.len() < AT_ONCE && open.iter().all(|job| job.round > 0);
+        if has_room && (!is_calm || submitted < AT_ONCE) {
+            submitted += 1;
+            let id = federation.submit(&job::text(u32::try_from(submitted)?, args.rounds))?;
+            let watch = Watch::new(&id, STALL);
+            open.push(OpenJob { id, watch, round: 0, has_overlapped: false });
         }
-        newest = status.round;
-        if matches!(status.state, State::Done | State::Failed) {
-            break status;
-        }
-        if summary.kills < args.kills && Instant::now() >= next {
-            let victim = draw.victim(federation.processes.nodes.len());
-            // One for four kills of the aggregator, since each takes a quarter of a minute.
-            let is_due =
-                4 * summary.takeover_seconds.len() <= summary.kills_of_the_aggregator as usize;
-            if args.aggregators > 1 && victim == Victim::Aggregator && is_due {
+        let are_overlapping = open.iter().filter(|job| job.round > 0).count() > 1;
+        for mut job in std::mem::take(&mut open) {
+            let status = job.watch.status(&mut federation.processes)?;
+            if status.round < job.round {
+                summary.lost_rounds += u64::from(job.round - status.round);
+                let (id, round) = (&job.id, job.round);
+                summary.findings.push(format!("{id}: back from round {round} to {}", status.round));
+            }
+            job.has_overlapped |= are_overlapping && status.round > job.round;
+            job.round = status.round;
+            // The evidence of a job that is over cannot be exported during an outage.
+            if matches!(status.state, State::Done | State::Failed) && !federation.has_outage() {
                 federation.revive(true)?;
-                let freeze = summary.takeover_seconds.len().is_multiple_of(2);
-                let seconds = takeover::force(&mut federation.processes, &id, freeze)?;
-                summary.takeover_seconds.extend(seconds);
-                continue;
+                finish(federation, &job, &status, reference, summary)?;
+            } else {
+                open.push(job);
             }
-            let killed = federation.kill(victim, draw.millis(DEAD))?;
-            summary.kills += killed;
-            match victim {
-                Victim::Aggregator => summary.kills_of_the_aggregator += killed,
-                Victim::All => {
-                    summary.kills_of_the_aggregator += 1;
-                    summary.kills_of_all_at_once += 1;
-                }
-                Victim::Node(_) => {}
-            }
+        }
+        if let Some(job) = open.first().filter(|_| !is_calm && Instant::now() >= next) {
+            disturb(federation, &job.id, draw, summary)?;
             next = Instant::now() + draw.millis(CALM);
         }
         interrupt::sleep(POLL)?;
-    };
-    federation.revive(true)?;
+    }
+    let held_back = held_back(&federation.processes.nodes)?;
+    summary.overcharged += held_back.len() as u64;
+    summary.findings.extend(held_back);
+    summary.seconds = begun.elapsed().as_secs_f64();
+    Ok(())
+}
+
+/// Kills processes, forces a takeover of this job, or makes the object store fail.
+fn disturb(
+    federation: &mut Federation,
+    job: &str,
+    draw: &mut Draw,
+    summary: &mut Summary,
+) -> Result<()> {
+    if summary.kills >= KILLS_PER_OUTAGE * summary.outages + KILLS_PER_OUTAGE / 2 {
+        let outage =
+            if summary.outages.is_multiple_of(2) { Outage::Refuses } else { Outage::Stalls };
+        if federation.begin_outage(outage, Duration::from_secs(1) + draw.millis(OUTAGE))? {
+            summary.outages += 1;
+            if outage == Outage::Refuses
+                && federation.processes.aggregator.call(&["status"]).is_ok()
+            {
+                summary
+                    .findings
+                    .push("`status` succeeds while the object store accepts nothing".into());
+            }
+            return Ok(());
+        }
+    }
+    let victim = draw.victim(federation.processes.nodes.len());
+    // One for four kills of the aggregator, since each takes a quarter of a minute.
+    let is_due = 4 * summary.takeover_seconds.len() <= summary.kills_of_the_aggregator as usize;
+    let is_cluster = federation.processes.cluster.is_some();
+    if is_cluster && victim == Victim::Aggregator && is_due && !federation.has_outage() {
+        federation.revive(true)?;
+        let freeze = summary.takeover_seconds.len().is_multiple_of(2);
+        summary.takeover_seconds.extend(takeover::force(&mut federation.processes, job, freeze)?);
+        return Ok(());
+    }
+    let killed = federation.kill(victim, draw.millis(DEAD))?;
+    summary.kills += killed;
+    match victim {
+        Victim::Aggregator => summary.kills_of_the_aggregator += killed,
+        Victim::All => {
+            summary.kills_of_the_aggregator += 1;
+            summary.kills_of_all_at_once += 1;
+        }
+        Victim::Node(_) => {}
+    }
+    Ok(())
+}
+
+/// Checks a job that is over, and says in a line what came of it.
+fn finish(
+    federation: &Federation,
+    job: &OpenJob,
+    status: &JobStatus,
+    reference: &[f32],
+    summary: &mut Summary,
+) -> Result<()> {
+    let id = &job.id;
     summary.runs += 1;
+    summary.overlapping_runs += u32::from(job.has_overlapped);
     summary.rounds += u64::from(status.round);
     if status.state == State::Failed {
         summary.lost_rounds += u64::from(status.rounds.saturating_sub(status.round)).max(1);
         summary.findings.push(format!("{id} failed: {}", status.reason));
     }
     if status.round > 0 {
-        check(federation, &id, status.round, reference, summary)?;
+        check(federation, id, status, reference, summary)?;
     }
-    summary.seconds += begun.elapsed().as_secs_f64();
-    let kills = summary.kills - before;
     let state = if status.state == State::Done { "done" } else { "FAILED" };
-    Ok(format!(
-        "{id}: {state}, {} rounds, {kills} kills, {:.1} s",
-        status.round,
-        begun.elapsed().as_secs_f64()
-    ))
+    println!("  {id}: {state}, {} rounds; {} kills so far", status.round, summary.kills);
+    Ok(())
 }
 
 /// Holds the evidence against itself and against every agency's book.
 fn check(
     federation: &Federation,
     id: &str,
-    round: u32,
+    status: &JobStatus,
     reference: &[f32],
     summary: &mut Summary,
 ) -> Result<()> {
+    let (round, hash) = (status.round, status.hash.as_deref().context("the job has no hash")?);
     let (folder, refused) = federation.verified(id)?;
     if let Some(refused) = refused {
         summary.wrong_sums += 1;
@@ -145,14 +214,8 @@ fn check(
         summary.findings.push(format!("{id}: {} of {round} rounds in the record", rounds.len()));
     }
     let nodes = &federation.processes.nodes;
-    let held_back = held_back(nodes)?;
-    summary.overcharged += held_back.len() as u64;
-    summary.findings.extend(held_back);
     let read = |node: &Node| Ok((node.agency().to_owned(), Book::parse(&node.book()?)?));
     let books: Vec<(String, Book)> = nodes.iter().map(read).collect::<Result<_>>()?;
-    // The jobs run one after the other, and this is the last.
-    let newest = books.iter().find_map(|(_, book)| book.newest());
-    let hash = newest.context("no agency has charged for anything")?;
     for (agency, book) in &books {
         let (over, under) = book.check(agency, hash, &rounds);
         summary.attempts += book.attempts(hash);
@@ -164,7 +227,7 @@ fn check(
     Ok(())
 }
 
-/// What agencies still hold back, once each has had the time to hear that the job is over.
+/// What agencies still hold back, once each has had the time to hear that the jobs are over.
 fn held_back(nodes: &[Node]) -> Result<Vec<String>> {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {

@@ -2,8 +2,7 @@
 
 use serde::Serialize;
 
-/// The figures of a run. Everything but `kills`, `runs`, `rounds`, `attempts` and `model_distance`
-/// ought to be zero or empty.
+/// The figures of a run. `wrong_sums` to `undercharged` ought to be zero, and `findings` empty.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Summary {
     /// What was drawn followed from it.
@@ -16,8 +15,14 @@ pub struct Summary {
     pub kills_of_all_at_once: u32,
     /// Besides: how long the job stood still each time that its process was frozen, or killed for good, in turn.
     pub takeover_seconds: Vec<f64>,
+    /// Where models and sums were kept: `bucket`, `folder` or `database`.
+    pub object_store: &'static str,
+    /// Outages of the bucket or the folder.
+    pub outages: u32,
     /// Disturbed jobs.
     pub runs: u32,
+    /// Of them those that certified rounds while another job was in training.
+    pub overlapping_runs: u32,
     /// Certified rounds in them.
     pub rounds: u64,
     /// Attempts that agencies paid for in them.
@@ -44,27 +49,30 @@ impl Summary {
         let (count, longest) =
             (self.takeover_seconds.len(), self.takeover_seconds.iter().copied().reduce(f64::max));
         let takeovers = longest.map(|most| format!("; {count} takeovers, the longest {most:.1} s"));
+        let outages = (self.outages > 0)
+            .then(|| format!("; {} outages of the {}", self.outages, self.object_store));
         format!(
-            "{} kills ({} of the aggregator, {} times all at once) in {} jobs, {} rounds and {} paid \
-             attempts: {} wrong sums, {} lost rounds, {} overcharged, {} undercharged{}",
+            "{} kills ({} of the aggregator, {} times all at once) in {} jobs ({} overlapping), {} rounds and \
+             {} paid attempts: {} wrong sums, {} lost rounds, {} overcharged, {} undercharged{}{}",
             self.kills,
             self.kills_of_the_aggregator,
             self.kills_of_all_at_once,
             self.runs,
+            self.overlapping_runs,
             self.rounds,
             self.attempts,
             self.wrong_sums,
             self.lost_rounds,
             self.overcharged,
             self.undercharged,
-            takeovers.unwrap_or_default()
+            takeovers.unwrap_or_default(),
+            outages.unwrap_or_default()
         )
     }
 
     /// What went wrong, if anything did.
     pub fn fault(&self) -> Option<String> {
-        let bad =
-            u64::from(self.wrong_sums) + self.lost_rounds + self.overcharged + self.undercharged;
-        (bad > 0).then(|| format!("something is wrong: {}", self.findings.join("; ")))
+        (!self.findings.is_empty())
+            .then(|| format!("something is wrong: {}", self.findings.join("; ")))
     }
 }

@@ -33,7 +33,7 @@ pub fn bring_for_long_tests() {
 fn bring_tools(root: &Path) {
     let tools = root.join("target").join("tools");
     bring_from_conda(&tools, "helm", "--help", "kubernetes-helm");
-    bring_from_conda(&tools, "weed", "version", "seaweedfs");
+    bring_s3_server(root);
     if lacks(&tools, "promtool", "--version") {
         let unpacked = unpack("promtool", &tools).or_else(|_| unpack("prometheus", &tools));
         if let Err(problem) = unpacked.and_then(|()| link(&tools, "usr/bin/promtool")) {
@@ -45,6 +45,11 @@ fn bring_tools(root: &Path) {
 /// Installs actionlint, which checks the release workflow, into `target/tools/bin`.
 pub fn bring_workflow_linter(root: &Path) {
     bring_from_conda(&root.join("target").join("tools"), "actionlint", "--version", "actionlint");
+}
+
+/// Installs SeaweedFS, a server that speaks S3, into `target/tools/bin`.
+pub fn bring_s3_server(root: &Path) {
+    bring_from_conda(&root.join("target").join("tools"), "weed", "version", "seaweedfs");
 }
 
 /// Whether a tool is neither in `tools/bin` nor on the `PATH`. It must exit with success when called with `flag`.

@@ -6,29 +6,29 @@ use anyhow::Result;
 use tributary_launcher::{Federation, JobStatus, State};
 
 /// Notices that no round has finished for too long.
-pub struct Watch<'a> {
-    job: &'a str,
+pub struct Watch {
+    job: String,
     patience: Duration,
     round: u32,
     since: Instant,
 }
 
-impl<'a> Watch<'a> {
+impl Watch {
     /// From now on.
-    pub fn new(job: &'a str, patience: Duration) -> Self {
-        Self { job, patience, round: 0, since: Instant::now() }
+    pub fn new(job: &str, patience: Duration) -> Self {
+        Self { job: job.to_owned(), patience, round: 0, since: Instant::now() }
     }
 
     /// Where the job stands. Fails if it is stuck, or a process has ended that nobody stopped.
     pub fn status(&mut self, federation: &mut Federation) -> Result<JobStatus> {
         federation.expect_running()?;
-        let status = federation.status(self.job)?;
+        let status = federation.status(&self.job)?;
         let is_open = matches!(status.state, State::Waiting | State::Training);
         if !(is_open && self.is_stuck(Instant::now(), status.round)) {
             return Ok(status);
         }
         let JobStatus { round, waiting_for, missing, reason, .. } = status;
-        let (job, seconds) = (self.job, self.patience.as_secs());
+        let (job, seconds) = (&self.job, self.patience.as_secs());
         let (waiting_for, missing) = (waiting_for.join(" "), missing.join(" "));
         Err(federation.failure(&format!(
             "has finished no round of {job} for {seconds} s after round {round} (waiting for: {waiting_for}; not connected: \
