@@ -89,8 +89,6 @@ fn metrics_health_and_readiness_follow_a_job() {
     let left = line(&node, "tributary_node_budget_epsilon_left{dataset=\"toy\"}");
     assert!((left - budget["left"].as_f64().unwrap()).abs() < 1e-9, "{left} {budget}");
 
-    crate::deployment::monitoring::uses_only_what_is_exported(&text, &node);
-
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let module = "prometheus_client.openmetrics.parser";
     if let Some(python) = python::with(module, "metrics.txt", temporary) {
@@ -101,6 +99,15 @@ fn metrics_health_and_readiness_follow_a_job() {
         // It does refuse what breaks the format.
         assert!(parse(&python, text.trim_end_matches("# EOF\n")).is_err());
     }
+
+    // Some metrics have samples only while a job is open.
+    let open = federation.aggregator.submit(&federation.job(900));
+    federation.aggregator.wait_for_round(&open, 1);
+    federation.nodes[2].kill();
+    let paused = format!("job_paused{{job_id=\"{open}\",reason=\"too-few-agencies\"}} 1");
+    until(central, "/metrics", "a paused job", |(_, body)| body.contains(&paused));
+    let with_job = get(central, "/metrics").1;
+    crate::deployment::monitoring::uses_only_what_is_exported(&format!("{text}{with_job}"), &node);
 
     // Without the aggregator the node lives and is not ready, and says why.
     federation.aggregator.kill();

@@ -1,0 +1,52 @@
+//! Two jobs for which the budget has room only once, approved in opposite order at real nodes.
+
+#![allow(clippy::unwrap_used)]
+
+use serde_json::Value;
+use tributary_launcher::Job;
+use tributary_tests::{Federation, Node, SOON, eventually};
+
+#[test]
+fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
+    let mut federation = Federation::enrolled(&["north", "east", "south"]);
+    let keys: Vec<_> = federation.nodes.iter().map(Node::ask_for_approval).collect();
+    federation.serve_nodes();
+    let (aggregator, nodes) = (&federation.aggregator, &federation.nodes);
+    let job = Job { epsilon: "3.5".into(), ..federation.job(2) };
+    let [one, other] = [(); 2].map(|()| aggregator.submit(&job));
+    // Within one second the hash decides.
+    let hash = |job: &str| {
+        let status = aggregator.wait_until(job, "offered", SOON, |s| s["hash"].is_string());
+        (status["submitted_at"].to_string(), status["hash"].as_str().unwrap().to_owned())
+    };
+    let (older, younger) = if hash(&one) < hash(&other) { (one, other) } else { (other, one) };
+    let approve = |agency: usize, job: &str| {
+        let (node, hash) = (&nodes[agency], hash(job).1);
+        eventually("the request is there", SOON, || {
+            let all = node.call(&["requests", "list", "--json"]).ok();
+            if all.contains(&hash) { Ok(()) } else { Err(all) }
+        });
+        node.call(&["requests", "approve", &hash, "--key", keys[agency].to_str().unwrap()]).ok();
+    };
+    let waits_for = |job: &str, agencies: &[&str]| {
+        let expected = serde_json::json!({"code": "not-accepted", "agencies": agencies});
+        aggregator.wait_until(job, "accepted by the others", SOON, |s: &Value| {
+            s["pause_reason"] == expected
+        });
+    };
+    approve(0, &older);
+    approve(1, &younger);
+    approve(2, &younger);
+    waits_for(&older, &["east", "south"]);
+    waits_for(&younger, &["north"]);
+    approve(0, &younger);
+    approve(1, &older);
+    approve(2, &older);
+
+    aggregator.wait_until_done(&older);
+    assert!(aggregator.wait_until_failed(&younger).contains("budget-spent"));
+    let kinds: Vec<String> = nodes[1].book().into_iter().map(|entry| entry.kind).collect();
+    assert_eq!(kinds[1..4], ["budget-granted", "budget-released", "budget-granted"]);
+    nodes[1].call(&["budget", "verify"]).ok();
+    assert!(nodes[1].audit().iter().any(|entry| entry.body.to_string().contains("gives way")));
+}

@@ -1,0 +1,64 @@
+//! A cluster whose object store accepts nothing: every process says so, with the same reason, and the jobs go on afterwards.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::time::Duration;
+
+use tributary_launcher::{Federation, Job, Node, Postgres, table};
+use tributary_tests::{binaries, eventually};
+
+const AGENCIES: [&str; 3] = ["a", "b", "c"];
+const LONG: Duration = Duration::from_secs(120);
+
+#[test]
+fn every_process_gives_the_same_reason_and_status_fails() {
+    let Some(postgres) = Postgres::start().unwrap() else { return };
+    let root = tempfile::tempdir().unwrap();
+    let [objects, away, logs, records, job] =
+        ["objects", "away", "logs", "toy.csv", "job.toml"].map(|name| root.path().join(name));
+    fs::create_dir(&objects).unwrap();
+    let settings = format!("objects = {:?}\n", objects.to_str().unwrap());
+    let at = (root.path(), logs.as_path());
+    let mut federation =
+        Federation::cluster(&binaries::folder(), at, postgres, (2, &settings)).unwrap();
+    fs::write(&records, table::table(1, 200)).unwrap();
+    let set_up = |node: &Node| {
+        node.hurry()?;
+        node.allow(&["toy"], 3)?;
+        node.add_dataset("toy", &records, &["--epsilon-limit", "20"])
+    };
+    federation.enrol_all(&AGENCIES, set_up).unwrap();
+    federation.serve_nodes().unwrap();
+    fs::write(&job, Job::new(AGENCIES, 900).to_toml()).unwrap();
+    let jobs = [(); 2].map(|()| federation.aggregator.submit(&job).unwrap());
+    let goes_on = |job: &String| {
+        let before = federation.status(job).unwrap().round;
+        eventually("the job goes on", LONG, || {
+            let status = federation.aggregator.status(job).unwrap();
+            if status["round"].as_u64() > Some(before.into()) { Ok(()) } else { Err(status) }
+        });
+    };
+    jobs.iter().for_each(goes_on);
+
+    fs::rename(&objects, &away).unwrap();
+    for member in &federation.cluster.as_ref().unwrap().members {
+        // Also the job that only waits for its turn.
+        for job in &jobs {
+            eventually("the job stands still", LONG, || {
+                let status = member.status(job).unwrap();
+                if status["pause_reason"]["code"] == "store-unavailable" {
+                    Ok(())
+                } else {
+                    Err(status)
+                }
+            });
+        }
+        let said = format!("{:#}", member.call(&["status"]).unwrap_err());
+        assert!(said.contains("object store"), "{said}");
+    }
+
+    fs::rename(&away, &objects).unwrap();
+    jobs.iter().for_each(goes_on);
+    eventually("status succeeds again", LONG, || federation.aggregator.call(&["status"]));
+}
