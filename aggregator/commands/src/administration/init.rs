@@ -1,13 +1,14 @@
 //! `aggregator init`: a data directory with everything a service needs.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use clap::Args;
-use tributary_control_plane::config::Config;
+use tributary_control_plane::config::{ClusterConfig, Config};
 use tributary_control_plane::data_dir::DataDir;
+use tributary_control_plane::data_dir::key_bundle::KeyBundle;
 use tributary_control_plane::identity::authorities;
 use tributary_process::println_hint;
 use tributary_process::shell::quoted;
@@ -33,18 +34,60 @@ pub struct Init {
     /// as it is otherwise, so the command can run before every start.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["listen", "hosts"])]
     settings: Option<PathBuf>,
+    /// Set up a further process of a cluster, with the keys that `aggregator keys export` has written to this file. A
+    /// directory that is set up already keeps its keys.
+    #[arg(long, value_name = "FILE", requires = "settings")]
+    keys: Option<PathBuf>,
+    /// Add a section `[cluster]` with this `address` to the settings, so that all processes can share one file.
+    #[arg(long, value_name = "HOST:PORT", requires = "settings")]
+    cluster_address: Option<String>,
+    /// `listen` of that section.
+    #[arg(long, value_name = "ADDRESS", requires = "cluster_address")]
+    cluster_listen: Option<SocketAddr>,
 }
 
 impl Init {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let Some(file) = &self.settings else { return self.create(&self.first_settings()?).await };
-        let text = tributary_files::read_text(file)?;
-        Config::parse(&text)
+        let text = tributary_files::read_text(file)? + &self.cluster_section()?;
+        let config = Config::parse(&text)
             .map_err(anyhow::Error::msg)
             .with_context(|| format!("settings {}", file.display()))?;
-        let Ok(dir) = DataDir::open(&self.data_dir) else { return self.create(&text).await };
+        let keys = self.keys.as_deref().map(read_keys).transpose()?;
+        ensure!(
+            keys.is_none() || config.cluster.is_some(),
+            "--keys is for a process of a cluster: give --cluster-address, or settings with a section [cluster]"
+        );
+        let dir = match (DataDir::open(&self.data_dir), keys) {
+            (Err(_), None) => return self.create(&text).await,
+            (Err(_), Some(keys)) => return self.join(&text, &keys),
+            (Ok(dir), Some(keys)) if !keys.belongs_to(&dir)? => {
+                bail!(
+                    "{} has the keys of another federation; nothing was changed",
+                    dir.path().display()
+                )
+            }
+            (Ok(dir), _) => dir,
+        };
         tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;
         println!("set up already; the settings are those of {}", file.display());
+        Ok(())
+    }
+
+    /// The section that the options add to the settings, if any.
+    fn cluster_section(&self) -> anyhow::Result<String> {
+        let Some(address) = self.cluster_address.clone() else { return Ok(String::new()) };
+        let section = ClusterConfig { address, listen: self.cluster_listen };
+        Ok(format!("\n[cluster]\n{}", toml::to_string(&section)?))
+    }
+
+    /// Makes the directory of a further process. The state is the cluster's, and is not touched.
+    fn join(&self, text: &str, keys: &KeyBundle) -> anyhow::Result<()> {
+        let dir = DataDir::create(&self.data_dir)?;
+        keys.install(&dir)?;
+        tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;
+        println!("made {}", dir.path().display());
+        println!("signing key {}", dir.identity()?.verifying_key().fingerprint());
         Ok(())
     }
 
@@ -77,5 +120,64 @@ impl Init {
         println!("signing key {}", identity.verifying_key().fingerprint());
         println_hint!("next: aggregator serve --data-dir {}", quoted(dir.path()));
         Ok(())
+    }
+}
+
+fn read_keys(file: &Path) -> anyhow::Result<KeyBundle> {
+    let text = tributary_files::read_secret(file)?;
+    KeyBundle::parse(&text).with_context(|| format!("keys {}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsStr;
+
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        init: Init,
+    }
+
+    #[tokio::test]
+    async fn a_further_process_gets_the_same_keys_and_its_own_address() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        let first = crate::init_data_dir(&at("first")).await;
+        crate::init_data_dir(&at("foreign")).await;
+        authorities::rotate(&first, "next", SystemTime::now()).unwrap();
+        let document = KeyBundle::from_dir(&first).unwrap().to_json().unwrap();
+        let settings = "listen = '127.0.0.1:7443'\nhosts = ['a']\n[store]\ndatabase = 'postgres://u@localhost/d'";
+        std::fs::write(at("settings"), settings).unwrap();
+        let init = async |name: &str, keys: &str, options: &str| {
+            tributary_files::save(&at("keys"), keys.as_bytes(), true).unwrap();
+            let paths =
+                [("--data-dir", at(name)), ("--settings", at("settings")), ("--keys", at("keys"))];
+            let paths =
+                paths.iter().flat_map(|(option, path)| [OsStr::new(option), path.as_os_str()]);
+            let words = ["init"].into_iter().chain(options.split_whitespace()).map(OsStr::new);
+            Line::parse_from(words.chain(paths))
+                .init
+                .run()
+                .await
+                .map_err(|error| format!("{error:#}"))
+        };
+        let address = "--cluster-address second:7444";
+        assert!(init("second", &document, "").await.unwrap_err().contains("--cluster-address"));
+        let error = init("second", &document[..200], address).await.unwrap_err();
+        assert!(error.contains("keys export") && !at("second").exists(), "{error}");
+        assert!(
+            init("foreign", &document, address).await.unwrap_err().contains("another federation")
+        );
+        for _ in 0..2 {
+            init("second", &document, address).await.unwrap();
+        }
+        let second = DataDir::open(&at("second")).unwrap();
+        assert_eq!(second.config().unwrap().cluster.unwrap().address, "second:7444");
+        assert!(KeyBundle::from_dir(&second).unwrap().to_json().unwrap() == document);
+        assert!(authorities::Authorities::load(&second).unwrap().next().is_some());
     }
 }

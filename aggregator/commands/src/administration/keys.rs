@@ -1,0 +1,42 @@
+//! `aggregator keys`: hands the keys to further processes of a cluster.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use clap::Subcommand;
+use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::data_dir::key_bundle::KeyBundle;
+
+use crate::Dir;
+
+/// Export the keys for further processes of a cluster.
+#[derive(Debug, Subcommand)]
+pub enum KeysCommand {
+    /// Write all secret keys as one document, for `init --keys`. Its holder can act as the aggregator.
+    Export {
+        #[command(flatten)]
+        dir: Dir,
+        /// The file to create, which only its owner can read; else standard output, unless that is a terminal.
+        #[arg(long, value_name = "FILE")]
+        out: Option<PathBuf>,
+    },
+}
+
+impl KeysCommand {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
+        let Self::Export { dir, out } = self;
+        ensure!(
+            out.is_some() || !std::io::stdout().is_terminal(),
+            "secret keys are not printed on a terminal: name a file with --out, or use a pipe"
+        );
+        let dir = dir.open()?;
+        let document = KeyBundle::from_dir(&dir)?.to_json()?;
+        // Recorded first, so that no export is missing from the record.
+        Actor::local(&dir)?.note(&dir.store().await?, Act::KeysExported).await?;
+        let Some(out) = out else { return Ok(std::io::stdout().write_all(document.as_bytes())?) };
+        let file = tributary_files::create_new(&out, 0o600);
+        let written = file.and_then(|mut file| file.write_all(document.as_bytes()));
+        written.with_context(|| format!("creating {}", out.display()))
+    }
+}

@@ -1,0 +1,103 @@
+//! All keys of a data directory as one JSON document, from which further processes of a cluster are set up.
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+use tributary_daemon::keys::release_key::ReleaseKey;
+use tributary_files::{read_secret, read_text, save};
+use zeroize::Zeroizing;
+
+use super::DataDir;
+use crate::identity::authorities::Authorities;
+
+/// The version of the document's format.
+const VERSION: u32 = 1;
+
+/// The files in the order of writing, each with whether it is secret and whether it is required. `ca-key.pem` is last,
+/// because its presence marks a directory as complete.
+const FILES: [(&str, bool, bool); 6] = [
+    ("signing-key.hex", true, true),
+    ("release-key.pem", true, true),
+    ("ca-next.pem", false, false),
+    ("ca-next-key.pem", true, false),
+    ("ca.pem", false, true),
+    ("ca-key.pem", true, true),
+];
+
+/// The contents of the key files. It has no `Debug`, since it holds secrets.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyBundle {
+    version: u32,
+    files: std::collections::BTreeMap<String, String>,
+}
+
+impl KeyBundle {
+    /// Reads a directory's keys. The release key is made if there is none yet, so that all processes share one.
+    ///
+    /// # Errors
+    /// If a key is missing, malformed or readable by others.
+    pub fn from_dir(dir: &DataDir) -> anyhow::Result<Self> {
+        // This also completes a change of authority that a crash has interrupted.
+        Authorities::load(dir)?;
+        ReleaseKey::load_or_create(&dir.release_key())?;
+        let mut bundle = Self { version: VERSION, files: std::collections::BTreeMap::new() };
+        for (name, is_secret, is_required) in FILES {
+            let path = dir.path().join(name);
+            if is_required || path.exists() {
+                let text =
+                    if is_secret { read_secret(&path)?.to_string() } else { read_text(&path)? };
+                bundle.files.insert(name.to_owned(), text);
+            }
+        }
+        Ok(bundle)
+    }
+
+    /// Parses the document. Errors repeat nothing of it.
+    ///
+    /// # Errors
+    /// If it is no complete bundle of this version.
+    pub fn parse(text: &str) -> anyhow::Result<Self> {
+        const EXPECTED: &str = "it is not the complete output of `aggregator keys export`";
+        let bundle: Self = serde_json::from_str(text).ok().context(EXPECTED)?;
+        ensure!(bundle.version == VERSION, "it was exported by another version; export it again");
+        let mut required = FILES.iter().filter(|(.., is_required)| *is_required);
+        ensure!(required.all(|(name, ..)| bundle.files.contains_key(*name)), EXPECTED);
+        Ok(bundle)
+    }
+
+    /// The document.
+    ///
+    /// # Errors
+    /// If it cannot be written as JSON.
+    pub fn to_json(&self) -> anyhow::Result<Zeroizing<String>> {
+        Ok(Zeroizing::new(serde_json::to_string_pretty(self)? + "\n"))
+    }
+
+    /// Writes the keys into a directory that has none.
+    ///
+    /// # Errors
+    /// From the file system, or if a key is malformed.
+    pub fn install(&self, dir: &DataDir) -> anyhow::Result<()> {
+        for (name, is_secret, _) in FILES {
+            if let Some(text) = self.files.get(name) {
+                save(&dir.path().join(name), text.as_bytes(), is_secret)?;
+            }
+        }
+        dir.identity()?;
+        Authorities::load(dir).map(drop)
+    }
+
+    /// Whether a directory has this bundle's signing key, which is the identity of the federation.
+    ///
+    /// # Errors
+    /// If the directory's key cannot be read.
+    pub fn belongs_to(&self, dir: &DataDir) -> anyhow::Result<bool> {
+        Ok(self.files.get(FILES[0].0) == Some(&*read_secret(&dir.signing_key())?))
+    }
+}
+
+impl Drop for KeyBundle {
+    fn drop(&mut self) {
+        self.files.values_mut().for_each(zeroize::Zeroize::zeroize);
+    }
+}
