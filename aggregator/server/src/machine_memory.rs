@@ -1,0 +1,71 @@
+//! How much memory this process may use, on Linux.
+
+use std::path::Path;
+
+/// Bytes that the machine has, or the least that a control group above this process allows; `None` if neither is known.
+pub(crate) fn machine_memory() -> Option<u64> {
+    let found = limit_below(Path::new("/"));
+    if found.is_none() {
+        tracing::warn!(
+            "the machine's memory is unknown, so jobs are admitted whatever their size: set `capacity.memory_mib`, or \
+             let the service read /proc/meminfo (`ProcSubset=pid` of systemd hides it)"
+        );
+    }
+    found
+}
+
+/// Either source is enough, because a sandbox may hide the other.
+fn limit_below(root: &Path) -> Option<u64> {
+    let read = |path: &Path| std::fs::read_to_string(root.join(path)).unwrap_or_default();
+    let installed = read("proc/meminfo".as_ref()).lines().find_map(|line| {
+        let kibibytes = line.strip_prefix("MemTotal:")?.strip_suffix("kB")?;
+        kibibytes.trim().parse::<u64>().ok()?.checked_mul(1024)
+    });
+    let mut limits = Vec::from_iter(installed);
+    for line in read("proc/self/cgroup".as_ref()).lines() {
+        // `0::/PATH` in version 2 of control groups, `N:memory:/PATH` in version 1.
+        let (mount, file, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("sys/fs/cgroup", "memory.max", group),
+            [_, "memory", group] => ("sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
+            _ => continue,
+        };
+        let limit =
+            |group| read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>().ok();
+        let found = Path::new(group.trim_start_matches('/')).ancestors().filter_map(limit);
+        // Version 1 writes "no limit" as a number near 2^63.
+        limits.extend(found.filter(|bytes| *bytes < 1 << 62));
+    }
+    limits.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(files: &[(&str, &str)]) -> Option<u64> {
+        let root = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            let path = root.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        limit_below(root.path())
+    }
+
+    #[test]
+    fn the_smallest_limit_counts_and_either_source_is_enough() {
+        let machine = ("proc/meminfo", "MemTotal:  8 kB\nMemFree: 1 kB\n");
+        let unified = [
+            ("proc/self/cgroup", "0::/system.slice/aggregator.service\n"),
+            ("sys/fs/cgroup/system.slice/aggregator.service/memory.max", "max\n"),
+            ("sys/fs/cgroup/system.slice/memory.max", "5000\n"),
+        ];
+        assert_eq!(limit(&[machine]), Some(8192));
+        assert_eq!(limit(&unified), Some(5000));
+        assert_eq!(limit(&[&unified[..], &[machine]].concat()), Some(5000));
+        let group = ("proc/self/cgroup", "5:cpu:/\n4:memory:/pod\n");
+        let file = "sys/fs/cgroup/memory/memory.limit_in_bytes";
+        assert_eq!(limit(&[machine, group, (file, "4096\n")]), Some(4096));
+        assert_eq!(limit(&[group, (file, "9223372036854771712\n")]), None);
+    }
+}

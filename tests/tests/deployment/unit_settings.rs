@@ -1,0 +1,154 @@
+//! The settings that the guides and samples show, against the directives of the units. No systemd runs: the directives
+//! are interpreted by systemd.exec(5) and systemd.resource-control(5).
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+use std::path::Path;
+
+use tributary_tests::root;
+
+/// Each unit with its daemon's folder of guides, and its sample.
+const DAEMONS: [(&str, &str, &str); 2] = [
+    ("aggregator.service", "docs/central", "deploy/config/aggregator.toml"),
+    ("agency-node.service", "docs/agency", "deploy/config/node.toml"),
+];
+
+/// What a setting needs of the unit.
+#[derive(Debug, PartialEq)]
+enum Need {
+    Listen(u16),
+    Write(String),
+    Read(String),
+}
+
+/// The text of a unit, followed by that of its drop-ins.
+struct Unit(String);
+
+impl Unit {
+    fn load(files: &[&str]) -> Self {
+        let read = |name| fs::read_to_string(root().join("deploy/systemd").join(name)).unwrap();
+        Self(files.iter().map(read).collect())
+    }
+
+    /// The words of all assignments of a directive.
+    fn words(&self, directive: &str) -> Vec<&str> {
+        let values =
+            self.0.lines().filter_map(|line| line.strip_prefix(directive)?.strip_prefix('='));
+        values.flat_map(str::split_whitespace).collect()
+    }
+
+    fn is(&self, directive: &str, value: &str) -> bool {
+        self.words(directive).last() == Some(&value)
+    }
+
+    fn allows(&self, need: &Need) -> bool {
+        match need {
+            // Lower ports need a capability.
+            Need::Listen(port) => {
+                *port >= 1024 && self.words("SocketBindAllow").contains(&&*format!("tcp:{port}"))
+            }
+            Need::Write(path) => {
+                let places = [
+                    ("StateDirectory", "/var/lib"),
+                    ("LogsDirectory", "/var/log"),
+                    ("ReadWritePaths", "/"),
+                ];
+                places.iter().any(|(directive, parent)| {
+                    let holds = |own: &&str| {
+                        Path::new(path)
+                            .starts_with(Path::new(parent).join(own.trim_start_matches('-')))
+                    };
+                    self.words(directive).iter().any(holds)
+                })
+            }
+            Need::Read(path) => {
+                let hidden = [
+                    ("ProtectHome", ["/home", "/root", "/run/user"].as_slice()),
+                    ("PrivateTmp", &["/tmp", "/var/tmp"]),
+                    ("PrivateDevices", &["/dev"]),
+                ];
+                !hidden.iter().any(|(directive, folders)| {
+                    self.is(directive, "yes")
+                        && folders.iter().any(|folder| Path::new(path).starts_with(folder))
+                })
+            }
+        }
+    }
+}
+
+/// From every `key = "value"` of a text, in code blocks, sentences and comments alike.
+fn needs(text: &str) -> Vec<Need> {
+    let pieces: Vec<&str> = text.split(" = \"").collect();
+    let need = |pair: &[&str]| {
+        let key = pair[0].rsplit(|c: char| !c.is_alphanumeric() && c != '_').next()?;
+        let value = pair[1].split('"').next()?;
+        match key {
+            "listen" | "metrics" | "address" if !value.contains("://") => {
+                Some(Need::Listen(value.rsplit_once(':')?.1.parse().ok()?))
+            }
+            "objects" if value.starts_with('/') => Some(Need::Write(value.to_owned())),
+            "to" => value.strip_prefix("file:").map(|path| Need::Write(path.to_owned())),
+            _ => value.starts_with('/').then(|| Need::Read(value.to_owned())),
+        }
+    };
+    pieces.windows(2).filter_map(need).collect()
+}
+
+#[test]
+fn the_units_allow_every_port_and_path_of_the_guides() {
+    let mut all = Vec::new();
+    for (name, guides, sample) in DAEMONS {
+        let unit = Unit::load(&[name]);
+        let pages = fs::read_dir(root().join(guides)).unwrap().map(|entry| entry.unwrap().path());
+        // The examples of these two pages are the node's.
+        let shared = ["docs/notices.md", "docs/operations.md"]
+            .into_iter()
+            .filter(|_| guides == "docs/agency");
+        for file in pages.chain(shared.chain([sample]).map(|file| root().join(file))) {
+            for need in needs(&fs::read_to_string(&file).unwrap()) {
+                assert!(unit.allows(&need), "{name} forbids {need:?} of {}", file.display());
+                all.push(need);
+            }
+        }
+        for other in
+            [Need::Listen(7445), Need::Write("/srv/other".into()), Need::Read("/home/a".into())]
+        {
+            assert!(!unit.allows(&other), "{name} allows {other:?}");
+        }
+    }
+    let log = Need::Write("/var/log/tributary-node/audit.jsonl".into());
+    for expected in
+        [Need::Listen(7444), Need::Listen(9444), Need::Write("/srv/tributary".into()), log]
+    {
+        assert!(all.contains(&expected), "{expected:?} was not found in the guides");
+    }
+}
+
+#[test]
+fn the_services_never_give_up_and_see_the_machines_memory() {
+    for (name, ..) in DAEMONS {
+        let unit = Unit::load(&[name]);
+        assert!(
+            unit.is("Restart", "on-failure") && unit.is("StartLimitIntervalSec", "0"),
+            "{name}"
+        );
+        assert!(!unit.is("ProcSubset", "pid"), "{name} hides /proc/meminfo");
+    }
+}
+
+#[test]
+fn the_drop_in_opens_gpus_to_trainers_that_make_code() {
+    let gpu = Need::Read("/dev/nvidia0".into());
+    assert!(!Unit::load(&["agency-node.service"]).allows(&gpu));
+    let unit = Unit::load(&["agency-node.service", "agency-node-gpu.conf"]);
+    assert!(
+        unit.allows(&gpu)
+            && unit.is("ProtectClock", "no")
+            && unit.is("MemoryDenyWriteExecute", "no")
+    );
+    assert!(unit.words("DevicePolicy").is_empty() && unit.words("DeviceAllow").is_empty());
+    // Threads of torch and CUDA set their affinity and memory policy.
+    let filter = unit.words("SystemCallFilter");
+    assert!(!filter.iter().any(|group| group.ends_with("@resources")), "{filter:?}");
+}
