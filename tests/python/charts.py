@@ -1,6 +1,7 @@
 """Checks the Helm charts: lint, values, Kubernetes' schemas, and the life of their pods with the real programs.
 
-Arguments: helm, aggregator, agency-node. Needs openssl for the certificates that an organisation would bring.
+Arguments: helm, aggregator, agency-node. Needs openssl for the certificates that an organisation would bring. Several
+replicas are run if the variables DATABASE, BUCKET and BUCKET_KEY name an empty database and an S3 server.
 """
 
 import contextlib
@@ -15,7 +16,7 @@ from pathlib import Path
 
 import kubernetes_validate
 import yaml
-from pods import Object, Release, until
+from pods import Object, Release, pod_names, until
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 HELM, *PROGRAMS = sys.argv[1:]
@@ -46,6 +47,8 @@ MOST: dict[str, Object] = {
         "portal": {"secret": "pages", "port": 443, "address": "https://portal.example"},
         "service": {"annotations": {"a": "b"}, "loadBalancerSourceRanges": ["192.0.2.0/24"]},
         "metrics": {"from": PEERS},
+        "serviceAccountName": "aggregator",
+        "webIdentity": {"roleArn": "arn:aws:iam::123456789012:role/tributary"},
     },
     NODE: {"metrics": {"enabled": True, "from": PEERS}, "certificateSecret": "own", "data": {"a": "b", "c": "d"}},
 }
@@ -103,6 +106,56 @@ def check_manifests(side: str) -> None:
     (tunables,) = [variable["value"] for variable in pod["spec"]["containers"][0]["env"] if "GLIBC" in variable["name"]]
     assert f"GLIBC_TUNABLES={tunables}\n" in unit
     assert spec(render(side, {"stopped": True}), "StatefulSet")["replicas"] == 0
+
+
+def guide_values(heading: str) -> Object:
+    page = (DEPLOY.parent / "docs" / "kubernetes.md").read_text()
+    return dict(yaml.safe_load(page.split(f"## {heading}\n")[1].split("```yaml\n")[1].split("```")[0]))
+
+
+def validated(side: str, values: Object) -> list[Object]:
+    objects = render(side, values)
+    for one in objects:
+        for version in VERSIONS:
+            kubernetes_validate.validate(one, version, strict=True)
+    return objects
+
+
+def check_gpu_manifests() -> None:
+    values = guide_values("Language models and GPUs")
+    pod = spec(validated(NODE, values), "StatefulSet")["template"]["spec"]
+    assert pod["runtimeClassName"] == values["runtimeClassName"]
+    # `check-config` looks for the GPU, too.
+    for container in pod["initContainers"] + pod["containers"]:
+        assert "agency-node-transformers:" in container["image"]
+        assert container["resources"]["limits"] == values["resources"]["limits"] | {"nvidia.com/gpu": 1}
+    assert "nvidia" not in json.dumps(render(NODE, {}))
+
+
+def check_replica_manifests() -> None:
+    values = guide_values("Several replicas") | {"replicas": 3, "keysSecret": "keys", "backupClaim": "backups"}
+    objects = validated(CENTRE, values)
+    first, others = (one for one in objects if one["kind"] == "StatefulSet")
+    assert pod_names(first) + pod_names(others) == ["aggregator-0", "aggregator-replica-0", "aggregator-replica-1"]
+    # A StatefulSet's selector cannot change, and a claim would tie the replicas to one machine.
+    assert first["spec"]["selector"] == spec(render(CENTRE, {}), "StatefulSet")["selector"]
+    assert "persistentVolumeClaim" not in json.dumps(others)
+    public, headless = (one["spec"] for one in objects if one["kind"] == "Service")
+    assert headless["publishNotReadyAddresses"] and not public["publishNotReadyAddresses"]
+    policy = spec(objects, "NetworkPolicy")
+    ((peers,),) = [rule["from"] for rule in policy["ingress"] if {"port": 7444} in rule["ports"]]
+    selectors = [policy["podSelector"], peers["podSelector"], spec(objects, "PodDisruptionBudget")["selector"]]
+    for own, other in [(first, others), (others, first)]:
+        labels = own["spec"]["template"]["metadata"]["labels"].items()
+        assert not other["spec"]["selector"]["matchLabels"].items() <= labels
+        for selector in [public["selector"], headless["selector"], *(one["matchLabels"] for one in selectors)]:
+            assert selector.items() <= labels
+    stopped = render(CENTRE, values | {"stopped": True})
+    assert [one["spec"]["replicas"] for one in stopped if one["kind"] == "StatefulSet"] == [0, 0]
+    store = '[store]\ndatabase = "postgres://u@h/d"\n'
+    for settings, words in [("", "PostgreSQL"), (store + 'objects = "/srv"', "bucket"), (store + "[cluster]", "each pod")]:
+        refused = helm(["template", CENTRE], CENTRE, LEAST[CENTRE] | values | {"settings": settings})
+        assert refused.returncode != 0 and words in refused.stderr, refused.stderr
 
 
 def certificates(folder: Path) -> tuple[str, dict[str, str]]:
@@ -200,7 +253,37 @@ def check_pods(folder: Path, centre: Release, nih: Release, va: Release) -> None
     start(nih, values | fresh)
 
 
+def check_replicas(first: Release, second: Release, third: Release, node: Release) -> None:
+    """The guide's way from one pod to three, which go on without the first."""
+    values = guide_values("Several replicas")
+    settings = re.sub(r"postgres://[^\"]+", os.environ["DATABASE"], values["settings"])
+    values["settings"] = settings.replace("https://s3.example.gov", os.environ["BUCKET"])
+    secrets = {"aggregator-store": {"password": "unused", "s3-credentials": os.environ["BUCKET_KEY"]}}
+    first.secrets = second.secrets = third.secrets = secrets
+    start(first, values)
+    secrets["aggregator-keys"] = {"keys.json": first.exec("keys", "export")}
+    first.stop()
+    values |= {"replicas": 3, "keysSecret": "aggregator-keys"}
+    for pod in (second, first, third):
+        start(pod, values)
+    status = third.exec("status")
+    assert all(f"127.0.0.1:{pod.port(7444)}" in status for pod in (first, second, third)), status
+    assert "keys-exported" in second.exec("audit", "export")
+
+    node.secrets["agency-node-token"] = {"token": first.exec("enrol", "token", "--agency", "cdc").splitlines()[-1]}
+    first.stop()
+    start(node, {"aggregator": f"https://127.0.0.1:{second.port(7443)}"})
+    # A replica that is replaced has lost its folder.
+    second.kill()
+    until("the session is gone", lambda: not node.probe("readiness"))
+    shutil.rmtree(second.root / "var/lib/tributary")
+    start(second, values)
+    until("the session is back", lambda: node.probe("readiness"))
+
+
 def main() -> None:
+    check_gpu_manifests()
+    check_replica_manifests()
     for side in (CENTRE, NODE):
         check_manifests(side)
     os.umask(0o022)
@@ -213,6 +296,12 @@ def main() -> None:
         for release in releases:
             ends.callback(release.kill)
         check_pods(folder, *releases)
+        if "DATABASE" in os.environ:
+            names = ["aggregator-0", "aggregator-replica-0", "aggregator-replica-1"]
+            releases = [Release(folder / name, aggregator, name) for name in names] + [Release(folder / "cdc", node)]
+            for release in releases:
+                ends.callback(release.kill)
+            check_replicas(*releases)
 
 
 if __name__ == "__main__":

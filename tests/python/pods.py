@@ -48,11 +48,16 @@ def project(folder: Path, files: dict[str, str], mode: int, group: int) -> None:
     (folder / "..next").replace(folder / "..data")
 
 
+def pod_names(stateful_set: Object) -> list[str]:
+    return [f"{stateful_set['metadata']['name']}-{n}" for n in range(stateful_set["spec"].get("replicas", 0))]
+
+
 class Release:
     """One chart's objects, in a folder that has its claims and its programs' logs."""
 
-    def __init__(self, home: Path, program: Path) -> None:
-        self.home, self.program = home, program
+    def __init__(self, home: Path, program: Path, name: str = "") -> None:
+        """`name` chooses one of several pods, such as aggregator-replica-1."""
+        self.home, self.program, self.name = home, program, name
         self.root = home / "root"
         self.root.mkdir(parents=True)
         self.secrets: dict[str, dict[str, str]] = {}
@@ -64,7 +69,7 @@ class Release:
     def pod(self) -> Object:
         """The one pod that would run."""
         running = [o for o in self.objects if o["kind"] == "Job" or o.get("spec", {}).get("replicas")]
-        (owner,) = running
+        (owner,) = [o for o in running if not self.name or self.name in pod_names(o)]
         return dict(owner["spec"]["template"]["spec"])
 
     def port(self, inside: int) -> int:
@@ -79,7 +84,9 @@ class Release:
         """With the paths and addresses of this machine."""
         mounts = "|".join(mount["mountPath"] for mount in self.pod["containers"][0]["volumeMounts"])
         text = re.sub(rf"(?<![\w/.])({mounts})\b", lambda found: f"{self.root}{found[1]}", text)
-        return re.sub(r"0\.0\.0\.0:(\d+)", lambda found: f"127.0.0.1:{self.port(int(found[1]))}", text)
+        # The pod's own name in the cluster's DNS is an address of this machine, too.
+        own = rf"(?:0\.0\.0\.0|\$\(POD_NAME\)\.{self.program.name}-metrics\.default\.svc):(\d+)"
+        return re.sub(own, lambda found: f"127.0.0.1:{self.port(int(found[1]))}", text)
 
     def apply(self, objects: list[Object]) -> None:
         """Mounts the volumes of these objects. A daemon that runs sees them change."""
@@ -118,7 +125,7 @@ class Release:
     def spawn(self, container: Object, arguments: list[str], output: Any) -> "subprocess.Popen[bytes]":
         first = self.pod["containers"][0]
         assert container["volumeMounts"] == first["volumeMounts"] and "command" not in container
-        variables = {variable["name"]: self.moved(variable["value"]) for variable in container["env"]}
+        variables = {variable["name"]: self.moved(variable.get("value", self.name)) for variable in container["env"]}
         context = self.pod["securityContext"]
         who: dict[str, Any] = {}
         if IS_ROOT:

@@ -29,7 +29,8 @@ metrics:
   from: []
 
 image:
-  # Required: where you have pushed the target `agency-node` of deploy/container/Containerfile.
+  # Required: where you have pushed a target of deploy/container/Containerfile: `agency-node`, or
+  # `agency-node-transformers` for language models.
   repository: ""
   # Left empty: the chart's appVersion.
   tag: ""
@@ -63,6 +64,11 @@ resources:
   requests:
     cpu: "1"
     memory: 2Gi
+
+# NVIDIA GPUs to request (nvidia.com/gpu). Only the image `agency-node-transformers` uses them.
+gpus: 0
+# The RuntimeClass, such as `nvidia`, where the cluster's default runtime has no GPUs.
+runtimeClassName: ""
 
 # The number of user and group, and further groups.
 user: 65532

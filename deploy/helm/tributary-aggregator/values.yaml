@@ -6,8 +6,20 @@ hosts: []
 # The federation's name in its certificates. It counts at the first start only.
 federation: tributary
 
-# More of aggregator.toml, as text. The chart writes `listen`, `metrics`, `hosts` and `[portal]`.
+# More of aggregator.toml, as text. The chart writes `listen`, `metrics`, `hosts`, `[portal]` and `[cluster]`.
 settings: ""
+
+# Processes that share the jobs. More than one need PostgreSQL in `settings`, and `keysSecret`.
+replicas: 1
+# A Secret with the output of `aggregator keys export` under the key keys.json.
+keysSecret: ""
+
+# A ServiceAccount of yours for the pods. Left empty: the namespace's default.
+serviceAccountName: ""
+webIdentity:
+  # A role for the bucket, which the pods assume with a token of that ServiceAccount.
+  roleArn: ""
+  audience: sts.amazonaws.com
 
 service:
   type: LoadBalancer
@@ -37,6 +49,7 @@ imagePullSecrets: []
 
 # The volume with keys and database. It needs block storage: SQLite and file locks are not safe on NFS or SMB.
 state:
+  # Also the limit of each further replica's scratch space, which is on its machine's disk.
   size: 20Gi
   # Left empty: the cluster's default.
   storageClass: ""

@@ -10,6 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use tributary_files::{FileError, read_secret};
+use tributary_launcher::{Postgres, S3, free_address};
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call_within;
 use tributary_tests::{python, root, tool};
@@ -23,6 +24,15 @@ fn the_charts_are_valid_and_their_pods_enrol_restart_and_restore() {
     let mut check = Command::new(python);
     check.arg(python::folder().join("charts.py")).arg(helm);
     check.args([Program::Aggregator, Program::AgencyNode].map(binaries::path));
+    let port = free_address().unwrap().port();
+    let database = Postgres::start_with(&format!("listen_addresses = '127.0.0.1'\nport = {port}"));
+    let servers = database.unwrap().zip(S3::start().unwrap());
+    if let Some((_, bucket)) = &servers {
+        check.env("DATABASE", format!("postgres://owner@127.0.0.1:{port}/postgres"));
+        let key =
+            format!("aws_access_key_id = {}\naws_secret_access_key = {}", S3::KEY, S3::SECRET);
+        check.env("BUCKET", bucket.endpoint()).env("BUCKET_KEY", key);
+    }
     call_within(&mut check, Duration::from_secs(300)).ok();
 }
 

@@ -2,9 +2,12 @@
 
 mod charts;
 mod fips;
+mod images;
 mod kubernetes;
 pub(crate) mod monitoring;
 mod packages;
+mod proxy;
 mod slurm;
 mod systemd;
+mod unit_settings;
 mod workflow;

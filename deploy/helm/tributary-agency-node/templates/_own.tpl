@@ -4,6 +4,17 @@
 glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=67108864
 {{- end }}
 
+{{- define "tributary.variables" }}{{ end }}
+
+{{/* Kubernetes takes the limit of a GPU as its request, too. */}}
+{{- define "tributary.resources" -}}
+{{- $resources := deepCopy .Values.resources }}
+{{- with .Values.gpus }}
+{{- $resources = mergeOverwrite $resources (dict "limits" (dict "nvidia.com/gpu" (int64 .))) }}
+{{- end }}
+{{- toJson $resources }}
+{{- end }}
+
 {{- define "tributary.volumes" -}}
 - name: token
   secret:

@@ -4,7 +4,57 @@
 glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=67108864
 {{- end }}
 
+{{/* Not empty if there are several processes. */}}
+{{- define "tributary.isCluster" }}{{ if gt (int .Values.replicas) 1 }}true{{ end }}{{ end }}
+
+{{/* The labels of every pod that serves. */}}
+{{- define "tributary.servers" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+tributary/serves: "true"
+{{- end }}
+
+{{- define "tributary.validate" -}}
+{{- if include "tributary.isCluster" . }}
+{{- if not (regexMatch "(?m)^[^#\n]*\\bdatabase\\s*=" .Values.settings) }}
+{{- fail "replicas above 1 need PostgreSQL: put a section [store] with `database` into `settings`" }}
+{{- end }}
+{{- $objects := regexFind "(?m)^[^#\n]*\\bobjects\\s*=.*" .Values.settings }}
+{{- if and $objects (not (contains "s3://" $objects)) }}
+{{- fail "replicas share no folder: `objects` in `settings` has to be a bucket, s3://BUCKET/PREFIX" }}
+{{- end }}
+{{- if regexMatch "(?m)^\\s*\\[cluster\\]" .Values.settings }}
+{{- fail "the chart writes [cluster] for each pod: remove it from `settings`" }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "tributary.variables" -}}
+{{- if include "tributary.isCluster" . }}
+- {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+{{- end }}
+{{- with (.Values.webIdentity).roleArn }}
+- {name: AWS_ROLE_ARN, value: {{ quote . }}}
+- {name: AWS_WEB_IDENTITY_TOKEN_FILE, value: /etc/tributary/web-identity/token}
+{{- end }}
+{{- end }}
+
+{{- define "tributary.resources" }}{{ toJson .Values.resources }}{{ end }}
+
 {{- define "tributary.volumes" -}}
+{{- if .IsReplica }}
+- name: keys
+  secret:
+    secretName: {{ .Values.keysSecret | quote }}
+    defaultMode: 288
+{{- end }}
+{{- if (.Values.webIdentity).roleArn }}
+- name: web-identity
+  projected:
+    defaultMode: 288
+    sources:
+      - serviceAccountToken: {path: token, audience: {{ quote .Values.webIdentity.audience }}, expirationSeconds: 3600}
+{{- end }}
 {{- if .Values.portal.secret }}
 - name: portal
   secret:
@@ -14,6 +64,12 @@ glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_t
 {{- end }}
 
 {{- define "tributary.mounts" -}}
+{{- if .IsReplica }}
+- {name: keys, mountPath: /etc/tributary/keys, readOnly: true}
+{{- end }}
+{{- if (.Values.webIdentity).roleArn }}
+- {name: web-identity, mountPath: /etc/tributary/web-identity, readOnly: true}
+{{- end }}
 {{- if .Values.portal.secret }}
 - {name: portal, mountPath: /etc/tributary/portal, readOnly: true}
 {{- end }}

@@ -3,7 +3,7 @@
 {{- define "tributary.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
-app.kubernetes.io/component: daemon
+app.kubernetes.io/component: {{ if .IsReplica }}replica{{ else }}daemon{{ end }}
 {{- end }}
 
 {{- define "tributary.labels" -}}
@@ -13,7 +13,7 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
-{{/* One daemon, or none: two with one key would contradict each other. */}}
+{{/* One daemon on the volume, or none: two on it would contradict each other. */}}
 {{- define "tributary.replicas" -}}
 {{ if or .Values.stopped .Values.maintenance }}0{{ else }}1{{ end }}
 {{- end }}
@@ -40,15 +40,20 @@ securityContext:
   {{- end }}
   seccompProfile:
     type: RuntimeDefault
-{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "affinity" }}
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "serviceAccountName" "runtimeClassName" }}
 {{- with get $.Values $key }}
 {{ $key }}: {{ toJson . }}
 {{- end }}
 {{- end }}
 volumes:
   - name: state
+    {{- if .IsReplica }}
+    emptyDir:
+      sizeLimit: {{ .Values.state.size | quote }}
+    {{- else }}
     persistentVolumeClaim:
       claimName: {{ .Values.state.existingClaim | default (printf "%s-state" .Release.Name) | quote }}
+    {{- end }}
   - name: tmp
     emptyDir: {}
   - name: settings
@@ -79,10 +84,11 @@ env:
   # As in the service unit, which has the reasons.
   - name: GLIBC_TUNABLES
     value: {{ include "tributary.allocator" . }}
+  {{- include "tributary.variables" . | nindent 2 }}
   {{- range .Values.env }}
   - {{ toJson . }}
   {{- end }}
-resources: {{ toJson .Values.resources }}
+resources: {{ include "tributary.resources" . }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

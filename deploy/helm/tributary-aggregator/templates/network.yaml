@@ -8,13 +8,13 @@ metadata:
 spec:
   # TCP as it is: TLS ends in the program.
   type: {{ .Values.service.type }}
-  # There is no other pod to turn to, and one with a full disk still tells people so.
-  publishNotReadyAddresses: true
+  # A single pod gets connections while it is not ready, because one with a full disk still tells people so.
+  publishNotReadyAddresses: {{ empty (include "tributary.isCluster" .) }}
   {{- with .Values.service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
   selector:
-    {{- include "tributary.selector" . | nindent 4 }}
+    {{- include "tributary.servers" . | nindent 4 }}
   ports:
     - {name: members, port: {{ .Values.service.port }}, targetPort: members}
     {{- if .Values.portal.secret }}
@@ -29,10 +29,10 @@ metadata:
     {{- include "tributary.labels" . | nindent 4 }}
 spec:
   clusterIP: None
-  # Metrics matter most when the daemon is not ready.
+  # Metrics matter most when the daemon is not ready. The processes of a cluster also find each other by these names.
   publishNotReadyAddresses: true
   selector:
-    {{- include "tributary.selector" . | nindent 4 }}
+    {{- include "tributary.servers" . | nindent 4 }}
   ports:
     - {name: metrics, port: 9443, targetPort: metrics}
 ---
@@ -45,7 +45,7 @@ metadata:
 spec:
   podSelector:
     matchLabels:
-      {{- include "tributary.selector" . | nindent 6 }}
+      {{- include "tributary.servers" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     - ports:
@@ -53,6 +53,14 @@ spec:
         {{- if .Values.portal.secret }}
         - port: 8443
         {{- end }}
+    {{- if include "tributary.isCluster" . }}
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "tributary.servers" . | nindent 14 }}
+      ports:
+        - port: 7444
+    {{- end }}
     {{- with .Values.metrics.from }}
     - from: {{ toJson . }}
       ports:

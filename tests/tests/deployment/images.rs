@@ -1,0 +1,18 @@
+//! The contents of the container images, run in an empty root folder by `tests/python/images.py`.
+
+use std::process::Command;
+use std::time::Duration;
+
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call_within;
+use tributary_tests::python;
+
+#[test]
+fn the_images_run_by_themselves_and_know_authorities_and_time_zones() {
+    let mut check = Command::new("python3");
+    check.arg(python::folder().join("images.py"));
+    check.args([Program::Aggregator, Program::AgencyNode].map(binaries::path));
+    // On the programs' file system, so that they are linked and not copied.
+    check.arg(env!("CARGO_TARGET_TMPDIR"));
+    print!("{}", call_within(&mut check, Duration::from_secs(300)).ok());
+}
