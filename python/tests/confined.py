@@ -50,6 +50,7 @@ def main():
         "caller's environment": Path(f"/proc/{os.getppid()}/environ").read_bytes,
         "mode": lambda: (folder / "key").chmod(0o777),
         "socket": socket.socket,
+        "socket pair": lambda: socket.socketpair(type=socket.SOCK_DGRAM),
         "program": lambda: subprocess.run([sys.executable, "-V"], check=False),
         "signal": lambda: os.kill(os.getppid(), 0),
     }

@@ -19,7 +19,9 @@ import tributary
 from tributary._program import find
 from tributary.transformers_trainer import architecture, clipping
 from tributary.transformers_trainer.adapted_model import AdaptedModel
+from tributary.transformers_trainer.classification import ClassificationTask
 from tributary.transformers_trainer.device import Device
+from tributary.transformers_trainer.isolation import IsolatedTask
 from tributary.transformers_trainer.language import LanguageTask
 from tributary.transformers_trainer.protocol import Refusal
 
@@ -27,31 +29,69 @@ SMALL = {"hidden_size": 32, "intermediate_size": 48, "num_hidden_layers": 2, "nu
 AMINO_ACIDS = "LAGVSERTIDPKQNFYMHWC"
 
 
-def small_task(hook=None):
+def adapted(base, task, outputs):
+    maps = [{"name": name} for name in architecture.linear_maps(base)]
+    request = {"task": task, "maps": maps, "rank": 2, "alpha": 4, "checkpointing": False, "image": None, "pixels": None}
+    return AdaptedModel(base, request, outputs, Device("cpu", "full")), {**request, "alphabet": None}
+
+
+def small_task(hook=None, **settings):
     """A decoder with adapters. ``hook`` sees and may replace the output of its embeddings."""
-    base = transformers.LlamaForCausalLM(transformers.LlamaConfig(**SMALL, vocab_size=50))
+    base = transformers.LlamaForCausalLM(transformers.LlamaConfig(**SMALL, vocab_size=50, **settings))
     if hook:
         base.model.embed_tokens.register_forward_hook(hook)
-    maps = [{"name": name} for name in architecture.linear_maps(base)]
-    request = {"task": "causal", "maps": maps, "rank": 2, "alpha": 4, "checkpointing": False}
-    return LanguageTask(AdaptedModel(base, request, 50, Device("cpu", "full")), 17, 50)
+    return IsolatedTask(LanguageTask(adapted(base, "causal", 50)[0], 49, 50))
+
+
+def classifier(config):
+    model, request = adapted(architecture.model_class(config, "text_classification")(config), "text_classification", 2)
+    return IsolatedTask(ClassificationTask(model, request, 48))
+
+
+def text(length):
+    return torch.arange(length, dtype=torch.float32), 1.0
 
 
 class Guards(unittest.TestCase):
-    def test_state_and_randomness_between_records_are_refused(self):
+    def test_models_that_change_themselves_give_each_record_the_same_gradient(self):
+        def count_in_place(module, inputs, output):
+            return output * float(module.calls.add_(1))
+
+        counting = small_task(count_in_place).task
+        counting.model.base.model.embed_tokens.register_buffer("calls", torch.zeros(1))
+        rope = {"rope_type": "dynamic", "factor": 8.0, "rope_theta": 10000.0}
+        for isolated, trigger in [
+            (IsolatedTask(counting), 8),
+            (small_task(rope_parameters=rope, max_position_embeddings=16), 48),
+            (classifier(transformers.BigBirdConfig(**SMALL, vocab_size=50, block_size=1, num_random_blocks=1)), 3),
+        ]:
+            isolated.check_independence(lambda: None)
+            task = isolated.task
+            gradients = [isolated.compute(task.gradient, *text(length)) for length in (24, trigger, 24)]
+            self.assertTrue(torch.equal(gradients[0], gradients[2]))
+            unprotected = [task.gradient(*text(length)) for length in (trigger, 24)]
+            self.assertFalse(torch.equal(gradients[0], unprotected[1]))
+
+    def test_state_outside_the_model_and_randomness_are_refused(self):
         longest = [0]
 
         def remember_length(module, inputs, output):
             longest[0] = max(longest[0], output.shape[1])
             return output * longest[0]
 
-        def count_in_buffer(module, inputs, output):
-            module.register_buffer("calls", getattr(module, "calls", torch.zeros(1)) + 1)
-
-        clipping.check_independence(small_task(), lambda: None)
-        for hook in (remember_length, count_in_buffer, lambda module, inputs, output: torch.dropout(output, 0.1, True)):
+        for hook in (remember_length, lambda module, inputs, output: torch.dropout(output, 0.1, True)):
             with self.assertRaisesRegex(Refusal, "may depend on other records"):
-                clipping.check_independence(small_task(hook), lambda: None)
+                small_task(hook).check_independence(lambda: None)
+
+    def test_a_text_that_is_too_short_for_its_model_does_not_fail_an_evaluation(self):
+        isolated = classifier(transformers.FunnelConfig(vocab_size=50, block_sizes=[1, 1, 1], d_model=32, n_head=4, d_head=8))
+        with torch.no_grad():
+            found = [isolated.compute(isolated.task.predict, text(length)[0]) for length in (2, 16)]
+        self.assertEqual([each is None for each in found], [True, False])
+
+    def test_the_types_of_a_composite_model_include_those_of_its_parts(self):
+        config = architecture.read_config(json.dumps({"model_type": "fuyu", "text_config": {"model_type": "olmo2"}}))
+        self.assertEqual(architecture.model_types(config), {"fuyu", "olmo2"})
 
     def test_a_record_on_which_the_model_fails_counts_as_zero_unless_the_device_has_failed(self):
         is_broken = [False]
@@ -61,7 +101,7 @@ class Guards(unittest.TestCase):
                 raise RuntimeError("failed")
 
         task = small_task(fail)
-        good, bad = [[(torch.arange(length, dtype=torch.float32), 0.0)] for length in (6, 4)]
+        good, bad = [[text(length)] for length in (6, 4)]
         found = clipping.clipped_sum(task, [good, bad + good, good], 0.001)
         self.assertEqual(found.non_finite, 1)
         self.assertTrue(torch.equal(found.total, clipping.clipped_sum(task, [good, good], 0.001).total))
@@ -78,6 +118,8 @@ class Guards(unittest.TestCase):
             ({"model_type": "own", **named}, False, "never run"),
             ({"model_type": "llama", "quantization_config": {"quant_method": "awq"}}, False, "stored quantised"),
             ({"model_type": "electra"}, False, "does not write texts"),
+            ({"model_type": "gemma3_text", "use_bidirectional_attention": True}, False, "does not write texts"),
+            ({"model_type": "llama", "num_hidden_layers": 10**7}, False, "above 1024"),
             ({"model_type": "whisper"}, True, "not an encoder of texts or images"),
             ([], False, "not a JSON object"),
         ]:

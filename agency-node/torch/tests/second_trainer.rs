@@ -367,8 +367,11 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
     let outside = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
     let is_locked = process.running().unwrap().sandbox.contains("no files");
     let changes: [(Change<'_>, &str); 5] = [
-        (&|request| request.model_types = vec!["llama".into()], "transformers_model_types"),
-        (&|request| request.base_parameters /= 2, "the job states"),
+        (&|request| request.allowed_types = Some(vec!["llama".into()]), "transformers_model_types"),
+        (
+            &|request| request.architecture.as_mut().unwrap().positions *= 2,
+            "the job states positions",
+        ),
         (&|request| request.maps[0].name = "lm_head".into(), "no linear map lm_head"),
         (&|request| request.weights = vec![other.clone()], "missing or misshapen"),
         (

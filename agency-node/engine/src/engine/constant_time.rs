@@ -1,8 +1,9 @@
-//! The same work whatever was drawn.
+//! The same number of rows whatever was drawn.
 //!
 //! Sampling makes a round cheaper because nobody knows who is in the sample. How long a node trains tells the
 //! aggregator how large the sample is, and so a little about every record. So a round computes as many gradients as
-//! the largest sample would need that is to be expected, and forgets those beyond its own.
+//! the largest sample would need that is to be expected, and forgets those beyond its own. A pretrained model computes a text only
+//! up to its end, so there the duration still varies with the lengths of the rows.
 
 use std::ops::Range;
 

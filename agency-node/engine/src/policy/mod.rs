@@ -313,12 +313,7 @@ impl Policy {
             let text = format!("manifest version {is}, at least {least}");
             return refuse(RefusalCode::PolicyMode, text);
         }
-        let family = spec.model.policy_word();
-        if spec.query.is_none() && !self.model_families.iter().any(|f| f == family) {
-            return refuse(RefusalCode::PolicyOperation, format!("model family {family}"));
-        }
-        self.check_network(job)?;
-        self.check_model_type(job)?;
+        self.check_model(job)?;
         let denied = |kind: &Operation| !self.operations.contains(kind);
         if let Some(kind) = plan.releases().map(|planned| planned.operation).find(denied) {
             return refuse(RefusalCode::PolicyOperation, format!("operation {}", kind.name()));
@@ -358,6 +353,22 @@ impl Policy {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether a job's family, network and model type are allowed.
+    ///
+    /// # Errors
+    /// The first rule that it breaks.
+    pub fn check_model(&self, job: &Job) -> Result<(), Refusal> {
+        let family = job.spec().model.policy_word();
+        if job.spec().query.is_none() && !self.model_families.iter().any(|f| f == family) {
+            return Err(Refusal::new(
+                RefusalCode::PolicyOperation,
+                format!("model family {family}"),
+            ));
+        }
+        self.check_network(job)?;
+        self.check_model_type(job)
     }
 
     /// Whether a job takes no more time, memory and disk than it may.

@@ -10,6 +10,7 @@ use tributary_data::Assets;
 use tributary_job::family::pretrained::{DecoderKind, DecoderNetwork, Resolved};
 use tributary_job::family::{Family as _, Pretrained};
 use tributary_training::checkpoint::Checkpoint;
+use tributary_training::trainers::transformers::decoder_matches;
 use tributary_training::{TokenLosses, TrainerError};
 
 use super::decoder::{CausalNetwork, Decoders, Scaled};
@@ -82,15 +83,7 @@ fn check_config(resolved: &Resolved, assets: &Assets) -> Result<(), String> {
     let Some(config) = resolved.config() else { return Err("the job names no config.json".into()) };
     let path =
         assets.find("base model's config.json", &config.sha256).map_err(|e| e.to_string())?;
-    let refuse = |problem: String| format!("{}: {problem}", path.display());
-    let text = std::fs::read(&path).map_err(|e| refuse(e.to_string()))?;
-    let config = serde_json::from_slice(&text).map_err(|e| refuse(e.to_string()))?;
-    match DecoderNetwork::describe(&config).map_err(refuse)? {
-        found if found == resolved.network => Ok(()),
-        _ => Err(refuse(
-            "the job's model.resolved.network says something else than this file".into(),
-        )),
-    }
+    decoder_matches(&path, &resolved.network)
 }
 
 /// Reads all parameters from a checkpoint; those that only products read stay in their kind. Some files leave out what stands

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use tributary_job::family::ImageShape;
 use tributary_job::family::pretrained::AdaptedMap;
-use tributary_job::family::transformers::{Alphabet, Pixels, Task};
+use tributary_job::family::transformers::{Alphabet, Architecture, Pixels, Task};
 
 /// A base with adapters. The parameter vector holds A `[rank, inputs]` and B `[outputs, rank]` of each map in order, and then
 /// the weight and the bias of the head if the task has one.
@@ -13,14 +13,14 @@ use tributary_job::family::transformers::{Alphabet, Pixels, Task};
 pub struct AdapterRequest {
     /// What the base is loaded for.
     pub task: Task,
-    /// The trainer refuses a `config.json` whose `model_type` is none of these.
-    pub model_types: Vec<String>,
+    /// The trainer refuses a base if its type, or that of a part of it, is not among these; `None` allows all.
+    pub allowed_types: Option<Vec<String>>,
     /// The base's `config.json`, whose hash has been checked.
     pub config: PathBuf,
     /// Its safetensors files, whose hashes have been checked.
     pub weights: Vec<PathBuf>,
-    /// The parameters that the memory estimate assumes; the trainer refuses a larger base.
-    pub base_parameters: u64,
+    /// What the job says about the base, which the trainer compares with `config.json`; `None` if the caller has done that.
+    pub architecture: Option<Architecture>,
     /// The maps with adapters.
     pub maps: Vec<AdaptedMap>,
     /// The adapters' rank.

@@ -10,8 +10,10 @@ use serde::{Deserialize, Serialize};
 mod calls {
     /// System calls that fail with "not permitted": those that reach other programs, machines or processes' memory, and those
     /// that would get around the other restrictions.
-    pub(super) const REFUSED: [libc::c_long; 48] = [
+    pub(super) const REFUSED: [libc::c_long; 59] = [
         libc::SYS_socket,
+        // An unconnected datagram socket of a pair could send to any socket in the file system.
+        libc::SYS_socketpair,
         libc::SYS_connect,
         libc::SYS_bind,
         libc::SYS_listen,
@@ -19,6 +21,12 @@ mod calls {
         libc::SYS_accept4,
         libc::SYS_execve,
         libc::SYS_execveat,
+        libc::SYS_shmget,
+        libc::SYS_shmat,
+        libc::SYS_msgget,
+        libc::SYS_msgsnd,
+        libc::SYS_semget,
+        libc::SYS_mq_open,
         libc::SYS_ptrace,
         libc::SYS_process_vm_readv,
         libc::SYS_process_vm_writev,
@@ -58,6 +66,10 @@ mod calls {
         libc::SYS_setxattr,
         libc::SYS_lsetxattr,
         libc::SYS_fsetxattr,
+        libc::SYS_removexattr,
+        libc::SYS_lremovexattr,
+        libc::SYS_fremovexattr,
+        libc::SYS_utimensat,
         // `fchmodat2` and `setxattrat`, which have these numbers on every architecture.
         452,
         463,

@@ -41,7 +41,7 @@ fn the_sandbox_leaves_base_models_libraries_and_devices_and_nothing_else() {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(json!(confinement).to_string().as_bytes()).unwrap();
     let found: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).unwrap();
-    assert_eq!((&found["calls"], &found["tried"]), (&json!(true), &json!(14)));
+    assert_eq!((&found["calls"], &found["tried"]), (&json!(true), &json!(15)));
     let possible = found["possible"].as_array().unwrap();
     if found["files"] == true {
         assert_eq!(*possible, ["base", "device", "import"]);

@@ -1,6 +1,7 @@
 //! Which trainer a machine uses for a model, and how much of its main memory that takes.
 
 use std::num::NonZeroUsize;
+use std::path::Path;
 
 use tributary_job::family::Memory;
 use tributary_job::spec::{DataSpec, ModelSpec};
@@ -77,9 +78,16 @@ impl Machine {
             return usual;
         };
         let each = if on_gpu { HOST_BYTES_PER_GPU } else { footprint.total_bytes() };
-        let processes = self.processes.map_or(1, NonZeroUsize::get) as u64;
+        let processes =
+            self.processes.map_or_else(|| if on_gpu { gpu_count() } else { 1 }, NonZeroUsize::get)
+                as u64;
         Memory { microbatch: Some(0), frozen: each.saturating_mul(processes), ..usual }
     }
+}
+
+/// The GPUs that have a device file, and at least one. A process may see fewer.
+fn gpu_count() -> usize {
+    (0..64).filter(|number| Path::new(&format!("/dev/nvidia{number}")).exists()).count().max(1)
 }
 
 #[cfg(test)]

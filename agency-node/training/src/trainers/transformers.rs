@@ -1,15 +1,16 @@
 //! Opens a job's model in the transformers trainer, in one process or in one for each GPU.
 
 use std::num::NonZeroUsize;
+use std::path::Path;
 use std::sync::Arc;
 
 use tributary_data::Assets;
-use tributary_job::family::pretrained::PublicFile;
+use tributary_job::family::pretrained::{DecoderNetwork, PublicFile};
 use tributary_job::family::transformers::Task;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
 use super::footprint::Footprint;
-use crate::compute::Compute;
+use crate::compute::{Compute, has_cuda};
 use crate::remote::{
     AdapterRequest, Library, Network, Process, Program, RemoteTrainer, Running, SplitTrainer,
 };
@@ -53,14 +54,14 @@ pub fn network(
         |file: &PublicFile| assets.find("base model", &file.sha256).map_err(|e| e.to_string());
     let request = AdapterRequest {
         task,
-        model_types: model_types(model, allowed),
+        allowed_types: allowed.map(<[String]>::to_vec),
         config: find(files.iter().find(|file| file.is_config()).ok_or_else(unserved)?)?,
         weights: files
             .iter()
             .filter(|file| file.is_weights())
             .map(find)
             .collect::<Result<_, _>>()?,
-        base_parameters: footprint.base_parameters,
+        architecture: own.map(|own| own.resolved.architecture.clone()),
         maps,
         rank: lora.rank,
         alpha: lora.alpha,
@@ -71,8 +72,25 @@ pub fn network(
         device_bytes: footprint.total_bytes(),
         cache_bytes: KEPT_BYTES,
     };
+    if let ModelSpec::Pretrained(decoder) = model {
+        decoder_matches(&request.config, &decoder.resolved.network)?;
+    }
     let (inputs, outputs) = (data.input_width(), data.output_width());
     Ok(Network { model: model.clone(), inputs, outputs, adapters: Some(Box::new(request)) })
+}
+
+/// Checks that a base's `config.json` describes the network that a job states: tensors alone do not show all of it.
+///
+/// # Errors
+/// If the file cannot be read, or describes another network.
+pub fn decoder_matches(config: &Path, stated: &DecoderNetwork) -> Result<(), String> {
+    let refuse = |problem: String| format!("{}: {problem}", config.display());
+    let text = std::fs::read(config).map_err(|e| refuse(e.to_string()))?;
+    let settings = serde_json::from_slice(&text).map_err(|e| refuse(e.to_string()))?;
+    if DecoderNetwork::describe(&settings).map_err(refuse)? == *stated {
+        return Ok(());
+    }
+    Err(refuse("the job's model.resolved.network says something else than this file".into()))
 }
 
 /// Starts `processes` trainers, by default one for each GPU or one on the CPU, and loads the model in each. They share the
@@ -99,6 +117,10 @@ pub fn open(
         |process| RemoteTrainer::open_network(process, network.clone()).map_err(|e| e.to_string());
     let first = start(0);
     let mut running = first.running()?;
+    // The policy's estimate of main memory has assumed a GPU.
+    if running.gpus == 0 && has_cuda(program.compute.device) {
+        return Err("this machine has a GPU driver, but PyTorch finds no GPU: repair that, or set device = \"cpu\"".into());
+    }
     let count = processes.map_or(running.gpus.max(1), NonZeroUsize::get);
     if running.gpus > 0 && count > running.gpus {
         return Err(format!(

@@ -18,8 +18,8 @@ from . import architecture
 from .device import Device
 from .protocol import Refusal
 
-#: A job states the base's size only approximately.
-SIZE_TOLERANCE = 1.05
+#: A preprocessor's images may have this many times the pixels that ``config.json`` states.
+MAX_PIXEL_RATIO = 2
 
 
 class AdaptedModel:
@@ -51,15 +51,14 @@ class AdaptedModel:
 def load_base(request: Mapping[str, Any], device: Device) -> Any:
     """Checks a job's claims against ``config.json``, and then reads the weights. No file name or code comes from the job."""
     config = architecture.read_config(Path(request["config"]).read_text(encoding="utf-8"))
-    if config.model_type not in request["model_types"]:
-        raise Refusal(
-            f"the base's model_type is {config.model_type}, but the job and the policy's transformers_model_types allow only "
-            f"{', '.join(request['model_types'])}"
-        )
+    allowed = request["allowed_types"]
+    unlisted = [] if allowed is None else sorted(architecture.model_types(config) - set(allowed))
+    if unlisted:
+        raise Refusal(f"the base uses the model types {', '.join(unlisted)}, which the policy's transformers_model_types lacks")
     task = request["task"]
     if architecture.choose_task(config, task.endswith("classification")) != task:
         raise Refusal(f"a {config.model_type} model cannot do the task {task}: pin the job again")
-    _check_sizes(architecture.empty_model(config, task), request)
+    _check_claims(config, request)
     device.check_room(request["device_bytes"])
     # The tensors are memory-mapped, and are converted one at a time.
     weights = {name: tensor for path in request["weights"] for name, tensor in safetensors.torch.load_file(path).items()}
@@ -85,17 +84,22 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
     return base
 
 
-def _check_sizes(empty: Any, request: Mapping[str, Any]) -> None:
-    maps = architecture.linear_maps(empty)
+def _check_claims(config: Any, request: Mapping[str, Any]) -> None:
+    """The node's estimate of memory and its limit on the context rest on what the job says about its base."""
+    found = architecture.describe(config, request["task"])
+    remedy = f"pin the job again with transformers {transformers.__version__}"
+    # The node itself has checked the sizes of a base that the libtorch trainer knows too.
+    claimed = {"dense_attention": False, **request["architecture"]} if request["architecture"] else {}
+    for name, value in claimed.items():
+        if name != "maps" and found[name] != value:
+            raise Refusal(f"the job states {name} = {value}, and the base has {found[name]}: {remedy}")
+    maps = {group["name"].format(block): group for group in found["maps"] for block in group["blocks"]}
     for adapted in request["maps"]:
-        if maps.get(adapted["name"]) != (adapted["inputs"], adapted["outputs"]):
-            raise Refusal(
-                f"the base has no linear map {adapted['name']} of the job's size in transformers {transformers.__version__}: "
-                "pin the job again with that version"
-            )
-    parameters = architecture.count_parameters(empty)
-    if parameters > SIZE_TOLERANCE * request["base_parameters"]:
-        raise Refusal(f"the base has {parameters} parameters, and the job states {request['base_parameters']}: pin it again")
+        if any(maps.get(adapted["name"], {}).get(side) != adapted[side] for side in ("inputs", "outputs")):
+            raise Refusal(f"the base has no linear map {adapted['name']} of the job's size: {remedy}")
+    pixels = request["pixels"]
+    if pixels and pixels["height"] * pixels["width"] > MAX_PIXEL_RATIO * architecture.image_side(config) ** 2:
+        raise Refusal(f"the job's model.resolved.pixels are larger than the base's images: {remedy}")
 
 
 def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[torch.Tensor]:

@@ -23,6 +23,9 @@ MODEL_CLASSES = {
 #: Settings that name code, kernels or further files, or that change the form of a model's outputs.
 IGNORED_SETTINGS = re.compile(r"_.*|auto_map|.*_implementation|fusion_config|transformers_weights|return_dict|torchscript")
 
+#: Settings that count modules, and their limit. Building a model takes time and memory for each, even without weights.
+COUNTS, MAX_COUNT = re.compile(r".*(layers?|experts|blocks|depths?|stages|groups)"), 1024
+
 #: Maps that get no adapters: routers and experts of a mixture, and the parts of a language model for images and sound.
 SKIPPED_MAPS = re.compile(r"router|\.gate$|expert_gate$|\.experts\.|vision_|audio_|multi_modal")
 
@@ -44,7 +47,7 @@ UNLIMITED_POSITIONS = 1 << 24
 def read_config(text: str) -> Any:
     """The configuration of a model type that transformers implements itself."""
     try:
-        settings = _without_code(json.loads(text))
+        settings = _checked_settings(json.loads(text))
         model_type = settings["model_type"]
         is_known = model_type in transformers.CONFIG_MAPPING
     except (ValueError, KeyError, TypeError):
@@ -72,10 +75,18 @@ def choose_task(config: Any, has_labels: bool) -> str:
         return "text_classification" if reads == "input_ids" else "image_classification"
     task = "seq2seq" if config.is_encoder_decoder else "causal"
     # An encoder with a language modelling head would see the tokens that it has to predict.
-    sees_ahead = task == "causal" and kind in transformers.MODEL_FOR_MASKED_LM_MAPPING
-    if kind not in MODEL_CLASSES[task] or (sees_ahead and not getattr(config, "is_decoder", False)):
+    text = config.get_text_config()
+    is_encoder = kind in transformers.MODEL_FOR_MASKED_LM_MAPPING and not getattr(config, "is_decoder", False)
+    sees_ahead = is_encoder or getattr(text, "use_bidirectional_attention", False) or getattr(text, "is_causal", None) is False
+    if kind not in MODEL_CLASSES[task] or (task == "causal" and sees_ahead):
         raise Refusal(f"{name} does not write texts: name a label in data.label, or choose a decoder or T5")
     return task
+
+
+def model_types(config: Any) -> set[str]:
+    """The type of a model and of all its parts. A composite model can name any type for a part."""
+    parts = [part for part in vars(config).values() if isinstance(part, transformers.PreTrainedConfig)]
+    return {config.model_type}.union(*map(model_types, parts)) - {""}
 
 
 def model_class(config: Any, task: str) -> Any:
@@ -134,7 +145,7 @@ def describe(config: Any, task: str) -> dict[str, Any]:
     return {
         "model_type": config.model_type,
         "task": task,
-        "parameters": count_parameters(model),
+        "parameters": sum(parameter.numel() for parameter in model.parameters()),
         "linear_parameters": sum(inputs * outputs for inputs, outputs in maps.values()),
         "layers": layers,
         "width": width,
@@ -151,11 +162,6 @@ def describe(config: Any, task: str) -> dict[str, Any]:
     }
 
 
-def count_parameters(model: Any) -> int:
-    """All parameters; tied ones count once."""
-    return sum(parameter.numel() for parameter in model.parameters())
-
-
 def output_width(config: Any) -> int:
     """The width of the last block's output."""
     width = _size(config.get_text_config(), "hidden_size", "hidden_sizes", "d_model")
@@ -164,15 +170,26 @@ def output_width(config: Any) -> int:
     return width
 
 
+def image_side(config: Any) -> int:
+    """The side of the images that a model is made for, in pixels."""
+    return _size(config, "image_size") or 224
+
+
 def one_line(error: Exception) -> str:
     """A library's message as one line of bounded length."""
     return " ".join(str(error).split())[:400] or type(error).__name__
 
 
-def _without_code(value: Any) -> Any:
+def _checked_settings(value: Any) -> Any:
+    """The settings without those that are ignored, at every depth."""
     if not isinstance(value, dict):
         return value
-    return {key: _without_code(inner) for key, inner in value.items() if not IGNORED_SETTINGS.fullmatch(key)}
+    for key, inner in value.items():
+        counts = inner if isinstance(inner, list) else [inner]
+        limit = MAX_COUNT if COUNTS.fullmatch(key) else 100_000 if key == "num_labels" else None
+        if limit and any(isinstance(count, int) and count > limit for count in counts):
+            raise Refusal(f"config.json has a {json.dumps(key)} above {limit}, which is not supported")
+    return {key: _checked_settings(inner) for key, inner in value.items() if not IGNORED_SETTINGS.fullmatch(key)}
 
 
 def _size(config: Any, *names: str) -> int:
@@ -198,4 +215,4 @@ def _positions(model: Any, config: Any) -> int:
 
 
 def _patches(config: Any) -> int:
-    return ((_size(config, "image_size") or 224) // (_size(config, "patch_size") or 16)) ** 2 + 1
+    return (image_side(config) // (_size(config, "patch_size") or 16)) ** 2 + 1

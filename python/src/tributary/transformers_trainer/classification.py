@@ -60,11 +60,14 @@ class ClassificationTask:
         elif not self._image:
             self._vocabulary = model.base.get_input_embeddings().weight.shape[0]
 
-    def made_up_record(self, is_long: bool, seed: int) -> tuple[torch.Tensor, float]:
-        """A row and a label for the self-check. A long one takes as much memory as any record can."""
+    def made_up_records(self) -> list[tuple[torch.Tensor, float]]:
+        """A short record, one that takes the most memory, and two very short ones. Images all have one size."""
         if self._image:
-            return torch.rand(self._inputs, generator=torch.Generator().manual_seed(seed)), 1.0
-        return made_up_tokens(self._inputs if is_long else 8, self._vocabulary, seed), 1.0
+            return [(row, 1.0) for row in torch.rand(3, self._inputs, generator=torch.Generator().manual_seed(0))]
+        # The letters of an alphabet precede the white space that is left out.
+        tokens = self._alphabet["tokens"] if self._alphabet else []
+        known = max(tokens.index(-1), 1) if -1 in tokens else self._vocabulary
+        return [(made_up_tokens(length, known, seed), 1.0) for seed, length in enumerate([8, self._inputs, 1, 2])]
 
     def gradient(self, row: torch.Tensor, label: float) -> torch.Tensor | None:
         """The gradient of the cross-entropy; ``None`` for a bad row, or a label that is not a class."""
@@ -83,11 +86,14 @@ class ClassificationTask:
             return torch.cat([torch.outer(by_logits, mean).reshape(-1), by_logits])
         return self.model.gradient(logits, by_logits)
 
-    def predict(self, row: torch.Tensor) -> torch.Tensor:
-        """The probability of the positive class, or of every class. A bad row gets that of the bias alone."""
-        weight, bias = self.model.head
+    def predict(self, row: torch.Tensor) -> torch.Tensor | None:
+        """The probability of the positive class, or of every class; ``None`` for a bad row."""
         mean = self._mean_output(row)
-        return _probabilities(bias if mean is None else torch.nn.functional.linear(mean, weight, bias))
+        return None if mean is None else _probabilities(torch.nn.functional.linear(mean, *self.model.head))
+
+    def predict_without_input(self) -> torch.Tensor:
+        """The probabilities of the bias alone, which stand in for those of a bad row."""
+        return _probabilities(self.model.head[1])
 
     def _mean_output(self, row: torch.Tensor) -> torch.Tensor | None:
         """``[width]``, as 32-bit floats."""

@@ -74,10 +74,21 @@ def open_device(compute: Mapping[str, Any], gpu: int) -> Device:
     device = Device(f"cuda:{gpu}" if gpus else "cpu", compute["precision"], compute["threads"], gpus)
     torch.set_num_threads(device.threads)
     if device.is_gpu:
-        torch.cuda.set_device(device.name)
-        torch.use_deterministic_algorithms(True)
-        square = torch.ones(8, 8, device=device.name, requires_grad=True)
-        (square @ square).sum().backward()
+        _start_gpu(device.name)
     if device.precision == "4bit":
         importlib.import_module("bitsandbytes")
     return device
+
+
+def _start_gpu(name: str) -> None:
+    """Opens the driver and its libraries with a small backward pass."""
+    try:
+        torch.cuda.set_device(name)
+        torch.use_deterministic_algorithms(True)
+        square = torch.ones(8, 8, device=name, requires_grad=True)
+        (square @ square).sum().backward()
+    except RuntimeError as error:
+        raise Refusal(
+            f"the GPU cannot be opened ({str(error).splitlines()[0]}). Check that the driver supports CUDA {torch.version.cuda}, "
+            "and that /dev/nvidia-uvm exists before the node starts (`nvidia-modprobe -u -c 0` creates it)"
+        ) from error

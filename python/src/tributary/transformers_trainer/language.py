@@ -44,11 +44,17 @@ class LanguageTask:
         if vocabulary > model.base.get_input_embeddings().weight.shape[0]:
             raise Refusal(f"the tokenizer has {vocabulary} tokens, and the base has fewer embeddings")
 
-    def made_up_record(self, is_long: bool, seed: int) -> tuple[torch.Tensor, float]:
-        """A row and a label for the self-check. A long one takes as much memory as any record can."""
-        row = made_up_tokens(self.context + 1 if is_long else 8, self.vocabulary, seed)
-        row[0] = -2 - row[0]
-        return row, 0.0
+    def made_up_records(self) -> list[tuple[torch.Tensor, float]]:
+        """A short record, those that take the most memory, and two very short ones."""
+        full = self.context + 1
+        # Tokens in all, and tokens of the prompt. An encoder's memory depends on the prompt.
+        longest = [(full, 1), (full, full // 2), (full, full - 1)] if self._has_encoder else [(full, 1)]
+        records = []
+        for seed, (length, prompt) in enumerate([(8, 2), *longest, (2, 1), (3, 1)]):
+            row = made_up_tokens(length, self.vocabulary, seed)
+            row[:prompt] = -2 - row[:prompt]
+            records.append((row, 0.0))
+        return records
 
     def gradient(self, row: torch.Tensor, label: float) -> torch.Tensor | None:
         """The gradient of the learned tokens' summed cross-entropy over the context's length; ``None`` for a bad row."""

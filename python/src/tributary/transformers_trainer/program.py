@@ -32,6 +32,8 @@ ENVIRONMENT = {
     "TRANSFORMERS_VERBOSITY": "error",
     # PyTorch asks for the user's name, and the sandbox closes the user database.
     "USER": "tributary",
+    # Some operations would otherwise compile a Triton kernel, for which the sandbox has no compiler.
+    "TORCH_DISABLE_NATIVE_JIT": "1",
     # cuBLAS is deterministic only with a fixed workspace.
     "CUBLAS_WORKSPACE_CONFIG": ":4096:8",
     # Records of varying length would otherwise fragment a GPU's memory.

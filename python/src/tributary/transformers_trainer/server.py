@@ -15,8 +15,9 @@ import torch
 from .adapted_model import AdaptedModel, load_base
 from .architecture import one_line
 from .classification import ClassificationTask
-from .clipping import Record, check_independence, clipped_sum
+from .clipping import clipped_sum
 from .device import Device
+from .isolation import IsolatedTask, Record
 from .language import LanguageTask
 from .protocol import Channel, Refusal
 
@@ -67,7 +68,7 @@ class Server:
     def __init__(self, device: Device) -> None:
         self._device = device
         self._network: Any = None
-        self._task: LanguageTask | ClassificationTask | None = None
+        self._isolated: IsolatedTask | None = None
 
     def serve(self, channel: Channel) -> None:
         """Answers calls until the other side ends."""
@@ -86,7 +87,8 @@ class Server:
 
     def _answer(self, call: Call) -> Answer:
         torch.set_num_threads(call.header["threads"] or self._device.threads)
-        task, method = self._load(call), call.header["method"]
+        isolated, method = self._load(call), call.header["method"]
+        task = isolated.task
         cache = task.cache if isinstance(task, ClassificationTask) else None
         if method == "Open":
             sizes = {"dimension": len(task.model.values), "outputs": call.header["network"]["outputs"]}
@@ -99,40 +101,41 @@ class Server:
             cache.is_writable = call.header["writes_cache"]
         task.model.values.copy_(call.parameters)
         if method == "Sum" or (isinstance(method, dict) and "Clipped" in method):
-            result = clipped_sum(task, call.units(), math.inf if method == "Sum" else method["Clipped"]["clip_norm"])
+            result = clipped_sum(isolated, call.units(), math.inf if method == "Sum" else method["Clipped"]["clip_norm"])
             if method == "Sum" and result.non_finite:
                 return {"Refused": "NonFinite"}, b""
             counts = {"length": len(result.total), "non_finite": result.non_finite, "within": result.within}
             return {"Sum": counts}, result.total.cpu().numpy().tobytes()
         with torch.no_grad():
-            return _evaluate(task, method, call)
+            return _evaluate(isolated, method, call)
 
-    def _load(self, call: Call) -> LanguageTask | ClassificationTask:
+    def _load(self, call: Call) -> IsolatedTask:
         network = call.header["network"]
-        if self._task is not None and network == self._network:
-            return self._task
+        if self._isolated is not None and network == self._network:
+            return self._isolated
         if "adapters" not in network:
             raise Refusal("this is the transformers trainer: name it in transformers_program, not in trainer_program")
-        self._task = None
+        self._isolated = None
         gc.collect()
         request, inputs, outputs = network["adapters"], network["inputs"], network["outputs"]
         model = AdaptedModel(load_base(request, self._device), request, outputs, self._device)
         call.report_progress()
-        task = ClassificationTask(model, request, inputs) if model.head else LanguageTask(model, inputs, outputs)
-        check_independence(task, call.report_progress)
-        self._network, self._task = network, task
-        return task
+        isolated = IsolatedTask(ClassificationTask(model, request, inputs) if model.head else LanguageTask(model, inputs, outputs))
+        isolated.check_independence(call.report_progress)
+        self._network, self._isolated = network, isolated
+        return isolated
 
 
-def _evaluate(task: LanguageTask | ClassificationTask, method: Any, call: Call) -> Answer:
-    rows = (row for row, _ in call.records())
+def _evaluate(isolated: IsolatedTask, method: Any, call: Call) -> Answer:
+    task, rows = isolated.task, (row for row, _ in call.records())
     if isinstance(task, LanguageTask) and method == "WindowLosses":
-        losses = numpy.array([task.losses(row) for row in rows], numpy.float64)
+        losses = numpy.array([isolated.compute(task.losses, row) or (0.0, 0.0, 0.0) for row in rows], numpy.float64)
         return {"Losses": {"length": len(losses)}}, losses.tobytes()
     if isinstance(task, LanguageTask) and method == "NextLogits":
-        parts = [task.next_logits(row) for row in rows]
+        parts = [isolated.restoring(task.next_logits, row) for row in rows]
     elif isinstance(task, ClassificationTask) and method == "Predict":
-        parts = [task.predict(row) for row in rows]
+        found = [isolated.compute(task.predict, row) for row in rows]
+        parts = [task.predict_without_input() if part is None else part for part in found]
     else:
         raise Refusal(f"this model cannot answer the call {method}")
     numbers = b"".join(part.cpu().numpy().tobytes() for part in parts)

@@ -68,6 +68,11 @@ fn report(
     (trainers, policy): (&Trainers, &Policy),
     options: &Options,
 ) -> anyhow::Result<()> {
+    // A model that the policy refuses might take the memory of a running daemon, or run code that it does not allow.
+    policy
+        .check_model(job)
+        .and_then(|()| policy.check_size(job))
+        .context("the policy refuses this job's model")?;
     let measured = measure(job, trainers, policy, usize::from(options.records))?;
     let rows = computed_rows_per_round(job, declared);
     let seconds = measured.seconds_per_record * rows as f64;

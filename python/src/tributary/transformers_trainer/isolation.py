@@ -1,0 +1,115 @@
+"""Keeps one record from influencing another, or the outcome of a call. The sensitivity of a sum rests on both.
+
+Some models change themselves in a forward pass: dynamic rotary positions remember the longest text, and BigBird switches
+its attention for good after a short one. So the model's state is restored after every record.
+"""
+
+from __future__ import annotations
+
+import itertools
+import operator
+import re
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol, TypeVar
+
+import torch
+
+from .adapted_model import AdaptedModel
+from .protocol import Refusal
+
+#: How PyTorch and CUDA's libraries say that memory ran out, where they raise no error of that type.
+OUT_OF_MEMORY = re.compile(r"allocate memory|out of memory|ALLOC_FAILED|bad_alloc")
+
+Record = tuple[torch.Tensor, float]
+Result = TypeVar("Result")
+
+
+class Task(Protocol):
+    """What a model learns."""
+
+    model: AdaptedModel
+
+    def gradient(self, row: torch.Tensor, label: float) -> torch.Tensor | None:
+        """A record's flat gradient; ``None`` if the row or the label is not valid."""
+
+    def made_up_records(self) -> list[Record]:
+        """A short record, those that take the most memory, and last two that may be too short for the model."""
+
+
+class ModelState:
+    """The attributes, submodules, buffers and configurations of a model, as they were when this was made."""
+
+    def __init__(self, model: torch.nn.Module) -> None:
+        configs = {id(module.config): module.config for module in model.modules() if hasattr(module, "config")}
+        owners = [vars(owner) for owner in (*model.modules(), *configs.values())]
+        inner = [value for owner in owners for value in owner.values() if isinstance(value, (dict, list, set))]
+        self._containers: list[Any] = [*owners, *inner]
+        self._copies = [container.copy() for container in self._containers]
+        self._filled = [c.values() if isinstance(c, dict) else c for c in self._containers if c]
+        self._values = list(itertools.chain.from_iterable(self._filled))
+        self._buffers = [(buffer, buffer.clone()) for buffer in model.buffers()]
+        self._versions = [buffer._version for buffer, _ in self._buffers]
+
+    def restore(self) -> None:
+        """Undoes every change. Finding none takes about a millisecond."""
+        values = itertools.chain.from_iterable(self._filled)
+        if sum(map(len, self._containers)) != len(self._values) or not all(map(operator.is_, values, self._values)):
+            for container, copy in zip(self._containers, self._copies):
+                container.clear()
+                (container.extend if isinstance(container, list) else container.update)(copy)
+        for place, (buffer, copy) in enumerate(self._buffers):
+            if buffer._version != self._versions[place]:
+                self._versions[place] = buffer.detach().copy_(copy)._version
+
+
+class IsolatedTask:
+    """Computes each record on the same model, and lets a record on which the model fails cost only itself."""
+
+    def __init__(self, task: Task) -> None:
+        self.task, self._state = task, ModelState(task.model.base)
+
+    def compute(self, function: Callable[..., Result], *arguments: Any) -> Result | None:
+        """One record's result, or ``None`` if the model fails on it. A failed call would show that the record exists."""
+        try:
+            return self.restoring(function, *arguments)
+        except (torch.OutOfMemoryError, MemoryError):
+            # Whether memory suffices can depend on other records, so this must not count as the record's own failure.
+            raise
+        except Exception as error:  # noqa: BLE001 (a model can fail with any type)
+            if OUT_OF_MEMORY.search(str(error)):
+                raise MemoryError from None
+        # If the device has failed, this raises too. Otherwise all later records would silently count as zero.
+        with torch.enable_grad():
+            self.restoring(self.task.gradient, *self.task.made_up_records()[0])
+        return None
+
+    def restoring(self, function: Callable[..., Result], *arguments: Any) -> Result:
+        """Calls a function, and then restores the model's state."""
+        try:
+            return function(*arguments)
+        finally:
+            self._state.restore()
+
+    def check_independence(self, report_progress: Callable[[], None]) -> None:
+        """Refuses a model whose gradients still depend on earlier records or on chance, or that does not fit into memory."""
+        model, records = self.task.model, self.task.made_up_records()
+        # With adapters at zero, half of the gradient would be zero whatever the model does.
+        model.values.copy_(0.01 * torch.randn(len(model.values), generator=torch.Generator().manual_seed(0)))
+        expected = self._finite_gradient(records[0])
+        for place, record in enumerate(records[1:], 1):
+            if place < len(records) - 2:
+                self._finite_gradient(record)
+            else:
+                self.compute(self.task.gradient, *record)
+            if not torch.equal(self._finite_gradient(records[0]), expected):
+                raise Refusal(
+                    "with this base and device a record's gradient may depend on other records, since the same record "
+                    "gives two different gradients. That would break the privacy bound: choose another base or device"
+                )
+            report_progress()
+
+    def _finite_gradient(self, record: Sequence[Any]) -> torch.Tensor:
+        gradient = self.restoring(self.task.gradient, *record)
+        if gradient is None or not bool(gradient.isfinite().all()):
+            raise Refusal('the gradient of a made-up record is not finite: try precision = "full"')
+        return gradient
