@@ -13,6 +13,7 @@ pub mod error;
 mod fixtures;
 pub mod identity;
 pub mod jobs;
+pub mod membership;
 pub mod models;
 pub mod notices;
 pub mod project_file;

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use tributary_control_plane::audit::{Act, Actor};
-use tributary_control_plane::identity::{links, membership};
+use tributary_control_plane::identity::links;
+use tributary_control_plane::membership;
 use tributary_control_plane::unix_now;
 use tributary_process::println_hint;
 use tributary_process::shell::quoted;

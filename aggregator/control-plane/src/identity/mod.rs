@@ -4,6 +4,5 @@ pub mod admission;
 pub mod agencies;
 pub mod authorities;
 pub mod links;
-pub mod membership;
 pub mod sign_in;
 pub mod trust;

@@ -15,6 +15,7 @@ use serde::Deserialize;
 use tributary_control_plane::audit::{Actor, SERVICE};
 use tributary_control_plane::identity::sign_in::people::{self, Entered};
 use tributary_control_plane::identity::sign_in::{Claims, Refusal, Secret};
+use tributary_control_plane::membership;
 use tributary_transport::Role;
 use tributary_wire::Text;
 
@@ -85,11 +86,13 @@ pub async fn back(
     };
     let settings = organisation.sign_in.settings();
     let service = Actor::new(visitor.portal.identity.clone(), SERVICE);
-    let entered =
-        match people::enter(&visitor.portal.store, settings, &claims, role, &service).await {
-            Ok(entered) => entered,
-            Err(refusal) => return Ok(stays_out(refusal, Some(&claims.subject))),
-        };
+    let entered = people::enter(&visitor.portal.store, settings, &claims, role, &service).await;
+    // A refused sign-in, too, shows which groups a person has lost.
+    membership::end_lost_work(&visitor.portal.store, Some(settings), &service).await;
+    let entered = match entered {
+        Ok(entered) => entered,
+        Err(refusal) => return Ok(stays_out(refusal, Some(&claims.subject))),
+    };
     tracing::info!(member = %entered.member, "signed in by the provider");
     let by = Entrance::Provider(settings.certificate_seconds());
     let page = welcome(&entered, &next);

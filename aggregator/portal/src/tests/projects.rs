@@ -246,11 +246,11 @@ async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
 fn pages_and_calls_read_nothing_around_the_view() {
     // Parts of a job that a view has given, who is connected, and what is about signing in.
     const BESIDE_THE_WALLS: &[&str] = &[
+        "account_of",
         "certified_until",
         "clone",
         "connected",
         "end_session",
-        "groups_of",
         "has_account",
         "put_link",
         "put_session",

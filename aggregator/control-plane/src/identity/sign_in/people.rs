@@ -14,7 +14,6 @@ use super::refusal::Refusal;
 use crate::audit::{Act, Actor};
 use crate::config::SignInConfig;
 use crate::error::OperationError;
-use crate::identity::membership;
 use crate::unix_now;
 
 /// Characters of a name that come from the provider's.
@@ -32,8 +31,8 @@ pub struct Entered {
     pub held_back: Option<Refusal>,
 }
 
-/// Lets somebody in, in the role that they want or else the one that may do most. Whatever they have in a role or a
-/// project that they have lost ends, also if they stay out.
+/// Lets somebody in, in the role that they want or else the one that may do most. Their sessions and certificates in a
+/// role that they have lost end, also if they stay out. The caller ends their work, with `membership::end_lost_work`.
 ///
 /// The record, from which nothing is ever taken, gets a refusal only of somebody who has been in, and each once a day.
 ///
@@ -74,9 +73,6 @@ pub async fn enter(
     let standing = store.vouch(&said, unix_now()).await?;
     for member in standing.iter().flat_map(|standing| &standing.ended) {
         service.note(store, Act::RoleEnded { member: member.clone() }).await?;
-    }
-    if standing.is_some() {
-        membership::end_lost_work(store, Some(settings), service).await;
     }
     let account = standing.as_ref().map(|standing| standing.name.clone());
     let entered = match (standing, chosen) {

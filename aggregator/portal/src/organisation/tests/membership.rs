@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tributary_control_plane::config::SignInConfig;
-use tributary_control_plane::identity::membership;
+use tributary_control_plane::membership;
 use tributary_control_plane::submission;
 use tributary_job::JobSpec;
 use tributary_store::access::accounts::Vouched;

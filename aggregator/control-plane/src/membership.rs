@@ -70,7 +70,7 @@ pub async fn current_roles(
 
 /// Cancels the jobs and closes the studies of people who have lost their role or their place in the project. A failure is
 /// logged, and the next check tries again.
-pub(crate) async fn end_lost_work(store: &Store, settings: Option<&SignInConfig>, service: &Actor) {
+pub async fn end_lost_work(store: &Store, settings: Option<&SignInConfig>, service: &Actor) {
     // The work is read before the membership, so that the work of a new member is never judged by an older member list.
     let all = match open_work(store).await {
         Ok(all) => all,
