@@ -176,7 +176,13 @@ fn complain(dir: &DataDir, config: &Config, error: &anyhow::Error, retry_in: Dur
     let end = dir.credentials(config).ok().and_then(|c| c.not_after().ok());
     let left = end.and_then(|end| end.duration_since(SystemTime::now()).ok()).unwrap_or_default();
     let until = end.map_or_else(|| "an unknown time".to_owned(), certificate::utc);
-    if left < Duration::from_secs(3 * 24 * 3600) {
+    let due = dir.credentials(config).ok().and_then(|c| c.renewal_due().ok());
+    if due.is_some_and(|due| SystemTime::now() < due) {
+        tracing::warn!(
+            ?retry_in,
+            "the check for new certificates failed, and the present one is valid until {until}: {error:#}"
+        );
+    } else if left < Duration::from_secs(3 * 24 * 3600) {
         tracing::error!(
             ?retry_in,
             "the certificate ends at {until} and was not renewed: {error:#}; talk to the people who \

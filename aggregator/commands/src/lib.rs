@@ -113,6 +113,9 @@ enum Command {
     /// Replace the certificate authority while the service runs.
     #[command(subcommand)]
     Ca(administration::certificate::Ca),
+    /// Export the keys for further processes of a cluster.
+    #[command(subcommand)]
+    Keys(administration::keys::KeysCommand),
     /// Submit jobs and follow them.
     Job(Anywhere<research::job::JobCommand>),
     /// Export models, alone or as signed releases.
@@ -146,7 +149,7 @@ enum Command {
     /// Copy the state while the service runs, or restore a copy.
     #[command(subcommand)]
     Backup(administration::backup::Backup),
-    /// Move the state between the file and PostgreSQL.
+    /// Move the state to another database or object store, or check its objects.
     #[command(subcommand)]
     Store(administration::store::StoreCommand),
     /// Print every setting of a file, its default and what it means, as Markdown.
@@ -205,8 +208,10 @@ impl Cli {
                 let config = dir.config()?;
                 dir.identity()?;
                 tributary_control_plane::identity::trust::check(&dir, &config)?;
-                administration::check::servers(&dir, &config).await?;
-                for warning in administration::check::check(&dir, &config)? {
+                let of_servers = administration::check::servers(&dir, &config).await?;
+                for warning in
+                    of_servers.into_iter().chain(administration::check::check(&dir, &config)?)
+                {
                     eprintln_hint!("warning: {warning}");
                 }
                 println!("{} is valid", dir.config_file().display());
@@ -221,6 +226,7 @@ impl Cli {
             Command::Connect(connect) => connect.run().await,
             Command::Certificate(certificate) => certificate.run().await,
             Command::Ca(ca) => ca.run().await,
+            Command::Keys(keys) => keys.run().await,
             Command::Job(group) => group.command.run(&group.target).await,
             Command::Model(group) => group.command.run(&group.target).await,
             Command::Fairness(group) => group.command.run(&group.target).await,

@@ -268,10 +268,55 @@ pub enum Act {
         /// Fingerprint of the one that is left.
         authority: String,
     },
+    /// The secret keys were exported for further processes.
+    KeysExported,
     /// A copy of the state was made.
     BackupMade {
         /// Whether the keys are in it.
         keys: bool,
+        /// The file of its base, if it is incremental.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        base: Option<String>,
+        /// Jobs of which it lacks objects.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        incomplete: Vec<String>,
+    },
+    /// A move of the state began. The entry is in both the source and the copy.
+    StateCopyStarted {
+        /// The database that is to get it.
+        to: String,
+        /// The object store that is to get its models and sums.
+        objects: Option<String>,
+    },
+    /// The state was moved here.
+    StateCopied {
+        /// The database that had it.
+        from: String,
+        /// The database that has it now.
+        to: String,
+        /// The folder of its objects.
+        objects: Option<String>,
+    },
+    /// An operator has accepted another object store, or none, as the state's.
+    ObjectStoreAdopted {
+        /// The folder of its objects.
+        objects: Option<String>,
+        /// How many objects it lacks.
+        lost: usize,
+    },
+    /// A job's record, sums and model were moved out of the state.
+    JobArchived {
+        /// Its identifier.
+        job: String,
+        /// The folder of its evidence.
+        folder: String,
+        /// The end of its record as `LENGTH:HASH`, if its evidence verified.
+        head: Option<String>,
+    },
+    /// An archived job was brought back.
+    JobUnarchived {
+        /// Its identifier.
+        job: String,
     },
     /// The state was restored from a copy.
     BackupRestored {

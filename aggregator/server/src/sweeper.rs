@@ -1,7 +1,9 @@
-//! Deletes, while the service runs, objects that the state has not named for a day.
+//! Looks after the object store while the service runs: it finds lost objects, notices those that were put back, and
+//! deletes those that the state has not named for a day.
 
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep, timeout};
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_store::Store;
@@ -9,13 +11,34 @@ use tributary_store::Store;
 /// Between two looks at all objects.
 const PAUSE: Duration = Duration::from_secs(3 * 3600);
 
-/// Starts that, where there is an object store.
+/// Between two looks at the objects that are lost.
+const RECHECK: Duration = Duration::from_secs(10);
+
+/// How long the start waits for the marker of a new object store. The first write tries again.
+const BIND_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Refuses an object store, or the lack of one, that does not fit the state. Returns whether it has answered.
 ///
 /// # Errors
-/// If its settings cannot work, as without credentials. One that is only away is waited for by whoever needs it.
-pub fn start(dir: &DataDir, config: &Config, store: Store) -> anyhow::Result<()> {
-    if config.store.object_store(dir.path())?.is_none() {
-        return Ok(());
+/// Also if its settings cannot work, as without credentials. One that is only away is waited for by those who need it.
+pub async fn check(dir: &DataDir, config: &Config, store: &Store) -> anyhow::Result<bool> {
+    config.store.object_store(dir.path())?;
+    let warning = store.check_objects().await?;
+    if let Some(warning) = &warning {
+        tracing::warn!("the object store is checked before its first use: {warning}");
+    }
+    Ok(warning.is_none())
+}
+
+/// Ties the object store to the state, if there is one, and starts the background task. This comes after every check that
+/// can refuse the process, because it changes the state.
+pub async fn start(store: Store, has_answered: bool) {
+    if store.objects_place().is_none() {
+        return;
+    }
+    if has_answered {
+        // The first sweep tries again and logs the error.
+        let _ = timeout(BIND_TIMEOUT, store.bind_objects()).await;
     }
     tokio::spawn(async move {
         loop {
@@ -24,8 +47,21 @@ pub fn start(dir: &DataDir, config: &Config, store: Store) -> anyhow::Result<()>
                 Ok(deleted) => tracing::info!(deleted, "objects that nothing names are deleted"),
                 Err(error) => tracing::warn!("objects that nothing names stay for now: {error}"),
             }
-            tokio::time::sleep(PAUSE).await;
+            if let Ok(lost) = store.lost_objects().await
+                && !lost.is_empty()
+            {
+                tracing::error!(
+                    count = lost.len(),
+                    "objects are lost: run `aggregator store check`"
+                );
+            }
+            let next_sweep = Instant::now() + PAUSE;
+            while Instant::now() < next_sweep {
+                sleep(RECHECK).await;
+                if let Err(error) = store.recheck_lost_objects().await {
+                    tracing::debug!(%error, "lost objects were not checked again");
+                }
+            }
         }
     });
-    Ok(())
 }

@@ -136,6 +136,8 @@ pub struct Job {
     pub manifest: Option<String>,
     /// What the coordinator needs to go on after a restart.
     pub snapshot: Option<Vec<u8>>,
+    /// A summary, as JSON, if its record, sums and model were moved to an archive.
+    pub archive: Option<String>,
 }
 
 /// A certified state as stored.
@@ -311,7 +313,7 @@ pub enum StoreError {
     /// An object that a row names is not there as it was written. Who needs it waits until it is.
     #[error(
         "object {object} {fault}. Nothing of it is used: put it back from an earlier version or a copy of the object \
-         store, or restore a backup"
+         store. `aggregator store check` lists all that are lost"
     )]
     BadObject {
         /// Where it lies.

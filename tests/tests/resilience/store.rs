@@ -137,7 +137,7 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     let aggregator = &mut federation.aggregator;
     aggregator.process().wait_for_log("was changed: its SHA-256 is not its name", SOON);
     let backup = format!("{}/backup.tar", root.display());
-    aggregator.call(&["backup", "create", "--out", &backup]).refused(&["object", "was changed"]);
+    aggregator.call(&["store", "check"]).refused(&["objects are lost", "Put them back"]);
     assert_eq!(aggregator.status(&job)["state"], "training");
     spoil(|bytes| bytes.truncate(bytes.len() - 1));
     goes_on(aggregator, &job);

@@ -1,17 +1,19 @@
 //! `aggregator backup`: copy the state while the service runs, or restore a copy.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use clap::Subcommand;
 use tributary_control_plane::audit::{Act, Actor};
-use tributary_control_plane::data_dir::{DataDir, backup};
+use tributary_control_plane::data_dir::DataDir;
+use tributary_control_plane::data_dir::backup::{self, BackupFile};
 use tributary_control_plane::identity::authorities::Authorities;
 use tributary_control_plane::jobs::StoredJob;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::unix_now;
-use tributary_process::println_hint;
 use tributary_process::shell::quoted;
-use tributary_store::JobState;
+use tributary_process::{eprintln_hint, println_hint};
+use tributary_store::{BackupIndex, JobState};
 
 use crate::Dir;
 
@@ -30,15 +32,24 @@ pub enum Backup {
         /// like the keys themselves.
         #[arg(long)]
         with_keys: bool,
+        /// Write only what has changed since this backup, or since the newest one in this folder. Where that is not
+        /// possible, a full backup is made and the reason is printed.
+        #[arg(long, value_name = "FILE|DIR")]
+        base: Option<PathBuf>,
+    },
+    /// Check every hash of a backup and of its bases, and list the files that a restore of it needs.
+    Verify {
+        /// The backup.
+        file: PathBuf,
     },
     /// Restore a backup into a directory that has no database, or whose settings name an empty one. The service must not run.
     Restore {
-        /// The backup.
+        /// The backup. The bases of an incremental one are looked for in its folder.
         file: PathBuf,
         #[command(flatten)]
         dir: Dir,
-        /// Folder with `ca-key.pem`, `signing-key.hex` and, if there is one, `release-key.pem`: if they are neither
-        /// in the backup nor in the directory.
+        /// Folder with `ca-key.pem`, `signing-key.hex` and, where they exist, `release-key.pem` and `ca-next-key.pem`: if
+        /// they are neither in the backup nor in the directory.
         #[arg(long, value_name = "DIR")]
         keys: Option<PathBuf>,
     },
@@ -47,40 +58,77 @@ pub enum Backup {
 impl Backup {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Create { dir, out, with_keys } => {
-                let dir = dir.open()?;
-                let made = backup::create(&dir, &out, with_keys, unix_now()).await?;
-                let event = Act::BackupMade { keys: with_keys };
-                Actor::local(&dir)?.note(&dir.store().await?, event).await?;
-                let bytes: u64 = made.files.values().map(|item| item.bytes).sum();
-                println!("{}: {} files, {bytes} bytes", out.display(), made.files.len());
-                if !with_keys {
-                    println!(
-                        "without ca-key.pem and signing-key.hex: keep one copy of them where secrets \
-                         are kept, and a new one of ca-key.pem whenever the authority is replaced. \
-                         release-key.pem belongs there, too, once a release was signed"
-                    );
-                }
-                Ok(())
+            Self::Create { dir, out, with_keys, base } => {
+                create(&dir.open()?, &out, base.as_deref(), with_keys).await
             }
+            Self::Verify { file } => verify(&file),
             Self::Restore { file, dir, keys } => restore(&file, &dir, keys).await,
         }
     }
 }
 
-async fn restore(file: &std::path::Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Result<()> {
+async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> anyhow::Result<()> {
+    let made = backup::create(dir, (out, base), keys, unix_now()).await?;
+    let bytes: u64 = made.contents.files.values().map(|item| item.bytes).sum();
+    println!("{}: {} files, {bytes} bytes", out.display(), made.contents.files.len());
+    let base = made.base.map(|base| base.display().to_string());
+    if let Some(base) = &base {
+        println!("incremental: a restore also needs {base}, and its bases");
+    }
+    if let Some(why) = made.why_full {
+        println!("this is a full backup: {why}");
+    }
+    if !keys {
+        println!(
+            "without ca-key.pem and signing-key.hex: keep one copy of them where secrets \
+             are kept, and a new one of ca-key.pem whenever the authority is replaced. \
+             release-key.pem belongs there, too, once a release was signed"
+        );
+        if backup::is_of_rotation(&made.contents) {
+            println!("the authority is being replaced: a restore also needs ca-next-key.pem");
+        }
+    }
+    warn_of_incomplete_jobs(&made.index);
+    let incomplete = made.index.incomplete_jobs().map(|(job, _)| job.to_owned()).collect();
+    let store = dir.store().await?;
+    let noted = Actor::local(dir)?.note(&store, Act::BackupMade { keys, base, incomplete }).await;
+    store.close().await;
+    noted.context("the backup is complete, but the audit record has no entry for it")
+}
+
+fn verify(file: &Path) -> anyhow::Result<()> {
+    let chain = backup::verify(file)?;
+    for file in &chain {
+        println!("{}  {}", file.contents.date(), file.path.display());
+    }
+    println!("all hashes hold; a restore needs the files above");
+    if let Some(index) = chain.last().map(BackupFile::index).transpose()?.flatten() {
+        warn_of_incomplete_jobs(&index);
+    }
+    Ok(())
+}
+
+fn warn_of_incomplete_jobs(index: &BackupIndex) {
+    for (job, count) in index.incomplete_jobs() {
+        eprintln_hint!(
+            "warning: the backup lacks {count} lost objects of job {job}; `aggregator store check` names them"
+        );
+    }
+}
+
+async fn restore(file: &Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Result<()> {
     let dir = DataDir::at(&dir.data_dir);
-    let contents = backup::restore(file, &dir, keys.as_deref())?;
+    let contents = backup::restore(file, &dir, keys.as_deref()).await?;
     // Everything that `serve` will need, read once.
     dir.config()?;
     dir.identity()?;
-    Authorities::load(&dir)?;
+    let authorities = Authorities::load(&dir)?;
     backup::pass_on(&dir).await?;
     let store = dir.store().await?;
     let event = Act::BackupRestored { made_at: contents.made_at };
     Actor::local(&dir)?.note(&store, event).await?;
     let agencies = store.agencies().await?;
-    let jobs = store.jobs().await?;
+    let (jobs, lost) = (store.jobs().await?, store.lost_objects().await?);
     store.close().await;
     println!("{} is as it was when the backup was made", dir.path().display());
     println!(
@@ -91,11 +139,18 @@ async fn restore(file: &std::path::Path, dir: &Dir, keys: Option<PathBuf>) -> an
         jobs.len()
     );
     println!("  enrolled since: needs a new token; revoked since: revoke again");
+    println_hint!(
+        "  `aggregator audit verify FILE` lists what was forgotten, from a newer copy of the record"
+    );
+    if authorities.next().is_some() {
+        println_hint!("  the certificate authority is being replaced: see `aggregator ca status`");
+    }
+    super::store::lost_lines(&lost).for_each(|line| println_hint!("  {line}"));
     for job in jobs.iter().filter(|job| job.state == JobState::Training) {
         let status = JobStatus::of(&StoredJob::new(job.clone()));
         println!(
-            "  {} was at round {} of {}: it goes on if its agencies are no further. Else it waits, and no other \
-             job trains until you restore a newer aggregator.db or cancel it",
+            "  {} was at round {} of {}: it goes on if its agencies are no further. Else it waits, and keeps its \
+             place at those agencies, until you restore a newer backup or cancel it",
             job.id, status.round, status.rounds
         );
     }

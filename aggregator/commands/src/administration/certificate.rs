@@ -116,6 +116,9 @@ impl Ca {
                 let event = Act::AuthorityRotated { authority: next.to_string() };
                 Actor::local(&dir)?.note(&dir.store().await?, event).await?;
                 println!("authority {next} issues certificates from now on; both are trusted");
+                println!(
+                    "keep a copy of ca-next-key.pem with your secrets: backups without keys need it from now on"
+                );
                 println_hint!("members take it over by themselves; see `aggregator ca status`");
                 Ok(())
             }

@@ -4,9 +4,10 @@
 use std::fs::OpenOptions;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
-use tributary_control_plane::config::Config;
+use tributary_control_plane::config::{Config, SharedSettings};
 use tributary_control_plane::data_dir::running;
 use tributary_control_plane::data_dir::{DataDir, portal_tls, unwritable};
 use tributary_control_plane::identity::sign_in::SignIn;
@@ -60,6 +61,10 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
                 ("listen", Some(config.listen)),
                 ("metrics", config.metrics),
                 ("portal.listen", portal),
+                (
+                    "[cluster]",
+                    config.cluster.as_ref().and_then(|own| own.listen.or(own.address.parse().ok())),
+                ),
             ];
             for (key, address) in addresses {
                 warnings.extend(address.map(|address| port(key, address)).transpose()?.flatten());
@@ -69,18 +74,43 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     Ok(warnings)
 }
 
-/// Checks the database server and the object store, where the settings name such.
+/// Checks the database and the object store, that they belong together, and that the settings fit those of the other
+/// processes. Returns warnings.
 ///
 /// # Errors
 /// With the first that cannot be used.
-pub async fn servers(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
+pub async fn servers(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
+    let objects = config.store.object_store(dir.path())?;
+    let mut warnings = Vec::new();
     if let Some(server) = config.store.server(dir.path())? {
-        Store::look(&server, &dir.identity()?.verifying_key().0).await?;
+        let key = dir.identity()?.verifying_key().0;
+        let (warning, processes) = Store::look_with_objects(&server, &key, objects.clone()).await?;
+        warnings.extend(warning);
+        if let Some(cluster) = &config.cluster {
+            let shared = SharedSettings::new(config, dir.path())?;
+            if let Some(conflict) = shared.conflict(&cluster.address, &processes) {
+                bail!(conflict);
+            }
+        }
+    } else if is_writable(dir) {
+        warnings.extend(Store::look_at_file(&dir.database(), objects.clone()).await?);
     }
-    if let Some(objects) = config.store.object_store(dir.path())? {
+    if let Some(objects) = objects {
         objects.probe().await?;
+        let data_dir = dir.path().canonicalize()?;
+        if config.cluster.is_some() && Path::new(&objects.location()).starts_with(data_dir) {
+            warnings.push(
+                "store.objects is inside the data directory: all processes need one shared folder, and a copy will not do"
+                    .to_owned(),
+            );
+        }
     }
-    Ok(())
+    Ok(warnings)
+}
+
+/// Whether the database file can be opened. [`check`] says why not.
+fn is_writable(dir: &DataDir) -> bool {
+    unwritable(dir.path()).is_none() && OpenOptions::new().write(true).open(dir.database()).is_ok()
 }
 
 /// Whether another program has an address.
@@ -93,9 +123,10 @@ fn port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(None),
         // The service may have rights that this command has not.
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            Ok(Some(format!("{key}: {address} cannot be tried as this user: {error}")))
-        }
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Some(format!(
+            "{key}: {address} cannot be tried as this user: {error}; {}",
+            tributary_daemon::machine::listen_advice(&error)
+        ))),
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
             bail!("{key}: {address}: {error}; stop the other program, or choose another port")
         }

@@ -1,10 +1,12 @@
 //! Commands that operators run on the aggregator's data directory.
 
+pub(crate) mod archive;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod certificate;
 pub(crate) mod check;
 pub(crate) mod follow;
 pub(crate) mod init;
+pub(crate) mod keys;
 pub(crate) mod status;
 pub(crate) mod store;

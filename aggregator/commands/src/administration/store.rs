@@ -1,26 +1,28 @@
-//! `aggregator store`: move the state to another database or object store.
+//! `aggregator store`: move the state to another database or object store, and look after its objects.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
 use tributary_control_plane::audit::{Act, Actor};
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::running;
-use tributary_process::println_hint;
 use tributary_process::shell::quoted;
+use tributary_process::{eprintln_hint, println_hint};
+use tributary_store::LostObject;
 
 use crate::Dir;
 
-/// Move the state between the file and PostgreSQL.
+/// Move the state to another database or object store, or check its objects.
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {
     /// Copy the whole state to where other settings keep it, and compare everything. The service must not run.
     ///
     /// The place has to be empty: a new PostgreSQL database, or aggregator.db of the data directory where the settings
-    /// name none. Models and sums go into their object store, if they have one. The source is then marked as moved and
-    /// not opened any more. A copy that is interrupted leaves no state.
+    /// name none. If the state is in that file already, a new file takes its place. Models and sums go into the settings'
+    /// object store, if they have one. The source is then marked as moved and not opened any more. A copy that is
+    /// interrupted leaves no state.
     Copy {
         #[command(flatten)]
         dir: Dir,
@@ -35,6 +37,19 @@ pub enum StoreCommand {
         #[command(flatten)]
         dir: Dir,
     },
+    /// Read every object of the state and list those that are missing or changed. Exit code 1 if there are any.
+    Check {
+        #[command(flatten)]
+        dir: Dir,
+    },
+    /// Accept the object store that aggregator.toml names as the state's, whatever it lacks. The service must not run.
+    ///
+    /// This is for a store that is lost for good. Objects that the new one lacks are recorded as lost, and the earlier
+    /// store is refused from then on. To keep the objects, use `store copy` or restore a backup instead.
+    Adopt {
+        #[command(flatten)]
+        dir: Dir,
+    },
 }
 
 impl StoreCommand {
@@ -42,6 +57,8 @@ impl StoreCommand {
         match self {
             Self::Copy { dir, to } => copy(&dir.open()?, &to).await,
             Self::Reopen { dir } => reopen(&dir.open()?).await,
+            Self::Check { dir } => check(&dir.open()?).await,
+            Self::Adopt { dir } => adopt(&dir.open()?).await,
         }
     }
 }
@@ -49,17 +66,36 @@ impl StoreCommand {
 async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     let settings = Config::parse(&tributary_files::read_text(to)?).map_err(anyhow::Error::msg);
     let settings = settings.with_context(|| format!("settings {}", to.display()))?.store;
+    require_stopped(dir)?;
+    let (actor, present) = (Actor::local(dir)?, dir.store_settings()?);
+    let is_same_file = present.database.is_none() && settings.database.is_none();
     ensure!(
-        running::service(dir)?.is_none(),
-        "the state is in service: stop `aggregator serve` first. Nothing was changed"
+        !is_same_file || present.objects.is_some() || settings.objects.is_some(),
+        "the state is in {} already, and these settings keep it there. Nothing was changed",
+        dir.database().display()
     );
     let source = dir.store().await?;
-    let copied = dir.copy_state(&source, &settings).await;
+    let copied = async {
+        source.check_objects().await?;
+        // Noted first, so that the source keeps the entry and a copy that fails halfway leaves one too.
+        let to = match settings.server(dir.path())? {
+            Some(server) => server.to_string(),
+            None => dir.database().display().to_string(),
+        };
+        let objects = settings.objects.clone();
+        actor.note(&source, Act::StateCopyStarted { to, objects }).await?;
+        if is_same_file {
+            let (copied, old) = dir.rewrite_file(&source, &settings).await?;
+            return Ok((copied, old.display().to_string()));
+        }
+        anyhow::Ok((dir.copy_state(&source, &settings).await?, source.name()))
+    };
+    let copied = copied.await;
     source.close().await;
-    let copied = copied?;
+    let (copied, from) = copied?;
     println!("copied to {}", copied.database);
     println!("  {} rows of {} tables", copied.rows, copied.tables);
-    let place = copied.objects.map(|place| format!(", in {place}")).unwrap_or_default();
+    let place = copied.objects.as_ref().map(|place| format!(", in {place}")).unwrap_or_default();
     println!("  {} models and sums, {} bytes{place}", copied.values, copied.bytes);
     println!("  all read back and compared, and the heads of {} records", copied.records);
     println_hint!(
@@ -67,8 +103,71 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
         quoted(dir.path()),
         quoted(to)
     );
-    let old: Vec<_> = [source.name()].into_iter().chain(source.objects_place()).collect();
+    let old: Vec<_> = [from.clone()].into_iter().chain(source.objects_place()).collect();
     println!("the old state is marked as moved; then put it away: {}", old.join(" and "));
+    let target = dir.store_with(&settings).await?;
+    lost_lines(&target.lost_objects().await?).for_each(|line| eprintln_hint!("warning: {line}"));
+    let event = Act::StateCopied { from, to: copied.database, objects: copied.objects };
+    let noted = actor.note(&target, event).await;
+    target.close().await;
+    noted.context("the copy is complete, but the audit record has only its start")
+}
+
+async fn check(dir: &DataDir) -> anyhow::Result<()> {
+    let store = dir.store().await?;
+    if let Some(problem) = store.check_objects().await? {
+        bail!(problem);
+    }
+    let count = store.verify_objects(None).await?;
+    let lost = store.lost_objects().await?;
+    store.close().await;
+    let place = store.objects_place();
+    match &place {
+        Some(place) => println!("{count} objects read in {place}"),
+        None => println!("the state has no object store"),
+    }
+    for object in &lost {
+        let fault = if object.is_changed { "changed" } else { "missing" };
+        println!("{fault}  {}  job {}, {}", object.name, object.job, object.value());
+    }
+    ensure!(
+        lost.is_empty(),
+        "{} objects are lost. Put them back into {} under these names, from an earlier version or a copy of the object \
+         store. Or give them up: `aggregator job cancel`, then `aggregator job archive --allow-incomplete`",
+        lost.len(),
+        place.as_deref().unwrap_or("an object store")
+    );
+    Ok(())
+}
+
+async fn adopt(dir: &DataDir) -> anyhow::Result<()> {
+    require_stopped(dir)?;
+    let (actor, store) = (Actor::local(dir)?, dir.store().await?);
+    store.adopt_objects().await?;
+    let (objects, lost) = (store.objects_place(), store.lost_objects().await?);
+    println!(
+        "models and sums are kept in {} from now on",
+        objects.as_deref().unwrap_or("the database")
+    );
+    lost_lines(&lost).for_each(|line| eprintln_hint!("warning: {line}"));
+    actor.note(&store, Act::ObjectStoreAdopted { objects, lost: lost.len() }).await?;
+    store.close().await;
+    Ok(())
+}
+
+/// A sentence for each job that has lost objects. `lost` is ordered by job.
+pub(super) fn lost_lines(lost: &[LostObject]) -> impl Iterator<Item = String> {
+    lost.chunk_by(|one, next| one.job == next.job).filter_map(|objects| {
+        let (job, count) = (&objects.first()?.job, objects.len());
+        Some(format!("job {job} has {count} lost objects; `aggregator store check` names them"))
+    })
+}
+
+fn require_stopped(dir: &DataDir) -> anyhow::Result<()> {
+    ensure!(
+        running::service(dir)?.is_none(),
+        "the state is in service: stop `aggregator serve` first. Nothing was changed"
+    );
     Ok(())
 }
 

@@ -125,21 +125,23 @@ async fn keep_fresh(
     options: &ClientOptions,
     gains_time: bool,
 ) {
-    let fresh = async {
-        let refreshed = renew::refresh(channel.clone(), &credentials).await?;
-        if refreshed.renew_now || (gains_time && SystemTime::now() >= credentials.renewal_due()?) {
-            let fresh = renew::renew(channel.clone(), &credentials, options).await?;
-            return anyhow::Ok(Some(fresh));
-        }
-        Ok(refreshed.ca_pem.map(|ca_pem| NodeCredentials { ca_pem, ..credentials }))
+    let is_due = gains_time && credentials.renewal_due().is_ok_and(|due| SystemTime::now() >= due);
+    // The question alone may fail, as when the aggregator cannot write its state. The next command asks again.
+    let refreshed = renew::refresh(channel.clone(), &credentials).await.ok();
+    let place = folder.display();
+    let (fresh, what) = if is_due || refreshed.as_ref().is_some_and(|it| it.renew_now) {
+        let fresh = renew::renew(channel.clone(), &credentials, options).await;
+        (fresh.map_err(anyhow::Error::from), format!("the certificate in {place} was not renewed"))
+    } else if let Some(ca_pem) = refreshed.and_then(|refreshed| refreshed.ca_pem) {
+        (
+            Ok(NodeCredentials { ca_pem, ..credentials }),
+            format!("the authorities in {place} were not updated"),
+        )
+    } else {
+        return;
     };
-    let saved = match fresh.await {
-        Ok(Some(fresh)) => fresh.save(folder).map_err(anyhow::Error::from),
-        Ok(None) => Ok(()),
-        Err(error) => Err(error),
-    };
-    if let Err(error) = saved {
-        eprintln!("note: the certificate in {} was not renewed: {error:#}", folder.display());
+    if let Err(error) = fresh.and_then(|fresh| Ok(fresh.save(folder)?)) {
+        eprintln!("note: {what}: {error:#}");
     }
 }
 

@@ -11,6 +11,7 @@ use tributary_process::eprintln_hint;
 use tributary_wire::Text;
 use tributary_wire::control::{Arrangement, Wanted};
 
+use crate::administration::archive;
 use crate::output;
 use crate::research::first_job::{self, Wish};
 use crate::target::TargetArgs;
@@ -99,6 +100,13 @@ pub enum JobCommand {
     First(Which),
     /// Hide a job that is over from lists. Its model and its evidence stay.
     Retire(Which),
+    /// Move the evidence of finished jobs into a folder, and remove their records, sums and models from the state.
+    ///
+    /// Each job's evidence is verified before anything is removed. Its status and lineage stay. Runs on the aggregator's
+    /// machine, also while the service does.
+    Archive(archive::Archive),
+    /// Bring an archived job back from its evidence.
+    Unarchive(archive::Unarchive),
     /// Write a job's manifest, round record and published sums into a folder, for
     /// `simulate verify` and `simulate finish`.
     Export {
@@ -193,6 +201,8 @@ impl JobCommand {
             Self::Resume(which) => which.arrange(target, Arrangement::Release).await,
             Self::First(which) => which.arrange(target, Arrangement::First).await,
             Self::Retire(which) => which.arrange(target, Arrangement::Retire).await,
+            Self::Archive(archive) => archive.run(target).await,
+            Self::Unarchive(unarchive) => unarchive.run(target).await,
             Self::Export { job, out } => {
                 target.open().await?.evidence(&job).await?.evidence(&out).await?;
                 println!("{}", out.display());

@@ -444,7 +444,12 @@ fn pieces(files: FileSender) -> Response<Answers<v1::FileChunk>> {
     let send = |piece: anyhow::Result<FileChunk>| -> Result<v1::FileChunk, Status> {
         piece.map(v1::FileChunk::from).map_err(|error| {
             tracing::error!("files on their way to a person: {error:#}");
-            Status::unavailable("the aggregator cannot read on; try again later")
+            match error.downcast_ref() {
+                Some(tributary_store::StoreError::BadObject { .. }) => Status::data_loss(
+                    "a stored object of this job is lost: an operator runs `aggregator store check`",
+                ),
+                _ => Status::unavailable("the aggregator cannot read on; try again later"),
+            }
         })
     };
     Response::new(Box::pin(files.stream().map(send)))

@@ -5,6 +5,7 @@ pub mod lifetime;
 mod notices;
 mod objects;
 mod portal;
+mod shared;
 mod sign_in;
 mod store;
 
@@ -25,8 +26,9 @@ use crate::config::lifetime::Lifetime;
 pub use cluster::ClusterConfig;
 pub use notices::{NOTICE_KINDS, NoticesConfig};
 pub use portal::PortalConfig;
-pub use sign_in::SignInConfig;
-pub use store::StoreConfig;
+pub use shared::SharedSettings;
+pub use sign_in::{SignInConfig, SignOutMethod};
+pub use store::{ObjectEncryption, StoreConfig};
 
 /// File name inside the data directory.
 pub const FILE: &str = "aggregator.toml";
@@ -140,7 +142,7 @@ pub struct TimeoutConfig {
     /// For one step of the protocol without training.
     pub step_seconds: u32,
     /// For a step in which nodes train, upload or fetch the sum. Each further chunk of an upload renews it, up to twenty times
-    /// for every `uploads` agencies. Once a quorum has confirmed the new state, the others get as long again, at least
+    /// for every `uploads` agencies, and so does a node that is still training, up to twenty times. Once a quorum has confirmed the new state, the others get as long again, at least
     /// `step_seconds`.
     pub train_seconds: u32,
     /// For enough agencies to come back.

@@ -1,6 +1,7 @@
 //! The aggregator's data directory: CA, signing identity, state database, configuration.
 
 pub mod backup;
+pub mod key_bundle;
 pub mod running;
 
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use anyhow::{Context, bail, ensure};
 use tributary_daemon::data_dir::file_modes::make_private;
 use tributary_daemon::keys::signing_key;
 use tributary_daemon::web;
+use tributary_files::{if_there, with_suffix};
 use tributary_secagg::Identity;
 use tributary_store::{Copied, Destination, Objects, Store};
 
@@ -129,8 +131,15 @@ impl DataDir {
     /// # Errors
     /// If it is missing, and as [`Store::open`] or [`Store::connect`].
     pub async fn store(&self) -> anyhow::Result<Store> {
-        let settings = self.store_settings()?;
-        let store = self.database_of(&settings).await?;
+        self.store_with(&self.store_settings()?).await
+    }
+
+    /// The state, where these settings say it is.
+    ///
+    /// # Errors
+    /// As [`Self::store`].
+    pub async fn store_with(&self, settings: &StoreConfig) -> anyhow::Result<Store> {
+        let store = self.database_of(settings).await?;
         // Most commands need no object, and so no credentials.
         let objects = settings.object_store(self.path()).unwrap_or_else(|why| {
             settings.objects.as_ref().map(|place| Objects::unusable(place, format!("{why:#}")))
@@ -150,6 +159,36 @@ impl DataDir {
         };
         let key = self.identity()?.verifying_key().0;
         Ok(from.copy_to(&destination, to.object_store(self.path())?, &key).await?)
+    }
+
+    /// Copies the state in `aggregator.db` to a new file with another object store, or none, and gives that file the name.
+    /// Closes `from`, and returns the new name of its file too.
+    ///
+    /// # Errors
+    /// As [`Store::copy_to`], and from the file system.
+    pub async fn rewrite_file(
+        &self,
+        from: &Store,
+        to: &StoreConfig,
+    ) -> anyhow::Result<(Copied, PathBuf)> {
+        let (path, key) = (self.database(), self.identity()?.verifying_key().0);
+        let new = with_suffix(&path, ".new");
+        let destination = Destination::File(new.clone());
+        let copied = from.copy_to(&destination, to.object_store(self.path())?, &key).await?;
+        from.close().await;
+        let names = (1..).map(|number| with_suffix(&path, &format!(".moved-{number}")));
+        let old = names.take(1000).find(|old| !old.exists()).context("too many old databases")?;
+        let swap = || {
+            for end in ["-wal", "-shm", ""] {
+                if_there(std::fs::rename(with_suffix(&path, end), with_suffix(&old, end)))?;
+            }
+            std::fs::rename(&new, &path)?;
+            tributary_files::sync_folder(self.path())
+        };
+        swap().with_context(|| {
+            format!("the copy is complete: rename {} to {}", new.display(), path.display())
+        })?;
+        Ok((Copied { database: path.display().to_string(), ..copied }, old))
     }
 
     /// Lets the state that the settings name be opened again after it has moved; returns where it had moved to.

@@ -1,5 +1,6 @@
 //! Stored jobs: finding and listing them, their status and place in the queue, and the defaults that they are given.
 
+pub mod archived;
 pub mod arrange;
 pub mod cancellation;
 pub mod job_list;

@@ -1,5 +1,6 @@
 //! What a job leaves behind: models, evidence, signed releases, lineage and fairness results.
 
+pub mod archive;
 pub mod export;
 pub mod fairness;
 pub mod lineage;

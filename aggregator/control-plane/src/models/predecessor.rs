@@ -8,6 +8,7 @@ use tributary_job::{Job, JobSpec, Manifest, Origin, Start, StartError, StartMode
 use tributary_store::{JobState, Store};
 
 use crate::error::OperationError;
+use crate::jobs::archived::require_data;
 use crate::jobs::{StoredJob, job_names};
 use crate::models::fairness;
 use crate::view::View;
@@ -89,6 +90,7 @@ pub fn path(name: &str) -> String {
 
 async fn over(store: &Store, id: &str) -> Result<StoredJob, OperationError> {
     let job = job_names::job(&View::whole(store), id).await?;
+    require_data(&job)?;
     if matches!(job.state, JobState::Done | JobState::Failed) {
         return Ok(job);
     }

@@ -32,7 +32,8 @@ fn of(inquiry: &Inquiry, mut agencies: Vec<String>, jobs: &[JobStatus]) -> Optio
         let name = inquiry.job(&agencies).ok()?.name;
         // The newest first.
         let same: Vec<&JobStatus> = jobs.iter().rev().filter(|job| job.name == name).collect();
-        let done = same.iter().find(|job| job.state == JobState::Done);
+        // The answer of an archived job cannot be read here any more.
+        let done = same.iter().find(|job| job.state == JobState::Done && job.archived_at.is_none());
         if let Some(job) = done.or_else(|| same.iter().find(|job| goes_on(job))) {
             let (job, is_done) = (job.id.clone(), job.state == JobState::Done);
             return Some(Remembered { job, agencies, refused, is_done });

@@ -39,6 +39,7 @@ impl Figures {
     /// # Errors
     /// If what is stored cannot be read, or from the store.
     pub async fn of(store: &Store, records: &Records, job: &StoredJob) -> anyhow::Result<Self> {
+        tributary_control_plane::jobs::archived::require_data(job)?;
         let Some(manifest) = &job.manifest else {
             return Self::planned(&submission::rehearse(job.spec()?, job.from_job.is_some())?);
         };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use tokio::time::{Instant, sleep};
-use tributary_control_plane::config::Config;
+use tributary_control_plane::config::{Config, SharedSettings};
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::identity::trust::Trust;
 use tributary_control_plane::models::signed_release;
@@ -16,10 +16,33 @@ use tributary_store::{Process, Store};
 
 use super::{Cluster, LEASE, RENEWAL};
 
+/// Refuses a process of a cluster whose shared settings differ from those of the running ones. It comes before anything
+/// acts on the settings. A process that was just killed counts until its lease ends, so that is waited for.
+///
+/// # Errors
+/// With the keys that differ.
+pub(crate) async fn check_settings(
+    dir: &DataDir,
+    config: &Config,
+    store: &Store,
+) -> anyhow::Result<()> {
+    let Some(own) = &config.cluster else { return Ok(()) };
+    let shared = SharedSettings::new(config, dir.path())?;
+    let until = Instant::now() + LEASE + RENEWAL;
+    while let Some(conflict) = shared.conflict(&own.address, &store.process_settings().await?) {
+        if Instant::now() >= until {
+            bail!(conflict);
+        }
+        tracing::info!("waiting for the lease of a process with other settings to end");
+        sleep(RENEWAL).await;
+    }
+    Ok(())
+}
+
 /// Takes a lease. Returns also what describes this process at any later moment: its keys may change while it runs.
 ///
 /// # Errors
-/// If it and another process are not both of a cluster, or it lacks the others' key for releases.
+/// If it and another process are not both of a cluster, their settings differ, or it lacks the others' key for releases.
 pub(super) async fn join(
     dir: &DataDir,
     config: &Config,
@@ -32,6 +55,8 @@ pub(super) async fn join(
     if !is_alone {
         share_release_key(dir, &others)?;
     }
+    let shared = SharedSettings::new(config, dir.path())?;
+    store.set_process_settings(&name, &shared.to_json()).await?;
     let (run, dir) = (store.clock().await?, dir.clone());
     let describe = move || Process {
         name: name.clone(),
@@ -44,6 +69,11 @@ pub(super) async fn join(
     };
     let own = describe();
     store.join(&own, LEASE).await?;
+    // Two processes that start at the same time have not seen each other before.
+    if let Some(conflict) = shared.conflict(&own.name, &store.process_settings().await?) {
+        store.leave(&own).await?;
+        bail!(conflict);
+    }
     let others = others.into_iter().map(|other| other.name).collect();
     Ok((Cluster::new(own.name, others), describe))
 }

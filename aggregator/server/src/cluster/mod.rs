@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tributary_store::{Process, Store, StoreError};
 
+pub(crate) use joining::check_settings;
 pub(crate) use member::Member;
 
 /// For how long a process keeps its jobs without a word. Nodes leave one that is frozen after 12 s.

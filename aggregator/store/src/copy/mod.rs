@@ -4,6 +4,11 @@
 //! compared before it is committed; a file gets its name only after that. So a copy that was interrupted is no state.
 //! Then the source is marked as moved: what would be written there is lost, and what is read there grows stale.
 
+#[cfg(test)]
+mod backup_tests;
+mod index;
+mod merge;
+mod snapshot;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -15,12 +20,15 @@ use std::{fs, io};
 
 use tributary_files::{sync_folder, with_suffix};
 
+pub use self::index::BackupIndex;
+
 use self::tables::Table;
 use self::walk::{Side, walk};
 use crate::model::StoreError;
 use crate::sql::postgres::{APPLICATION, Server};
-use crate::sql::{Pool, Transaction, query, query_as, query_scalar, sqlite};
+use crate::sql::{Transaction, query, query_as, query_scalar};
 use crate::store::Store;
+use crate::values::object_rows::binding::new_binding;
 use crate::values::objects::Objects;
 
 /// What SQLite keeps beside a file.
@@ -70,10 +78,10 @@ impl Store {
         self.refuse_others().await?;
         let before = heads(&mut self.pool.begin_reading().await?).await?;
         let copied = match destination {
-            Destination::File(path) => self.copy_to_file(path, objects, Some(signing_key)).await?,
+            Destination::File(path) => self.copy_to_file(path, objects, signing_key).await?,
             Destination::Server(server) => {
                 let target = Self::attach(server, &self.folder).await?;
-                self.fill_and_close(target, objects, Some(signing_key)).await?
+                self.fill_and_close(target, objects, signing_key).await?
             }
         };
         let why = match self.mark_moved(&copied.database, &before).await {
@@ -85,19 +93,6 @@ impl Store {
             "it is not marked as moved ({why}). Delete the copy, {}, and copy again",
             copied.database
         )))
-    }
-
-    /// Writes a consistent copy of the whole state, with what lies in an object store, into a new SQLite file, whatever
-    /// goes on meanwhile, and checks it.
-    ///
-    /// # Errors
-    /// If there is such a file already, or it cannot be written.
-    pub async fn snapshot(&self, path: &Path) -> Result<(), StoreError> {
-        let named = query("SELECT 1 FROM object LIMIT 1").fetch_optional(&self.pool).await?;
-        match (&self.pool, self.objects.is_some() || named.is_some()) {
-            (Pool::Sqlite(pool), false) => sqlite::snapshot(pool, path).await,
-            _ => self.copy_to_file(path, None, None).await.map(drop),
-        }
     }
 
     /// False if a record has grown since it had these heads.
@@ -121,7 +116,7 @@ impl Store {
         &self,
         path: &Path,
         objects: Option<Objects>,
-        moves_for: Option<&[u8; 32]>,
+        signing_key: &[u8; 32],
     ) -> Result<Copied, StoreError> {
         let database = path.display().to_string();
         if BESIDE.iter().any(|end| with_suffix(path, end).exists()) {
@@ -133,7 +128,7 @@ impl Store {
         let clear =
             || BESIDE.iter().for_each(|end| drop(fs::remove_file(with_suffix(&partial, end))));
         clear();
-        let copied = self.fill_and_close(Self::open(&partial).await?, objects, moves_for).await;
+        let copied = self.fill_and_close(Self::open(&partial).await?, objects, signing_key).await;
         let named = |copied: Copied| -> io::Result<Copied> {
             fs::rename(&partial, path)?;
             sync_folder(path.parent().unwrap_or(Path::new("")))?;
@@ -148,14 +143,13 @@ impl Store {
         copied
     }
 
-    /// `moves_for` is the federation whose state moves; none for a backup, during which the source goes on.
     async fn fill_and_close(
         &self,
         target: Self,
         objects: Option<Objects>,
-        moves_for: Option<&[u8; 32]>,
+        signing_key: &[u8; 32],
     ) -> Result<Copied, StoreError> {
-        let copied = self.fill(target.clone(), objects, moves_for).await;
+        let copied = self.fill(target.clone(), objects, signing_key).await;
         target.close().await;
         copied.map_err(|error| error.in_folder(&target.folder))
     }
@@ -164,7 +158,7 @@ impl Store {
         &self,
         mut target: Self,
         objects: Option<Objects>,
-        moves_for: Option<&[u8; 32]>,
+        signing_key: &[u8; 32],
     ) -> Result<Copied, StoreError> {
         let tables = tables::all().await?;
         if let Some(objects) = objects {
@@ -173,6 +167,11 @@ impl Store {
             target = target.with_objects(objects).await?;
         }
         let mut to = Side::empty(target, &tables).await?;
+        if let Some(objects) = &to.store.objects {
+            let (marker, bind) = new_binding(objects).await?;
+            objects.set_marker(marker);
+            bind.execute(&mut to.tx).await?;
+        }
         let mut from = Side { store: self.clone(), tx: self.pool.begin_reading().await? };
         let mut all = Vec::new();
         for table in &tables {
@@ -193,23 +192,19 @@ impl Store {
         }
         let heads_there = heads(&mut to.tx).await?;
         copied.records = heads_there.len();
-        if let Some(signing_key) = moves_for {
-            let mut now = self.pool.begin_reading().await?;
-            if heads(&mut now).await? != heads_there {
-                let problem = "it was changed while it was copied: stop the service, and give no other command";
-                return Err(StoreError::Unfit {
-                    database: self.name(),
-                    problem: problem.to_owned(),
-                });
-            }
-            to.claim(signing_key, self).await?;
+        let mut now = self.pool.begin_reading().await?;
+        if heads(&mut now).await? != heads_there {
+            let problem =
+                "it was changed while it was copied: stop the service, and give no other command";
+            return Err(StoreError::Unfit { database: self.name(), problem: problem.to_owned() });
         }
+        to.claim(signing_key, self).await?;
         to.finish().await?;
         Ok(copied)
     }
 
     /// Refuses a database to which another aggregator is connected, from whichever machine.
-    async fn refuse_others(&self) -> Result<(), StoreError> {
+    pub(crate) async fn refuse_others(&self) -> Result<(), StoreError> {
         if !self.is_shared() {
             return Ok(());
         }

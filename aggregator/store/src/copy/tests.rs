@@ -10,7 +10,7 @@ use crate::testing::{KEY, database};
 use crate::{CertifiedState, Commit, StoredSource, conformance};
 
 /// A file after the conformance suite, with a large value and more rows than go at a time.
-async fn filled(folder: &Path) -> Store {
+pub(super) async fn filled(folder: &Path) -> Store {
     let store = Store::open(&folder.join("first.db")).await.unwrap();
     conformance::suite(&Store { piece: 7, ..store.clone() }).await;
     store.submit("large", "a\0b", "spec", "local", 1, None).await.unwrap();
@@ -24,7 +24,7 @@ async fn filled(folder: &Path) -> Store {
 }
 
 /// Every row of every table of a file by SQLite's own list, and every value as the store gives it.
-async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
+pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
     let names = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name";
     let own = [
         "_sqlx_migrations",
@@ -84,7 +84,8 @@ async fn a_server_has_the_tables_columns_and_indexes_of_a_file() {
     let tables = of_file.iter().filter_map(|column| Some(column.split_once('.')?.0));
     let left: BTreeSet<_> =
         tables.filter(|table| copied.iter().all(|name| name != table)).collect();
-    assert_eq!(left, ["moved", "object", "object_folder", "piece", "unnamed_object"].into());
+    let of_pieces = ["lost_object", "object", "piece"];
+    assert_eq!(left, of_pieces.into_iter().chain(tables::LOCAL).collect());
 }
 
 #[tokio::test]

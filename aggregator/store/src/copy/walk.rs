@@ -8,7 +8,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use super::tables::Table;
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{Transaction, Value, query};
+use crate::sql::{Transaction, Value};
 use crate::values::object_rows::Object;
 use crate::values::parts::LargeValue;
 use crate::values::piecewise;
@@ -37,7 +37,7 @@ pub(super) async fn walk(
     let (mut hash, mut of_values) = (Context::new(&SHA256), Context::new(&SHA256));
     let (mut count, mut bytes, mut after) = (0, 0, Vec::new());
     loop {
-        let rows = table.rows(&mut from.tx, &after).await?;
+        let rows = table.rows(&mut from.tx, &after, None).await?;
         let Some(last) = rows.last() else { break };
         (after, count) = (table.key_of(last), count + rows.len() as u64);
         let mut values = Vec::new();
@@ -65,7 +65,22 @@ async fn walk_value(
 ) -> Result<u64, StoreError> {
     let (mut size, mut piece, mut written) = (0_u64, Vec::new(), 0);
     for number in 0.. {
-        let Some(part) = from.store.part_in(&mut from.tx, job, value, number).await? else { break };
+        let part = match from.read((job, value), number).await? {
+            Part::Bytes(part) => part,
+            Part::Lost(object, fault) => {
+                hash.update(&object.name);
+                let Some(to) = to.as_deref_mut() else { continue };
+                if !piece.is_empty() {
+                    to.write((job, value), written, std::mem::take(&mut piece)).await?;
+                    written += 1;
+                }
+                object.insert((job, &value.name()), written).execute(&mut to.tx).await?;
+                object.record_loss(fault).execute(&mut to.tx).await?;
+                written += 1;
+                continue;
+            }
+            Part::End => break,
+        };
         hash.update(&part);
         size += part.len() as u64;
         let Some(to) = to.as_deref_mut() else { continue };
@@ -87,7 +102,30 @@ async fn walk_value(
     Ok(size)
 }
 
+/// A piece of a value as it is found.
+enum Part {
+    Bytes(Vec<u8>),
+    /// The copy names the object as lost too, so that it can still be put back.
+    Lost(Object, &'static str),
+    End,
+}
+
 impl Side {
+    async fn read(
+        &mut self,
+        (job, value): (&str, LargeValue),
+        number: u32,
+    ) -> Result<Part, StoreError> {
+        let Some(object) = Object::find(&mut self.tx, (job, &value.name()), number).await? else {
+            let piece = value.piece(job, number).fetch_optional(&mut self.tx).await?;
+            return Ok(piece.map_or(Part::End, Part::Bytes));
+        };
+        match self.store.fetch_object(&object).await {
+            Err(StoreError::BadObject { fault, .. }) => Ok(Part::Lost(object, fault)),
+            read => read.map(Part::Bytes),
+        }
+    }
+
     fn longest_piece(&self) -> usize {
         if self.store.objects.is_some() { self.store.object_size() } else { self.store.piece }
     }
@@ -100,20 +138,13 @@ impl Side {
         bytes: Vec<u8>,
     ) -> Result<(), StoreError> {
         let what = value.name();
-        let statement = match (&self.store.objects, number, value) {
-            (Some(objects), ..) => {
+        let statement = match &self.store.objects {
+            Some(objects) => {
                 let object = Object::of(&bytes);
                 objects.put(&object.name, bytes).await?;
                 object.insert((job, &what), number)
             }
-            (None, 0, LargeValue::Sum(round)) => {
-                let update = "UPDATE published_sum SET lanes = $1 WHERE job = $2 AND round = $3";
-                query(update).bind(bytes).bind(job).bind(round)
-            }
-            (None, 0, LargeValue::State) => {
-                query("UPDATE state SET bytes = $1 WHERE job = $2").bind(bytes).bind(job)
-            }
-            (None, ..) => piecewise::insert((job, &what), number, bytes),
+            None => piecewise::put((job, &what), number, bytes),
         };
         statement.execute(&mut self.tx).await.map(drop)
     }
@@ -132,7 +163,7 @@ fn value_of(table: &Table, row: &[Value]) -> Result<(String, LargeValue), StoreE
 }
 
 /// With kind and length, so that no two rows are the same bytes.
-fn absorb(hash: &mut Context, value: &Value) {
+pub(super) fn absorb(hash: &mut Context, value: &Value) {
     let mut put = |kind: u8, bytes: &[u8]| {
         hash.update(&[kind]);
         hash.update(&(bytes.len() as u64).to_le_bytes());

@@ -10,10 +10,8 @@ use sqlx::sqlite::{
     SqliteRow, SqliteSynchronous,
 };
 use sqlx::{AssertSqlSafe, Connection as _, Row as _, TypeInfo as _, ValueRef as _};
-use tributary_daemon::database;
 
 use super::{Answer, Row, Statement, Value};
-use crate::model::StoreError;
 
 /// How long a write waits for another program's: a step of the largest model has some gigabytes.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -39,14 +37,14 @@ pub(crate) async fn open(options: SqliteConnectOptions) -> Result<SqlitePool, sq
     pool.connect_with(options).await
 }
 
-/// Writes a consistent copy into a new file, and checks it.
-pub(crate) async fn snapshot(pool: &SqlitePool, path: &Path) -> Result<(), StoreError> {
-    database::copy(pool, path).await?;
-    let copy = SqliteConnectOptions::new().filename(path).read_only(true);
-    let pool = SqlitePoolOptions::new().max_connections(1).connect_with(copy).await?;
-    let is_whole = database::is_whole(&pool).await?;
-    pool.close().await;
-    if is_whole { Ok(()) } else { Err(StoreError::Corrupt("the copy that was made")) }
+/// Opens a file that one task fills and that is discarded after any failure, so it needs neither syncs nor a journal on
+/// disk. Foreign keys are not checked: a backup also keeps the rows of a damaged job.
+pub(crate) async fn open_scratch(path: &Path) -> Result<SqlitePool, sqlx::Error> {
+    let options = options(path)
+        .journal_mode(SqliteJournalMode::Memory)
+        .synchronous(SqliteSynchronous::Off)
+        .foreign_keys(false);
+    SqlitePoolOptions::new().max_connections(1).connect_with(options).await
 }
 
 pub(super) async fn run(

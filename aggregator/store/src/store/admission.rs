@@ -124,7 +124,7 @@ impl Store {
         )))
     }
 
-    async fn has_table(&self, name: &str) -> Result<bool, StoreError> {
+    pub(crate) async fn has_table(&self, name: &str) -> Result<bool, StoreError> {
         Ok(query(self.pool.find_table()).bind(name).fetch_optional(&self.pool).await?.is_some())
     }
 }

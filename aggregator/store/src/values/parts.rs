@@ -38,7 +38,7 @@ impl LargeValue {
     }
 
     /// Asks for a piece, counted from 0.
-    fn piece(self, job: &str, number: u32) -> Query<Vec<u8>> {
+    pub(crate) fn piece(self, job: &str, number: u32) -> Query<Vec<u8>> {
         if number == 0 {
             return self.first(job, "");
         }
@@ -61,7 +61,12 @@ impl Store {
         value: LargeValue,
         number: u32,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        self.part_in(&mut self.pool.begin_reading().await?, job, value, number).await
+        let mut tx = self.pool.begin_reading().await?;
+        let Some(object) = Object::find(&mut tx, (job, &value.name()), number).await? else {
+            return value.piece(job, number).fetch_optional(&mut tx).await;
+        };
+        drop(tx);
+        self.read_object(&object).await.map(Some)
     }
 
     /// The certificate of a job's newest certified state, without the state.
@@ -104,20 +109,6 @@ impl Store {
         Ok(bytes.map(|bytes| CertifiedState { round, bytes, certificate }))
     }
 
-    /// As [`Store::part`], at the moment of a transaction.
-    pub(crate) async fn part_in(
-        &self,
-        tx: &mut Transaction,
-        job: &str,
-        value: LargeValue,
-        number: u32,
-    ) -> Result<Option<Vec<u8>>, StoreError> {
-        match Object::find(tx, (job, &value.name()), (number, 1)).await?.pop() {
-            Some(object) => self.read_object(&object).await.map(Some),
-            None => value.piece(job, number).fetch_optional(tx).await,
-        }
-    }
-
     /// One further piece at a time is in memory beside it.
     async fn whole(
         &self,
@@ -127,19 +118,33 @@ impl Store {
     ) -> Result<Option<Vec<u8>>, StoreError> {
         let Some(size) = size(&mut tx, job, value).await? else { return Ok(None) };
         let size = usize::try_from(size).unwrap_or_default();
-        let mut bytes = value.piece(job, 0).fetch_one(&mut tx).await?;
-        bytes.reserve_exact(size.saturating_sub(bytes.len()));
-        for number in 1.. {
+        let mut objects = Object::all(&mut tx, (job, &value.name())).await?.into_iter().peekable();
+        // A value from a backup or a copy is in the database, apart from those of its objects that were lost.
+        let (mut bytes, mut gaps) = (Vec::new(), Vec::new());
+        for number in 0.. {
+            if let Some(object) = objects.next_if(|object| object.number == number) {
+                let start = bytes.len();
+                bytes.reserve_exact(size.saturating_sub(start));
+                bytes.resize(start + usize::try_from(object.size).unwrap_or_default(), 0);
+                gaps.push((start..bytes.len(), object));
+                continue;
+            }
             let Some(piece) = value.piece(job, number).fetch_optional(&mut tx).await? else {
                 break;
             };
-            bytes.extend(piece);
+            if number == 0 {
+                bytes = piece;
+                bytes.reserve_exact(size.saturating_sub(bytes.len()));
+            } else {
+                bytes.extend(piece);
+            }
         }
-        let objects = Object::find(&mut tx, (job, &value.name()), (0, u32::MAX)).await?;
-        // They stay for a day after a step has replaced them.
+        // Objects stay for a day after a step has replaced them.
         drop(tx);
-        for object in objects {
-            bytes.extend(self.read_object(&object).await?);
+        for (range, object) in gaps {
+            let read = self.read_object(&object).await?;
+            let gap = bytes.get_mut(range).filter(|gap| gap.len() == read.len());
+            gap.ok_or(StoreError::Corrupt("object.size"))?.copy_from_slice(&read);
         }
         Ok(Some(bytes))
     }

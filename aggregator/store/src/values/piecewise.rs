@@ -60,8 +60,20 @@ pub(crate) async fn write(
     read(value, 0, piece)
 }
 
+/// The statement that stores a piece, counted from 0, of a value whose row exists.
+pub(crate) fn put((job, what): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
+    match (number, what) {
+        (0, "state") => query("UPDATE state SET bytes = $1 WHERE job = $2").bind(bytes).bind(job),
+        (0, _) => {
+            let update = "UPDATE published_sum SET lanes = $1 WHERE job = $2 AND round = CAST(substr($3, 5) AS BIGINT)";
+            query(update).bind(bytes).bind(job).bind(what)
+        }
+        _ => insert((job, what), number, bytes),
+    }
+}
+
 /// The statement that adds a piece to the rest of a value; they are numbered from 1.
-pub(crate) fn insert((job, what): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
+fn insert((job, what): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
     let insert = query("INSERT INTO piece (job, what, number, bytes) VALUES ($1, $2, $3, $4)");
     insert.bind(job).bind(what).bind(number).bind(bytes)
 }

@@ -23,6 +23,10 @@ const LIST: &str = "backup.json";
 const MOST_FILES: usize = 16;
 /// Bytes that its list may have.
 const MOST_LIST: u64 = 1 << 16;
+/// Bytes that are copied at a time.
+const COPY_BUFFER: usize = 1 << 18;
+/// Bytes of a file that [`read_file`] keeps in memory.
+const MAX_SMALL_FILE: u64 = 1 << 28;
 
 /// What is in a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,10 +166,12 @@ impl StagingFolder {
         let writing = || format!("writing {}; is the disk full?", pending.display());
         write(&pending, &contents, &files).map_err(doing(writing))?;
         // What was written is read back before anybody relies on it.
-        if read(&pending)? != contents {
+        if verify(&pending)? != contents {
             return refuse("the backup does not read back as it was written".to_owned());
         }
-        fs::rename(&pending, out).map_err(doing(|| format!("making {}", out.display())))?;
+        let making = || format!("making {}", out.display());
+        fs::rename(&pending, out).map_err(doing(making))?;
+        sync_folder(out.parent().unwrap_or(Path::new(""))).map_err(doing(making))?;
         Ok(contents)
     }
 }
@@ -188,7 +194,22 @@ pub fn restore(
     parts: &[Part],
     keys: Option<&Path>,
 ) -> Result<Contents, ArchiveError> {
-    let contents = read(file)?;
+    restore_with_state(file, dir, parts, keys, None)
+}
+
+/// As [`restore`]. If `state` is given, that file is moved into the place of the part with [`Rule::Absent`], which the
+/// backup then need not hold. It must be on the directory's file system.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_with_state(
+    file: &Path,
+    dir: &Path,
+    parts: &[Part],
+    keys: Option<&Path>,
+    state: Option<&Path>,
+) -> Result<Contents, ArchiveError> {
+    let contents = verify(file)?;
     let (mut from_keys, mut missing) = (Vec::new(), Vec::new());
     for part in parts {
         // What a killed program left beside a database would be taken for a part of the one that is restored.
@@ -203,6 +224,7 @@ pub fn restore(
                      -shm) away, and keep it"
                 ));
             }
+            Rule::Absent if state.is_some() => {}
             Rule::Absent if stored.is_none() => {
                 return refuse(format!(
                     "backup {} contains no {}: it is from another program. Nothing was changed",
@@ -236,6 +258,10 @@ pub fn restore(
         ));
     }
     tributary_files::create_folder(dir)?;
+    if let Some((state, part)) = state.zip(parts.iter().find(|part| part.rule == Rule::Absent)) {
+        let moving = || format!("making {}", part.path.display());
+        fs::rename(state, &part.path).map_err(doing(moving))?;
+    }
     extract(file, dir, parts)?;
     // Their presence makes the directory complete.
     for (path, text) in from_keys {
@@ -248,7 +274,7 @@ pub fn restore(
 fn extract(file: &Path, dir: &Path, parts: &[Part]) -> Result<(), ArchiveError> {
     let reading = || format!("reading {}", file.display());
     let mut archive = tar::Archive::new(File::open(file).map_err(doing(reading))?);
-    for entry in archive.entries().map_err(doing(reading))? {
+    for entry in archive.entries_with_seek().map_err(doing(reading))? {
         let mut entry = entry.map_err(doing(reading))?;
         let name = entry.path().map_err(doing(reading))?.to_string_lossy().into_owned();
         let Some(part) = parts.iter().find(|part| part.name == name && !part.path.exists()) else {
@@ -265,35 +291,80 @@ fn extract(file: &Path, dir: &Path, parts: &[Part]) -> Result<(), ArchiveError> 
 
 fn put(from: &mut impl Read, pending: &Path, path: &Path) -> io::Result<()> {
     let mut out = create_new(pending, 0o600)?;
-    io::copy(from, &mut out)?;
+    io::copy(&mut io::BufReader::with_capacity(COPY_BUFFER, from), &mut out)?;
     out.sync_all()?;
     fs::rename(pending, path)
 }
 
 /// What is in a backup, after every hash was checked.
-fn read(path: &Path) -> Result<Contents, ArchiveError> {
-    let damaged = || {
-        let path = path.display();
-        ArchiveError::Refused(format!("{path} is damaged or not a backup; use another one"))
-    };
-    let opened = File::open(path).map_err(doing(|| format!("backup {}", path.display())))?;
+///
+/// # Errors
+/// If the file cannot be read, is damaged, or has another format.
+pub fn verify(path: &Path) -> Result<Contents, ArchiveError> {
+    let mut found = BTreeMap::new();
+    let contents = visit(path, |name, entry| {
+        let is_new = found.insert(name.to_owned(), hashed(entry)?).is_none();
+        if is_new { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
+    })?;
+    if contents.files == found { Ok(contents) } else { Err(damaged(path)) }
+}
+
+/// What is in a backup, and the bytes of one small file if the backup has it. The other files are skipped, so only this
+/// one's hash and the length of the backup are checked.
+///
+/// # Errors
+/// As [`verify`].
+pub fn read_file(path: &Path, name: &str) -> Result<(Contents, Option<Vec<u8>>), ArchiveError> {
+    let (mut bytes, mut count) = (None, 0);
+    let contents = visit(path, |found, entry| {
+        count += 1;
+        if found == name {
+            entry.take(MAX_SMALL_FILE).read_to_end(bytes.insert(Vec::new()))?;
+        }
+        Ok(())
+    })?;
+    let found = bytes.as_deref().map(hashed).transpose().map_err(|_| damaged(path))?;
+    if count != contents.files.len() || found.as_ref() != contents.files.get(name) {
+        return Err(damaged(path));
+    }
+    Ok((contents, bytes))
+}
+
+/// Checks every hash of a backup, and writes one of its files to a path that does not exist yet.
+///
+/// # Errors
+/// As [`verify`], and if the backup lacks the file or it cannot be written.
+pub fn unpack_file(file: &Path, name: &'static str, to: &Path) -> Result<(), ArchiveError> {
+    if !verify(file)?.files.contains_key(name) {
+        return refuse(format!("backup {} contains no {name}", file.display()));
+    }
+    let part = Part { name, path: to.to_owned(), rule: Rule::Absent, secret: false };
+    extract(file, to.parent().unwrap_or(Path::new("")), &[part])
+}
+
+/// Reads a backup's list of contents and passes every other file to `on_file`, which need not read it.
+fn visit(
+    path: &Path,
+    mut on_file: impl FnMut(&str, &mut dyn Read) -> io::Result<()>,
+) -> Result<Contents, ArchiveError> {
+    let opening = || format!("backup {}", path.display());
+    let opened = File::open(path).map_err(doing(opening))?;
+    let length = opened.metadata().map_err(doing(opening))?.len();
     let mut archive = tar::Archive::new(opened);
-    let (mut found, mut contents) = (BTreeMap::new(), None);
-    for entry in archive.entries().map_err(|_| damaged())? {
-        let mut entry = entry.map_err(|_| damaged())?;
-        let name = entry.path().map_err(|_| damaged())?.to_string_lossy().into_owned();
-        if found.len() >= MOST_FILES || (contents.is_none() && name != LIST) {
-            return Err(damaged());
+    let mut contents = None;
+    for (number, entry) in archive.entries_with_seek().map_err(|_| damaged(path))?.enumerate() {
+        let mut entry = entry.map_err(|_| damaged(path))?;
+        let name = entry.path().map_err(|_| damaged(path))?.to_string_lossy().into_owned();
+        let is_cut_off = entry.raw_file_position().saturating_add(entry.size()) > length;
+        if number > MOST_FILES || is_cut_off || (contents.is_none() && name != LIST) {
+            return Err(damaged(path));
         }
         if contents.is_some() {
-            let item = hashed(&mut entry).map_err(|_| damaged())?;
-            if found.insert(name, item).is_some() {
-                return Err(damaged());
-            }
+            on_file(&name, &mut entry).map_err(|_| damaged(path))?;
             continue;
         }
         let list: Contents =
-            serde_json::from_reader((&mut entry).take(MOST_LIST)).map_err(|_| damaged())?;
+            serde_json::from_reader((&mut entry).take(MOST_LIST)).map_err(|_| damaged(path))?;
         if list.format != FORMAT {
             return refuse(format!(
                 "backup {} has format {}, this software reads {FORMAT}: use the version that made it ({})",
@@ -304,11 +375,16 @@ fn read(path: &Path) -> Result<Contents, ArchiveError> {
         }
         contents = Some(list);
     }
-    contents.filter(|contents| contents.files == found).ok_or_else(damaged)
+    contents.ok_or_else(|| damaged(path))
+}
+
+fn damaged(path: &Path) -> ArchiveError {
+    ArchiveError::Refused(format!("{} is damaged or not a backup; use another one", path.display()))
 }
 
 fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Result<()> {
-    let mut tar = tar::Builder::new(create_new(path, 0o600)?);
+    let mut tar =
+        tar::Builder::new(io::BufWriter::with_capacity(COPY_BUFFER, create_new(path, 0o600)?));
     let list = serde_json::to_vec_pretty(contents)?;
     let mut append = |name: &str, bytes: u64, from: &mut dyn Read| {
         let mut header = tar::Header::new_gnu();
@@ -319,12 +395,12 @@ fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Resul
     };
     append(LIST, list.len() as u64, &mut list.as_slice())?;
     for (name, path) in files {
-        let mut file = File::open(path)?;
-        append(name, file.metadata()?.len(), &mut file)?;
+        let file = File::open(path)?;
+        append(name, file.metadata()?.len(), &mut io::BufReader::with_capacity(COPY_BUFFER, file))?;
     }
     let mut file = tar.into_inner()?;
     file.flush()?;
-    file.sync_all()
+    file.get_ref().sync_all()
 }
 
 fn item(path: &Path) -> Result<Item, ArchiveError> {

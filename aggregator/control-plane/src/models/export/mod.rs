@@ -9,6 +9,7 @@ use tributary_model_files::description::KEY_FROM_JOB;
 use tributary_model_files::{ModelCard, ModelDescription};
 use tributary_store::{CertifiedState, Job, LargeValue, Store};
 
+use crate::jobs::archived::require_data;
 use crate::models::fairness::gate;
 use crate::models::published_sums::{evaluation_sums, fairness_sums, outline};
 use crate::models::transfer::file_receiver::MODEL;
@@ -21,8 +22,9 @@ use crate::unix_now;
 /// on from, if it is another job's.
 ///
 /// # Errors
-/// If the job has no manifest yet, or from the store.
+/// If the job has no manifest yet or is archived, or from the store.
 pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
+    require_data(job)?;
     let mut files = FileSender::new(store.clone());
     files.add(MANIFEST, manifest_text(job)?.to_owned());
     let mut record = store.record(&job.id).await?.join("\n");
@@ -44,9 +46,14 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
     }
     // After the record, which names no round that is not there.
     for round in store.summed_rounds(&job.id).await? {
-        files.add_stored(format!("sums/{round:04}.bin"), &job.id, LargeValue::Sum(round)).await?;
+        files.add_stored(sum_path(round), &job.id, LargeValue::Sum(round)).await?;
     }
     Ok(files)
+}
+
+/// The path of a round's sum in the evidence.
+pub(super) fn sum_path(round: u32) -> String {
+    format!("sums/{round:04}.bin")
 }
 
 /// A job's model with its card for this member, and how many rounds the job has seen.
@@ -162,6 +169,7 @@ pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
 /// A job whose model may leave.
 fn trained(job: &Job) -> anyhow::Result<tributary_job::Job> {
     use tributary_store::JobState::{Done, Failed};
+    require_data(job)?;
     ensure!(
         matches!(job.state, Done | Failed),
         "job {} is {}: its model leaves when the job is over. Wait for its end, or end it with `aggregator job cancel`: \

@@ -21,6 +21,7 @@ use tributary_wire::limits::MAX_TEXT_CHARS;
 use super::{models_tried, of};
 use crate::audit::{Act, Actor};
 use crate::error::OperationError;
+use crate::jobs::archived::require_data;
 use crate::jobs::job_names;
 use crate::models::lineage;
 use crate::unix_now;
@@ -131,6 +132,7 @@ pub async fn waive(
     if !matches!(job.state, JobState::Done | JobState::Failed) {
         return refuse(format!("is {}: there is nothing to decide before its end", job.state));
     }
+    require_data(&job)?;
     let Some(found) = of(store, id, &lineage::planned(&job)?).await? else {
         return refuse("compares no groups: its model leaves as it is".to_owned());
     };

@@ -67,7 +67,7 @@ pub async fn known_to(
     member: Option<&Member>,
 ) -> Result<Option<Fairness>, OperationError> {
     // The status of a damaged job is still shown. Its model is held back by the gate, which reads the manifest.
-    if !job.spec().is_ok_and(|spec| spec.fairness.is_some()) {
+    if job.archive.is_some() || !job.spec().is_ok_and(|spec| spec.fairness.is_some()) {
         return Ok(None);
     }
     if let Some(member) = member {
@@ -79,7 +79,11 @@ pub async fn known_to(
     let found = if job.manifest.is_some() {
         // Nobody closes it: an error cannot be.
         let _turn = LOOKS.acquire().await;
-        of(store, &job.id, &lineage::planned(job)?).await?
+        match of(store, &job.id, &lineage::planned(job)?).await {
+            // The job's status names the loss.
+            Err(StoreError::BadObject { .. }) => None,
+            found => found?,
+        }
     } else {
         Some(Fairness::default())
     };

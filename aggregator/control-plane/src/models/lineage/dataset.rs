@@ -11,6 +11,7 @@ use tributary_value::calendar::utc_day;
 use super::{Given, planned, rounds};
 use crate::error::OperationError;
 use crate::jobs::StoredJob;
+use crate::jobs::archived::ArchiveSummary;
 use crate::view::View;
 
 /// What an agency's dataset is in.
@@ -61,9 +62,14 @@ pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUse
     let jobs = view.jobs().await?;
     let mut direct: BTreeSet<&str> = BTreeSet::new();
     for job in &jobs {
-        if is_about(job, agency, dataset)
-            && rounds::have(store, &job.id, &planned(job)?, agency).await?
-        {
+        if !is_about(job, agency, dataset) {
+            continue;
+        }
+        let has_seen = match ArchiveSummary::from_job(job)? {
+            Some(summary) => summary.attendance.get(agency).is_some_and(|runs| !runs.is_empty()),
+            None => rounds::have(store, &job.id, &planned(job)?, agency).await?,
+        };
+        if has_seen {
             direct.insert(&job.id);
         }
     }
@@ -74,7 +80,10 @@ pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUse
         let Some(first) = line.find(|job| direct.contains(job.id.as_str())) else { continue };
         let through = (first.id != job.id).then(|| first.id.clone());
         // One that goes on from another's model has one of its own from its first round on.
-        if through.is_some() && store.summed_rounds(&job.id).await?.is_empty() {
+        if through.is_some()
+            && ArchiveSummary::from_job(job)?.is_none_or(|summary| summary.rounds == 0)
+            && store.summed_rounds(&job.id).await?.is_empty()
+        {
             continue;
         }
         let given = given.remove(&job.id).unwrap_or_default();

@@ -23,6 +23,7 @@ use tributary_wire::limits::MAX_MESSAGE_BYTES;
 
 use self::attendance::{Attendance, Reading};
 use crate::error::OperationError;
+use crate::jobs::archived::ArchiveSummary;
 use crate::jobs::{StoredJob, job_names};
 use crate::view::View;
 
@@ -149,9 +150,15 @@ async fn link(
     reading: Reading,
 ) -> Result<Lineage, OperationError> {
     let planned = planned(job)?;
-    let attendance = Attendance::of(store, &job.id, reading).await?;
-    let behind = rounds::behind(store, &job.id, &planned, attendance.last()).await?;
-    let (seen, present) = attendance.before(behind);
+    let (archived, attendance);
+    let (seen, present) = if let Some(summary) = ArchiveSummary::from_job(job)? {
+        archived = summary.rounds_by_agency();
+        let present = archived.iter().map(|(agency, rounds)| (agency.as_str(), rounds.as_slice()));
+        (summary.rounds, present.collect())
+    } else {
+        attendance = Attendance::of(store, &job.id, reading).await?;
+        attendance.before(rounds::behind(store, &job.id, &planned, attendance.last()).await?)
+    };
     if seen == 0 {
         let problem =
             format!("job {} has no certified round yet, and so no model or answer", job.id);
@@ -163,6 +170,17 @@ async fn link(
         of_this.map(|gone| (gone.agency.clone(), utc_day(gone.at))).collect();
     Lineage::by_agency(&planned, seen, &present, &sources, &withdrawn, from)
         .map_err(|error| OperationError::Refused(format!("job {}: {error}", job.id)))
+}
+
+/// What a lineage needs of a job's record and sums: the number of rounds behind its model, and each agency's rounds.
+pub(super) async fn attendance_to_archive(
+    store: &Store,
+    job: &Job,
+) -> Result<(u32, BTreeMap<String, Vec<u32>>), OperationError> {
+    let attendance = Attendance::of(store, &job.id, Reading::Whole).await?;
+    let behind = rounds::behind_at_most(store, &job.id, &planned(job)?, attendance.last()).await?;
+    let (seen, present) = attendance.before(behind);
+    Ok((seen, present.into_iter().map(|(name, own)| (name.to_owned(), own.to_vec())).collect()))
 }
 
 /// The lineage of a model that has datasets in it which their agencies have withdrawn since; `None` of every other one.

@@ -27,6 +27,20 @@ pub(super) async fn behind(
     Ok(job.plan().rounds_behind(completed, &evaluations(store, id, job).await?))
 }
 
+/// As [`behind`], but every round counts if the evaluations that would leave some out are lost. An agency that asks
+/// which models have seen its data must not get too few.
+pub(super) async fn behind_at_most(
+    store: &Store,
+    id: &str,
+    job: &Job,
+    last: Option<u32>,
+) -> Result<u32, StoreError> {
+    match behind(store, id, job, last).await {
+        Err(StoreError::BadObject { .. }) => Ok(last.map_or(0, |round| round + 1)),
+        found => found,
+    }
+}
+
 /// Whether an agency's vectors are in a job's model or answer. Mostly the first round says so, and the others are not looked
 /// at: a dataset may be in a thousand jobs.
 ///
@@ -38,7 +52,8 @@ pub(super) async fn have(
     job: &Job,
     agency: &str,
 ) -> Result<bool, OperationError> {
-    let behind = behind(store, id, job, store.summed_rounds(id).await?.last().copied()).await?;
+    let behind =
+        behind_at_most(store, id, job, store.summed_rounds(id).await?.last().copied()).await?;
     for first in (0..store.record_length(id).await?).step_by(LINES as usize) {
         for line in store.record_part(id, first..first + LINES).await? {
             match round(&line)? {

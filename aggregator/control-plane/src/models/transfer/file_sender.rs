@@ -74,6 +74,11 @@ impl FileSender {
         self.files.retain(|file| file.path == path);
     }
 
+    /// Leaves out the file of this path.
+    pub fn remove(&mut self, path: &str) {
+        self.files.retain(|file| file.path != path);
+    }
+
     /// Paths and bytes of the files, in the order in which they go.
     pub fn files(&self) -> impl Iterator<Item = (&str, u64)> {
         self.files.iter().map(|file| (file.path.as_str(), file.left))

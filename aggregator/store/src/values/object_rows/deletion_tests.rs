@@ -19,7 +19,13 @@ async fn bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
         }
     });
     let credentials = Credentials { key: "k".into(), secret: "s".to_owned().into(), token: None };
-    let access = BucketAccess { endpoint, region: "r".into(), authorities: None, credentials };
+    let access = BucketAccess {
+        endpoint,
+        region: "r".into(),
+        authorities: None,
+        credentials: credentials.into(),
+        encryption: None,
+    };
     (Objects::bucket("s3://b", access).unwrap(), deletions)
 }
 

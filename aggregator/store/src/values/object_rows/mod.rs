@@ -5,12 +5,15 @@
 //! takes its mark away first. A deletion cannot be called back, so the mark says durably that one has begun, and then
 //! stays until the object store has answered or the deletion is too old to arrive.
 
+pub(crate) mod binding;
+pub(crate) mod lost;
+
 use std::time::{Duration, SystemTime};
 
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
-use crate::sql::{Query, Transaction, array, each, query, query_scalar};
+use crate::sql::{Query, Row, Transaction, array, each, query, query_scalar};
 use crate::values::objects::{Name, Objects, name_of, new_folder_name};
 use crate::values::piecewise::{self, PiecewiseValue};
 
@@ -31,6 +34,10 @@ const NAMED: &str = "EXISTS (SELECT 1 FROM object WHERE object.sha256 = unnamed_
 pub(crate) struct Object {
     pub(crate) name: Name,
     pub(crate) size: u64,
+    /// Its place among the pieces of its value, if it was read from a row.
+    pub(crate) number: u32,
+    /// Whether it is recorded as lost.
+    pub(crate) is_lost: bool,
 }
 
 impl Store {
@@ -55,15 +62,19 @@ impl Store {
         self.objects.as_ref().map(Objects::place)
     }
 
-    /// Marks objects that no row names, and deletes those that were marked more than a day ago; returns how many. Any
+    /// Records named objects that are missing. Marks objects that no row names, and deletes those that were marked more than a day ago; returns how many. Any
     /// number of processes may call it, at any time.
     ///
     /// # Errors
     /// From the database or the object store; the next call goes on.
     pub async fn sweep_objects(&self) -> Result<u64, StoreError> {
         let Some(objects) = &self.objects else { return Ok(0) };
+        self.bind_objects().await?;
         query(format!("DELETE FROM unnamed_object WHERE {NAMED}")).execute(&self.pool).await?;
-        for found in objects.list().await?.chunks(BATCH) {
+        let unneeded = "DELETE FROM lost_object
+             WHERE NOT EXISTS (SELECT 1 FROM object WHERE object.sha256 = lost_object.sha256)";
+        query(unneeded).execute(&self.pool).await?;
+        for found in self.record_missing(objects).await?.chunks(BATCH) {
             self.mark_unnamed(found).await?;
         }
         let before = self.clock().await? - UNNAMED.as_millis() as i64;
@@ -87,6 +98,7 @@ impl Store {
         value: Option<&impl PiecewiseValue>,
     ) -> Result<Option<Vec<Object>>, StoreError> {
         let (Some(objects), Some(value)) = (&self.objects, value) else { return Ok(None) };
+        self.bind_objects().await?;
         let mut written = Vec::new();
         for first in (0..value.size()).step_by(self.object_size()) {
             let bytes = piecewise::read(value, first, self.object_size())?;
@@ -106,16 +118,6 @@ impl Store {
             }
             _ => Ok(()),
         }
-    }
-
-    /// An object's bytes, checked.
-    pub(crate) async fn read_object(&self, object: &Object) -> Result<Vec<u8>, StoreError> {
-        let objects = self.objects.as_ref().ok_or_else(|| StoreError::Objects {
-            place: "of this state".to_owned(),
-            cause: FailureCause::Refused,
-            problem: "models and sums lie there, and `objects` under [store] names none".to_owned(),
-        })?;
-        objects.read(&object.name, object.size).await
     }
 
     /// Deletes an object that still has a mark from `before`; says whether. No transaction is open meanwhile.
@@ -198,8 +200,13 @@ impl Store {
 }
 
 impl Object {
+    /// The beginning of a statement whose rows [`Object::from_rows`] takes.
+    pub(crate) const SELECT: &str =
+        "SELECT object.sha256, size, number, lost_object.sha256 IS NOT NULL
+         FROM object LEFT JOIN lost_object ON lost_object.sha256 = object.sha256";
+
     pub(crate) fn of(bytes: &[u8]) -> Self {
-        Self { name: name_of(bytes), size: bytes.len() as u64 }
+        Self { name: name_of(bytes), size: bytes.len() as u64, number: 0, is_lost: false }
     }
 
     /// The statement that makes it a piece of a value.
@@ -209,18 +216,32 @@ impl Object {
         query(insert).bind(job).bind(what).bind(number).bind(self.name).bind(self.size as i64)
     }
 
-    /// Those of a value from a number on, in order and so many at most; none if it lies in the database.
+    /// A piece of a value; `None` if it lies in the database or does not exist.
     pub(crate) async fn find(
         tx: &mut Transaction,
         (job, what): (&str, &str),
-        (first, most): (u32, u32),
+        number: u32,
+    ) -> Result<Option<Self>, StoreError> {
+        let select =
+            query(format!("{} WHERE job = $1 AND what = $2 AND number = $3", Self::SELECT));
+        let rows = select.bind(job).bind(what).bind(number).fetch_all(tx).await?;
+        Ok(Self::from_rows(&rows)?.pop())
+    }
+
+    /// Those of a value, in order.
+    pub(crate) async fn all(
+        tx: &mut Transaction,
+        (job, what): (&str, &str),
     ) -> Result<Vec<Self>, StoreError> {
-        let select = query(
-            "SELECT sha256, size FROM object WHERE job = $1 AND what = $2 AND number >= $3
-             ORDER BY number LIMIT $4",
-        );
-        let rows = select.bind(job).bind(what).bind(first).bind(most).fetch_all(tx).await?;
-        each(&rows, |(name, size)| Ok(Self { name: array(name, "object.sha256")?, size }))
+        let select =
+            query(format!("{} WHERE job = $1 AND what = $2 ORDER BY number", Self::SELECT));
+        Self::from_rows(&select.bind(job).bind(what).fetch_all(tx).await?)
+    }
+
+    pub(crate) fn from_rows(rows: &[Row]) -> Result<Vec<Self>, StoreError> {
+        each(rows, |(name, size, number, is_lost)| {
+            Ok(Self { name: array(name, "object.sha256")?, size, number, is_lost })
+        })
     }
 }
 
@@ -229,6 +250,8 @@ fn too_slow(objects: &Objects, what: &str) -> StoreError {
     StoreError::Objects { place: objects.place(), cause: FailureCause::Away, problem }
 }
 
+#[cfg(test)]
+mod binding_tests;
 #[cfg(test)]
 mod deletion_tests;
 #[cfg(test)]

@@ -124,7 +124,16 @@ async fn a_real_bucket_passes_the_conformance_suite_and_refuses_a_wrong_key() {
         let secret = secret.to_owned().into();
         let credentials = Credentials { key: S3::KEY.to_owned(), secret, token: None };
         let (endpoint, region) = (Some(endpoint.clone()), "us-east-1".to_owned());
-        Objects::bucket(address, BucketAccess { endpoint, region, authorities: None, credentials })
+        Objects::bucket(
+            address,
+            BucketAccess {
+                endpoint,
+                region,
+                authorities: None,
+                credentials: credentials.into(),
+                encryption: None,
+            },
+        )
     };
     let objects = bucket("s3://tributary/a/prefix", S3::SECRET).unwrap();
     objects.probe().await.unwrap();

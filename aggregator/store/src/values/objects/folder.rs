@@ -17,6 +17,16 @@ const ABANDONED: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct Folder(pub(super) PathBuf);
 
 impl Folder {
+    /// The absolute path with links resolved, as far as the folder exists.
+    pub(super) fn real_path(&self) -> PathBuf {
+        let path = std::path::absolute(&self.0).unwrap_or_else(|_| self.0.clone());
+        let resolve = |above: &Path| {
+            let rest = path.strip_prefix(above).ok()?;
+            Some(above.canonicalize().ok()?.components().chain(rest.components()).collect())
+        };
+        path.ancestors().find_map(resolve).unwrap_or_else(|| path.clone())
+    }
+
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
         self.with(key, move |file| {
             let folder = file.parent().unwrap_or(file);

@@ -1,0 +1,143 @@
+//! `aggregator job archive` and `unarchive`: move finished jobs out of the state into folders of evidence, and back.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context, ensure};
+use tributary_control_plane::audit::Actor;
+use tributary_control_plane::data_dir::DataDir;
+use tributary_control_plane::jobs::{StoredJob, job_names};
+use tributary_control_plane::models::archive;
+use tributary_control_plane::unix_now;
+use tributary_control_plane::view::View;
+use tributary_process::println_hint;
+use tributary_store::Store;
+use tributary_value::calendar::DAY;
+
+use crate::target::TargetArgs;
+
+#[derive(Debug, clap::Args)]
+pub struct Archive {
+    /// The jobs, each by its identifier or the beginning of its hash.
+    #[arg(
+        value_name = "JOB",
+        required_unless_present = "older_than",
+        conflicts_with = "older_than"
+    )]
+    jobs: Vec<String>,
+    /// All finished jobs that were submitted at least this many days ago.
+    #[arg(long, value_name = "DAYS")]
+    older_than: Option<u32>,
+    /// The archive. Each job gets a folder in it.
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// List the jobs and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Also archive a job whose evidence does not verify, as after the loss of an object. It cannot be brought back.
+    #[arg(long)]
+    allow_incomplete: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Unarchive {
+    /// The job's identifier, or the beginning of its hash.
+    job: String,
+    /// The archive or the job's folder in it, if that has moved.
+    #[arg(long, value_name = "DIR")]
+    from: Option<PathBuf>,
+}
+
+impl Archive {
+    pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
+        let (store, actor) = open(target).await?;
+        let (mut archived, mut failed) = (BTreeSet::new(), 0);
+        for id in self.select(&store).await? {
+            let job = job_names::job(&View::whole(&store), &id).await?;
+            if self.older_than.is_some() && archive::check(&job).is_err() {
+                continue;
+            }
+            let mut successors = store.successors(&id).await?;
+            successors.retain(|successor| !archived.contains(successor));
+            if !successors.is_empty() {
+                let successors = successors.join(", ");
+                eprintln!(
+                    "{id} stays: its model is the start of {successors}, which is not archived"
+                );
+                failed += usize::from(self.older_than.is_none());
+                continue;
+            }
+            match self.archive_one(&store, &job, &actor).await {
+                Ok(()) => drop(archived.insert(id)),
+                Err(error) => {
+                    eprintln!("{id} stays: {error:#}");
+                    failed += 1;
+                }
+            }
+        }
+        store.close().await;
+        if self.dry_run {
+            println!("{} jobs would be archived; nothing was changed", archived.len());
+        } else {
+            println!("{} jobs archived", archived.len());
+            if !archived.is_empty() {
+                println_hint!(
+                    "keep {} safe: new backups do not contain these jobs' evidence. `simulate verify FOLDER` checks a job",
+                    self.out.display()
+                );
+            }
+        }
+        ensure!(failed == 0, "{failed} jobs were not archived");
+        Ok(())
+    }
+
+    /// The chosen jobs, the newest first, so that each comes before the job whose model it goes on from.
+    async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
+        let mut named = BTreeSet::new();
+        for name in &self.jobs {
+            named.insert(job_names::named(&View::whole(store), name).await?.id.clone());
+        }
+        let latest = self.older_than.map(|days| unix_now() - i64::from(days) * DAY);
+        let mut jobs = store.listed().await?;
+        jobs.retain(|job| {
+            named.contains(&job.id) || latest.is_some_and(|at| job.submitted_at <= at)
+        });
+        Ok(jobs.into_iter().map(|job| job.id).collect())
+    }
+
+    async fn archive_one(
+        &self,
+        store: &Store,
+        job: &StoredJob,
+        actor: &Actor,
+    ) -> anyhow::Result<()> {
+        if self.dry_run {
+            archive::check(job)?;
+            println!("{}", job.id);
+            return Ok(());
+        }
+        let done = archive::archive(store, job, &self.out, self.allow_incomplete, actor).await?;
+        let defect = done.defect.map(|defect| format!("  INCOMPLETE: {defect}"));
+        println!("{}  {}{}", job.id, done.folder.display(), defect.unwrap_or_default());
+        Ok(())
+    }
+}
+
+impl Unarchive {
+    pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
+        let (store, actor) = open(target).await?;
+        let job = job_names::named(&View::whole(&store), &self.job).await?;
+        archive::unarchive(&store, &job, self.from.as_deref(), &actor).await?;
+        store.close().await;
+        println!("job {} is back", job.id);
+        Ok(())
+    }
+}
+
+async fn open(target: &TargetArgs) -> anyhow::Result<(Store, Actor)> {
+    let dir: DataDir =
+        target.here()?.context("this command runs on the aggregator's machine: give --data-dir")?;
+    let store = dir.store().await?;
+    store.check_objects().await?;
+    Ok((store, Actor::local(&dir)?))
+}

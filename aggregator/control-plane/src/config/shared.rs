@@ -1,0 +1,138 @@
+//! The settings that all processes of a cluster must share.
+//!
+//! Any process may get any job, visitor or notification, so a difference would make the outcome depend on which one does.
+//! A setting is shared unless it is listed here. Processes compare digests, because some values are secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde_json::Value;
+use tributary_model_files::provenance::sha256;
+
+use super::Config;
+
+/// Keys and sections that describe one machine. So does every key that ends in `_file`.
+const PER_MACHINE: [&str; 14] = [
+    "listen",
+    "hosts",
+    "log_json",
+    "metrics",
+    "store",
+    "cluster",
+    "capacity",
+    "timeouts.drain_seconds",
+    "pki.authority",
+    "pki.crl",
+    "portal.listen",
+    "portal.certificate",
+    "portal.key",
+    "portal.address",
+];
+
+/// A digest of each shared setting by its key, such as `timeouts.step_seconds`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SharedSettings(BTreeMap<String, String>);
+
+impl SharedSettings {
+    /// Those of a configuration.
+    ///
+    /// # Errors
+    /// If its object store cannot be used.
+    pub fn new(config: &Config, data_dir: &Path) -> anyhow::Result<Self> {
+        let mut values = BTreeMap::<String, Vec<Value>>::new();
+        let is_shared = |key: &str| !PER_MACHINE.contains(&key) && !key.ends_with("_file");
+        let mut sections = serde_json::to_value(config)?;
+        // The section is left out while it has its defaults, and then only the key that differs is to be named.
+        if let Some(sections) = sections.as_object_mut() {
+            sections.insert("notices".to_owned(), serde_json::to_value(config.notices)?);
+        }
+        for (name, section) in sections.as_object().into_iter().flatten() {
+            let tables = section.as_array().map_or(std::slice::from_ref(section), Vec::as_slice);
+            for table in tables.iter().filter(|_| is_shared(name)) {
+                let Some(fields) = table.as_object() else {
+                    values.entry(name.clone()).or_default().push(table.clone());
+                    continue;
+                };
+                for (field, value) in fields {
+                    values.entry(format!("{name}.{field}")).or_default().push(value.clone());
+                }
+            }
+        }
+        let objects = config.store.object_store(data_dir)?.map(|objects| objects.location());
+        values.insert("store.objects".to_owned(), vec![objects.into()]);
+        values.retain(|key, _| is_shared(key));
+        let digest = |(key, values)| (key, sha256(Value::Array(values).to_string().as_bytes()));
+        Ok(Self(values.into_iter().map(digest).collect()))
+    }
+
+    /// As the store keeps them.
+    pub fn to_json(&self) -> String {
+        Value::from_iter(self.0.clone()).to_string()
+    }
+
+    /// Why the process with this name cannot join these, which are given by name and [`Self::to_json`].
+    pub fn conflict(&self, name: &str, processes: &[(String, String)]) -> Option<String> {
+        processes.iter().filter(|(other, _)| other != name).find_map(|(other, json)| {
+            let theirs: BTreeMap<String, String> = serde_json::from_str(json).ok()?;
+            let differs = |key: &&str| match (self.0.get(*key), theirs.get(*key)) {
+                // Not every process needs web pages.
+                (None, _) | (_, None) if key.starts_with("portal.") => false,
+                (own, their) => own != their,
+            };
+            let keys = self.0.keys().chain(theirs.keys()).map(String::as_str);
+            let keys = Vec::from_iter(keys.filter(differs).collect::<BTreeSet<_>>());
+            (!keys.is_empty()).then(|| {
+                format!(
+                    "these settings differ from those of the running process {other}: {}. Give all processes the same \
+                     values; to change one, stop all processes first",
+                    keys.join(", ")
+                )
+            })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIRST: &str = r#"
+        listen = "127.0.0.1:7443"
+        hosts = ["a.example"]
+        store = { database = "postgres://t@localhost/t", objects = "/srv/objects" }
+        cluster = { address = "10.0.0.1:7444" }
+        timeouts = { step_seconds = 30, drain_seconds = 15 }
+        pki = [{ agency = "nih", authority = "nih.pem", name = "DNS:nih.example" }]
+    "#;
+
+    fn conflict(second: &str) -> Option<String> {
+        let shared = |text| SharedSettings::new(&Config::parse(text).unwrap(), Path::new("/"));
+        shared(second).unwrap().conflict("b", &[("a".into(), shared(FIRST).unwrap().to_json())])
+    }
+
+    #[test]
+    fn settings_of_one_machine_may_differ_and_all_others_are_named() {
+        for (old, new) in [
+            ("127.0.0.1:7443", "0.0.0.0:8000"),
+            ("10.0.0.1", "10.0.0.2"),
+            ("t@localhost", "other@localhost"),
+            ("/srv/objects", "srv/objects/"),
+            ("step_seconds = 30, drain_seconds = 15", "drain_seconds = 1"),
+            ("nih.pem", "/etc/nih.pem"),
+            ("hosts =", "log_json = true\nportal = { listen = '127.0.0.1:80' }\nhosts ="),
+        ] {
+            assert_eq!(conflict(&FIRST.replace(old, new)), None, "{new}");
+        }
+        for (old, new, key) in [
+            ("/srv/objects", "/srv/objekts", "store.objects"),
+            (r#", objects = "/srv/objects""#, "", "store.objects"),
+            ("step_seconds = 30", "step_seconds = 31", "timeouts.step_seconds"),
+            ("DNS:nih", "DNS:nsa", "pki.name"),
+            ("hosts =", "certificate_lifetime = '2d'\nhosts =", "certificate_lifetime"),
+            ("hosts =", "notices = { waits_seconds = 7 }\nhosts =", "notices.waits_seconds"),
+        ] {
+            let said = conflict(&FIRST.replace(old, new)).unwrap();
+            assert!(said.contains(&format!("process a: {key}. ")), "{said}");
+        }
+    }
+}

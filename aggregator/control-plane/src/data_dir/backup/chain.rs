@@ -1,0 +1,150 @@
+//! Chains of backups. An incremental backup names its base, which is a full backup or another incremental one.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use serde::{Deserialize, Serialize};
+use tributary_daemon::data_dir::archive::{self, Contents};
+use tributary_store::BackupIndex;
+
+/// The database of a full backup.
+pub(super) const STATE: &str = "aggregator.db";
+/// The database of an incremental backup. Its other name keeps older software from restoring it as a state.
+pub(super) const CHANGES: &str = "changes.db";
+/// The [`BackupIndex`]. Its hash identifies the backup.
+pub(super) const INDEX: &str = "index.json";
+/// The [`BaseReference`] of an incremental backup.
+pub(super) const BASE: &str = "base.json";
+
+/// Backups in one chain. The next one is a full backup again, which bounds the time and the risk of a restore.
+const MAX_CHAIN: usize = 500;
+
+/// The base of an incremental backup.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct BaseReference {
+    /// Where it was when the incremental backup was made.
+    path: PathBuf,
+    /// The SHA-256 of its index, in hex.
+    index_sha256: String,
+}
+
+/// A backup file. Only its list of contents has been read.
+#[derive(Debug)]
+pub struct BackupFile {
+    /// Where it is.
+    pub path: PathBuf,
+    /// What is in it.
+    pub contents: Contents,
+    base: Option<BaseReference>,
+}
+
+impl BackupFile {
+    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+        let (contents, base) = archive::read_file(path, BASE)?;
+        let base = base.map(|json| serde_json::from_slice(&json)).transpose();
+        let base = base.with_context(|| format!("{BASE} of backup {}", path.display()))?;
+        Ok(Self { path: path.to_owned(), contents, base })
+    }
+
+    /// Its index; `None` if a version without incremental backups made it.
+    ///
+    /// # Errors
+    /// If it is damaged.
+    pub fn index(&self) -> anyhow::Result<Option<BackupIndex>> {
+        let index = archive::read_file(&self.path, INDEX)?.1;
+        let index = index.map(|json| serde_json::from_slice(&json)).transpose();
+        index.with_context(|| format!("{INDEX} of backup {}", self.path.display()))
+    }
+
+    /// The files that a restore of this one needs, from the full backup to this one.
+    pub(super) fn chain(self) -> anyhow::Result<Vec<Self>> {
+        let mut chain = vec![self];
+        while let Some(base) = chain.last().map(Self::find_base).transpose()?.flatten() {
+            ensure!(chain.len() < MAX_CHAIN, "{} has too many bases", base.path.display());
+            chain.push(base);
+        }
+        chain.reverse();
+        Ok(chain)
+    }
+
+    fn index_sha256(&self) -> Option<&String> {
+        self.contents.files.get(INDEX).map(|item| &item.sha256)
+    }
+
+    /// Looks beside this file, then in the original place, then for a renamed file.
+    fn find_base(&self) -> anyhow::Result<Option<Self>> {
+        let Some(base) = &self.base else { return Ok(None) };
+        let name = base.path.file_name().unwrap_or_default();
+        let is_base = |file: &Self| file.index_sha256() == Some(&base.index_sha256);
+        let folder = self.path.with_file_name(".");
+        let likely = [self.path.with_file_name(name), base.path.clone()];
+        let found = likely.iter().filter_map(|path| Self::open(path).ok()).find(is_base);
+        match found.or_else(|| backups_in(&folder).ok()?.find(is_base)) {
+            Some(found) => Ok(Some(found)),
+            None => bail!(
+                "{} is an incremental backup, and its base {} is missing or damaged: put that file into the same folder",
+                self.path.display(),
+                name.display()
+            ),
+        }
+    }
+}
+
+/// The base for a new backup: this file, or the newest backup in this folder. The inner error says why the new backup has
+/// to be a full one.
+///
+/// # Errors
+/// If the path is neither a folder nor a backup.
+pub(super) fn choose_base(
+    path: &Path,
+) -> anyhow::Result<Result<(BaseReference, BackupIndex), String>> {
+    let file = if path.is_dir() {
+        let modified = |file: &BackupFile| fs::metadata(&file.path).and_then(|m| m.modified()).ok();
+        let backups = backups_in(path)?.filter(|file| file.index_sha256().is_some());
+        match backups.max_by_key(|file| (file.contents.made_at, modified(file))) {
+            Some(newest) => newest,
+            None => return Ok(Err(format!("{} has no backup to build on", path.display()))),
+        }
+    } else {
+        BackupFile::open(path)?
+    };
+    let (Some(index_sha256), Some(index)) = (file.index_sha256().cloned(), file.index()?) else {
+        return Ok(Err(format!("{} was made by an older version", path.display())));
+    };
+    let reference = BaseReference { path: std::path::absolute(&file.path)?, index_sha256 };
+    Ok(match file.chain() {
+        Ok(chain) if chain.len() < MAX_CHAIN => Ok((reference, index)),
+        Ok(_) => Err(format!("the chain has reached {MAX_CHAIN} backups")),
+        Err(error) => Err(format!("{error:#}")),
+    })
+}
+
+impl BaseReference {
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+/// Merges a chain into one database in the folder `scratch`, and returns its path. Every hash is checked.
+pub(super) async fn merge(chain: &[BackupFile], scratch: &Path) -> anyhow::Result<PathBuf> {
+    let (state, changes) = (scratch.join(STATE), scratch.join(CHANGES));
+    let (full, incremental) = chain.split_first().context("there is no backup")?;
+    archive::unpack_file(&full.path, STATE, &state)?;
+    for file in incremental {
+        let applying = || format!("applying {}", file.path.display());
+        archive::unpack_file(&file.path, CHANGES, &changes)?;
+        let index = file.index()?.with_context(applying)?;
+        index.merge(&state, &changes).await.with_context(applying)?;
+        fs::remove_file(&changes).with_context(applying)?;
+    }
+    fs::File::open(&state)?.sync_all().with_context(|| format!("writing {}", state.display()))?;
+    Ok(state)
+}
+
+/// The readable backups among the files of a folder.
+fn backups_in(folder: &Path) -> anyhow::Result<impl Iterator<Item = BackupFile> + use<>> {
+    let entries = fs::read_dir(folder).with_context(|| format!("reading {}", folder.display()))?;
+    let files = entries.filter_map(|entry| Some(entry.ok()?.path())).filter(|path| path.is_file());
+    Ok(files.filter_map(|path| BackupFile::open(&path).ok()))
+}

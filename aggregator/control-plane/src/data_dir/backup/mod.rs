@@ -1,0 +1,193 @@
+//! A backup of the aggregator: the state database, the configuration, the authority's certificate and, if they are
+//! asked for, the keys.
+//!
+//! The state is one SQLite file there, wherever it is kept, copied at one moment, also while the service runs. An
+//! incremental backup holds only what has changed since its base. This module must not know what the tables hold.
+
+pub mod branches;
+mod chain;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use tributary_daemon::data_dir::archive::{self, Contents, Part, Rule, StagingFolder};
+use tributary_model_files::provenance::sha256;
+use tributary_store::{BackupIndex, Store};
+
+pub use self::chain::BackupFile;
+
+use self::chain::{BASE, CHANGES, INDEX, STATE};
+use crate::data_dir::DataDir;
+
+/// The authority that is replacing the present one, and its key.
+const NEXT_AUTHORITY: &str = "ca-next.pem";
+const NEXT_KEY: &str = "ca-next-key.pem";
+
+/// A backup that was made.
+#[derive(Debug)]
+pub struct Created {
+    /// What is in it.
+    pub contents: Contents,
+    /// What it restores.
+    pub index: BackupIndex,
+    /// Its base, if it is incremental.
+    pub base: Option<PathBuf>,
+    /// Why it is a full backup although a base was given.
+    pub why_full: Option<String>,
+}
+
+/// Whether a backup was made while the certificate authority was being replaced.
+pub fn is_of_rotation(contents: &Contents) -> bool {
+    contents.files.contains_key(NEXT_AUTHORITY)
+}
+
+/// In the order in which they are restored: the authority's key last, since its presence makes the
+/// directory complete.
+fn parts(dir: &DataDir, is_rotating: bool) -> Vec<Part> {
+    let part = |name, rule, secret| Part { name, path: dir.path().join(name), rule, secret };
+    let mut parts = vec![
+        part(STATE, Rule::Absent, false),
+        // The operator's configuration wins over an older one.
+        part(crate::config::FILE, Rule::Wins, false),
+        part("ca.pem", Rule::Same, false),
+        // There is none before the first release, and one that is there has signed some.
+        part("release-key.pem", Rule::Wins, true),
+        part("signing-key.hex", Rule::Same, true),
+    ];
+    if is_rotating {
+        parts.extend([part(NEXT_AUTHORITY, Rule::Same, false), part(NEXT_KEY, Rule::Same, true)]);
+    }
+    parts.push(part("ca-key.pem", Rule::Same, true));
+    parts
+}
+
+/// Makes a backup of a data directory; the service may run meanwhile. With `base`, an earlier backup or a folder of
+/// backups, it is incremental where that is possible.
+///
+/// # Errors
+/// If the file is there already, or something cannot be read or written; then there is no file.
+pub async fn create(
+    dir: &DataDir,
+    (out, base): (&Path, Option<&Path>),
+    keys: bool,
+    now: i64,
+) -> anyhow::Result<Created> {
+    let work = StagingFolder::beside(out)?;
+    let (base, mut why_full) = match base.map(chain::choose_base).transpose()? {
+        Some(Ok(base)) => (Some(base), None),
+        Some(Err(why)) => (None, Some(why)),
+        None => (None, None),
+    };
+    let copy = work.path().join(STATE);
+    let store = dir.store().await?;
+    let index = store.snapshot_since(&copy, base.as_ref().map(|(_, index)| index)).await;
+    store.close().await;
+    let is_elsewhere = store.is_shared() || store.objects_place().is_some();
+    let guess = if is_elsewhere { "" } else { "; is the disk full?" };
+    let index =
+        index.with_context(|| format!("copying the state to {}{guess}", work.path().display()))?;
+
+    let is_rotating = [NEXT_AUTHORITY, NEXT_KEY].iter().all(|name| dir.path().join(name).exists());
+    let mut parts = parts(dir, is_rotating);
+    let mut extra = vec![(INDEX, serde_json::to_vec(&index)?)];
+    let base = match base {
+        Some((base, _)) if index.is_incremental() => {
+            parts.iter_mut().filter(|part| part.name == STATE).for_each(|part| part.name = CHANGES);
+            extra.push((BASE, serde_json::to_vec(&base)?));
+            Some(base.path().to_owned())
+        }
+        Some((base, _)) => {
+            let base = base.path().display();
+            why_full = Some(format!("{base} is from before an upgrade, or of another history"));
+            None
+        }
+        None => None,
+    };
+    for (name, json) in extra {
+        let path = work.path().join(name);
+        std::fs::write(&path, json).with_context(|| format!("writing {}", path.display()))?;
+        parts.push(Part { name, path, rule: Rule::Same, secret: false });
+    }
+    let contents = work.finish(out, &parts, &copy, (keys, now))?;
+    Ok(Created { contents, index, base, why_full })
+}
+
+/// Checks every hash of a backup and of its bases. Returns them, the full backup first.
+///
+/// # Errors
+/// If one is missing or damaged.
+pub fn verify(file: &Path) -> anyhow::Result<Vec<BackupFile>> {
+    let chain = BackupFile::open(file)?.chain()?;
+    for file in &chain {
+        archive::verify(&file.path)?;
+    }
+    Ok(chain)
+}
+
+/// Puts a backup back into a directory without a database. `keys` is a folder with the keys, for
+/// a backup without them; keys that lie in the directory already stay.
+///
+/// # Errors
+/// If the file or a base of it is damaged, or the directory has something else already; then nothing is changed.
+pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow::Result<Contents> {
+    let backup = BackupFile::open(file)?;
+    let parts = parts_to_restore(dir, &backup.contents);
+    let chain = backup.chain()?;
+    // A directory with a database is refused before the long part.
+    if chain.len() == 1 || dir.database().exists() {
+        return Ok(archive::restore(file, dir.path(), &parts, keys)?);
+    }
+    let is_new = !dir.path().exists();
+    tributary_files::create_folder(dir.path())?;
+    let restored = async {
+        let scratch = StagingFolder::beside(&dir.database())?;
+        let state = chain::merge(&chain, scratch.path()).await?;
+        Ok(archive::restore_with_state(file, dir.path(), &parts, keys, Some(&state))?)
+    };
+    let restored: anyhow::Result<_> = restored.await;
+    if restored.is_err() && is_new {
+        // This fails only if the directory is not empty, and then it has to stay.
+        let _ = std::fs::remove_dir(dir.path());
+    }
+    restored
+}
+
+/// A directory that has finished the rotation during which the backup was made keeps its authority.
+fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<Part> {
+    let present = std::fs::read(dir.path().join("ca.pem")).ok().map(|pem| sha256(&pem));
+    let next = contents.files.get(NEXT_AUTHORITY).map(|item| &item.sha256);
+    if next.is_none() || next != present.as_ref() || !dir.ca_key().exists() {
+        return parts(dir, next.is_some());
+    }
+    let mut parts = parts(dir, false);
+    parts.retain(|part| !["ca.pem", "ca-key.pem"].contains(&part.name));
+    parts
+}
+
+/// Moves the file that was restored into the server's database, where the settings name one. The file is gone then, also
+/// after a failure: so the backup can be restored again.
+///
+/// # Errors
+/// If that database is not empty, or as [`DataDir::copy_state`].
+pub async fn pass_on(dir: &DataDir) -> anyhow::Result<()> {
+    let settings = dir.store_settings()?;
+    if settings.database.is_none() {
+        return Ok(());
+    }
+    let restored = Store::open(&dir.database()).await?;
+    let copied = dir.copy_state(&restored, &settings).await;
+    restored.close().await;
+    for file in ["aggregator.db", "aggregator.db-wal", "aggregator.db-shm"] {
+        let file = dir.path().join(file);
+        if file.exists() {
+            std::fs::remove_file(&file).with_context(|| format!("deleting {}", file.display()))?;
+        }
+    }
+    let settings = dir.config_file();
+    copied
+        .map(drop)
+        .with_context(|| format!("restoring to where [store] in {} says", settings.display()))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,62 @@
+//! What the state keeps of a job whose record, sums and model were moved to an archive.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tributary_ledger::Head;
+use tributary_store::{Job, StoreError};
+use tributary_value::calendar::utc_day;
+
+use crate::error::OperationError;
+
+/// Enough to recognise the archived evidence, and to say which agencies' data the model has seen.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveSummary {
+    /// When the job was archived, Unix seconds.
+    pub at: i64,
+    /// The folder into which its evidence was written.
+    pub folder: String,
+    /// The end of its record; `None` if it never began or its evidence did not verify.
+    pub head: Option<Head>,
+    /// The certified rounds behind its model or answer.
+    pub rounds: u32,
+    /// For each agency, the first and last round of every unbroken run of those in which it took part.
+    pub attendance: BTreeMap<String, Vec<(u32, u32)>>,
+}
+
+impl ArchiveSummary {
+    /// The summary of a job; `None` unless it is archived.
+    ///
+    /// # Errors
+    /// If the stored text is damaged.
+    pub fn from_job(job: &Job) -> Result<Option<Self>, StoreError> {
+        let summary = job.archive.as_deref().map(serde_json::from_str).transpose();
+        summary.map_err(|_| StoreError::Corrupt("job.archive"))
+    }
+
+    /// Turns ascending round numbers into runs, as [`Self::attendance`] has them.
+    pub fn runs(rounds: &[u32]) -> Vec<(u32, u32)> {
+        let runs = rounds.chunk_by(|round, next| round.checked_add(1) == Some(*next));
+        runs.filter_map(|run| Some((*run.first()?, *run.last()?))).collect()
+    }
+
+    /// The rounds in which each agency took part.
+    pub fn rounds_by_agency(&self) -> BTreeMap<String, Vec<u32>> {
+        let rounds = |runs: &[(u32, u32)]| runs.iter().flat_map(|&(a, b)| a..=b).collect();
+        self.attendance.iter().map(|(agency, runs)| (agency.clone(), rounds(runs))).collect()
+    }
+}
+
+/// Refuses a job whose record, sums and model are in an archive.
+///
+/// # Errors
+/// [`OperationError::Refused`] with the way to get them back.
+pub fn require_data(job: &Job) -> Result<(), OperationError> {
+    let Some(summary) = ArchiveSummary::from_job(job)? else { return Ok(()) };
+    Err(OperationError::Refused(format!(
+        "job {id} was archived on {}: an operator has its evidence, and can bring it back with `aggregator job \
+         unarchive {id}`",
+        utc_day(summary.at),
+        id = job.id
+    )))
+}

@@ -1,0 +1,164 @@
+//! Full and incremental backups, and copies of a state with lost objects.
+
+use super::tests::{dump, filled};
+use super::*;
+use crate::testing::{KEY, on_both};
+use crate::values::objects::name_of;
+use crate::{CertifiedState, Commit, JobState};
+
+/// The step that certifies a round, with a sum and a model that are several pieces long.
+fn round(job: &str, round: u32) -> Commit {
+    let bytes = |what: &str| format!("the {what} of round {round} of {job}").into_bytes();
+    let certified = CertifiedState { round, bytes: bytes("model"), certificate: bytes("proof") };
+    Commit {
+        record: vec![(round.into(), format!("round {round} of {job}"))],
+        sum: Some((round, bytes("sum"))),
+        certified: Some(certified),
+        ..Commit::default()
+    }
+}
+
+async fn train(store: &Store, job: &str, rounds: std::ops::Range<u32>) {
+    if rounds.start == 0 {
+        store.submit(job, "toy", "spec", "local", 1, None).await.unwrap();
+    }
+    for number in rounds {
+        store.commit(job, &round(job, number)).await.unwrap();
+    }
+}
+
+async fn note(store: &Store, number: u64, line: &str) {
+    store.append_own(None, |_| Ok((number, line.to_owned()))).await.unwrap();
+}
+
+/// With objects of 16 bytes.
+async fn with_folder(store: Store, folder: &Path) -> Store {
+    Store { piece: 2, ..store }.with_objects(Objects::folder(folder.join("o"))).await.unwrap()
+}
+
+async fn count(file: &Path, table: &str) -> u64 {
+    let store = Store::open(file).await.unwrap();
+    let select = query_scalar(format!("SELECT count(*) FROM {table}"));
+    let count = select.fetch_one(&store.pool).await.unwrap();
+    store.close().await;
+    count
+}
+
+async fn assert_same(restored: &Path, full: &Path) {
+    let [restored, full] = [Store::open(restored).await.unwrap(), Store::open(full).await.unwrap()];
+    assert_eq!(restored.listed().await.unwrap(), full.listed().await.unwrap());
+    for (found, expected) in dump(&restored).await.iter().zip(&dump(&full).await) {
+        assert!(found == expected, "{}", expected.0);
+    }
+}
+
+#[tokio::test]
+async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
+    for has_objects in [false, true] {
+        on_both(async |store| {
+            let dir = tempfile::tempdir().unwrap();
+            let file = |name: &str| dir.path().join(name);
+            let mut store = Store { piece: 7, ..store };
+            if has_objects {
+                store = with_folder(store, dir.path()).await;
+            }
+            for job in ["still", "running", "ending", "archived"] {
+                train(&store, job, 0..3).await;
+            }
+            note(&store, 0, "first").await;
+            let base = store.snapshot(&file("base")).await.unwrap();
+
+            train(&store, "running", 3..12).await;
+            train(&store, "new", 0..1).await;
+            let end = Commit { state: Some((JobState::Done, String::new())), ..Commit::default() };
+            for job in ["ending", "archived"] {
+                store.commit(job, &end).await.unwrap();
+            }
+            note(&store, 1, "second").await;
+            let first = store.snapshot_since(&file("first"), Some(&base)).await.unwrap();
+
+            assert!(store.archive_job("archived", 3, "{}", 5).await.unwrap());
+            train(&store, "running", 12..13).await;
+            store.let_in("researcher/ada", 1).await.unwrap();
+            let second = store.snapshot_since(&file("second"), Some(&first)).await.unwrap();
+
+            let misfit = fs::copy(file("base"), file("misfit")).map(|_| file("misfit")).unwrap();
+            second.merge(&misfit, &file("second")).await.unwrap_err();
+            first.merge(&file("base"), &file("first")).await.unwrap();
+            second.merge(&file("base"), &file("second")).await.unwrap();
+            store.snapshot(&file("full")).await.unwrap();
+            assert_same(&file("base"), &file("full")).await;
+            for (table, rows) in
+                [("job", 4), ("record", 10), ("published_sum", 10), ("state", 2), ("own_record", 1)]
+            {
+                assert_eq!(count(&file("first"), table).await, rows, "{table}");
+            }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn every_table_survives_a_merge_and_another_history_gets_a_full_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str| dir.path().join(name);
+    let empty = Store::open(&file("empty")).await.unwrap();
+    let base = empty.snapshot(&file("base")).await.unwrap();
+    let store = filled(dir.path()).await;
+    let changes = store.snapshot_since(&file("changes"), Some(&base)).await.unwrap();
+    changes.merge(&file("base"), &file("changes")).await.unwrap();
+    store.snapshot(&file("full")).await.unwrap();
+    assert_same(&file("base"), &file("full")).await;
+
+    note(&empty, 0, "another federation").await;
+    let foreign = empty.snapshot(&file("foreign")).await.unwrap();
+    assert!(!store.snapshot_since(&file("again"), Some(&foreign)).await.unwrap().is_incremental());
+    assert_same(&file("again"), &file("full")).await;
+}
+
+#[tokio::test]
+async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
+    on_both(async |store| {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name: &str| dir.path().join(name);
+        let store = with_folder(store, dir.path()).await;
+        train(&store, "damaged", 0..2).await;
+        train(&store, "intact", 0..1).await;
+        let model = round("damaged", 1).certified.unwrap().bytes;
+        let piece = &model[16..];
+        let object = |store: &Store| {
+            Path::new(&store.objects_place().unwrap()).join(hex::encode(name_of(piece)))
+        };
+        fs::remove_file(object(&store)).unwrap();
+
+        let base = store.snapshot(&file("base")).await.unwrap();
+        assert_eq!(base.incomplete_jobs().collect::<Vec<_>>(), [("damaged", 1)]);
+        let still = store.snapshot_since(&file("still"), Some(&base)).await.unwrap();
+        assert_eq!(still.incomplete_jobs().count(), 1);
+
+        // The loss survives a restore and a move, and the other pieces are kept.
+        fs::copy(file("base"), file("restored")).unwrap();
+        let restored = Store::open(&file("restored")).await.unwrap();
+        assert_eq!(restored.check_objects().await.unwrap(), None);
+        let error = restored.state("damaged").await.unwrap_err();
+        assert!(matches!(error, StoreError::BadObject { .. }), "{error}");
+        let objects = Objects::folder(file("moved objects"));
+        let destination = Destination::File(file("moved"));
+        restored.copy_to(&destination, Some(objects.clone()), &KEY).await.unwrap();
+        let moved = Store::open(&file("moved")).await.unwrap().with_objects(objects).await.unwrap();
+        assert_eq!(moved.lost_objects().await.unwrap(), store.lost_objects().await.unwrap());
+        assert_eq!(moved.sums("intact").await.unwrap(), store.sums("intact").await.unwrap());
+        fs::write(object(&moved), piece).unwrap();
+        assert_eq!(moved.state("damaged").await.unwrap().unwrap().bytes, model);
+
+        // The next incremental backup completes the chain once the object is back.
+        fs::write(object(&store), piece).unwrap();
+        store.recheck_lost_objects().await.unwrap();
+        let mended = store.snapshot_since(&file("mended"), Some(&base)).await.unwrap();
+        assert_eq!(mended.incomplete_jobs().count(), 0);
+        mended.merge(&file("base"), &file("mended")).await.unwrap();
+        let merged = Store::open(&file("base")).await.unwrap();
+        assert_eq!(merged.state("damaged").await.unwrap().unwrap().bytes, model);
+    })
+    .await;
+}

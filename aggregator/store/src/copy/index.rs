@@ -1,0 +1,219 @@
+//! What a backup holds of each job. An incremental backup compares this with the state to find what is new.
+//!
+//! Records only grow and each line holds the hash of the one before, so an equal last line proves an equal beginning. A
+//! sum is written once, together with its line of the record.
+
+use std::collections::BTreeMap;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
+
+use super::tables::{Filter, Table};
+use super::walk::absorb;
+use crate::model::StoreError;
+use crate::schema::STEPS;
+use crate::sql::{ToValue, Transaction, Value, query, query_as, query_scalar};
+use crate::values::objects::name_of;
+
+/// Bytes of a hash that the index keeps.
+const DIGEST_BYTES: usize = 12;
+
+/// The length of a job's record and the number of its rounds, as expressions on a row of `job`.
+pub(super) const LENGTHS: &str =
+    "(SELECT coalesce(max(sequence), -1) + 1 FROM record WHERE record.job = job.id),
+     (SELECT coalesce(max(round), -1) + 1 FROM published_sum WHERE published_sum.job = job.id)";
+
+/// The state as a backup, together with its bases, restores it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupIndex {
+    /// The migrations that the database had.
+    schema: Vec<i64>,
+    pub(super) own_record: RecordHead,
+    pub(super) jobs: BTreeMap<String, JobIndex>,
+    /// What an incremental backup holds; `None` for a full one.
+    pub(super) changes: Option<Changes>,
+}
+
+/// The number of a record's lines, and a digest of the last one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RecordHead(pub(super) u64, String);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct JobIndex {
+    /// A digest of its row and of the number of its newest source.
+    row: String,
+    pub(super) record: RecordHead,
+    pub(super) rounds: u64,
+    /// A digest of its model's certificate.
+    model: String,
+    /// The objects that the backup lacks, in hex.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) lost: Vec<String>,
+}
+
+/// The rows of an incremental backup. Tables that are not named here are in it whole.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Changes {
+    /// The first line of the aggregator's own record.
+    first_own_line: u64,
+    jobs: BTreeMap<String, JobChange>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct JobChange {
+    first_line: u64,
+    first_round: u64,
+    has_model: bool,
+}
+
+const WHOLE_JOB: JobChange = JobChange { first_line: 0, first_round: 0, has_model: true };
+
+impl BackupIndex {
+    /// Whether the backup needs a base.
+    #[must_use]
+    pub fn is_incremental(&self) -> bool {
+        self.changes.is_some()
+    }
+
+    /// The jobs of which the backup lacks objects, each with their number.
+    pub fn incomplete_jobs(&self) -> impl Iterator<Item = (&str, usize)> {
+        let counts = self.jobs.iter().map(|(id, job)| (id.as_str(), job.lost.len()));
+        counts.filter(|(_, count)| *count > 0)
+    }
+
+    /// The index of a full backup of what a transaction sees. `jobs` is the table `job`.
+    pub(super) async fn read(tx: &mut Transaction, jobs: &Table) -> Result<Self, StoreError> {
+        let last = "SELECT sequence + 1, line FROM own_record ORDER BY sequence DESC LIMIT 1";
+        let last = query_as::<(u64, String)>(last).fetch_optional(&mut *tx).await?;
+        let own_record = last.map(|(length, line)| RecordHead(length, digest(line.as_bytes())));
+        let mut index = Self {
+            schema: STEPS.iter().map(|step| step.0).collect(),
+            own_record: own_record.unwrap_or_default(),
+            jobs: BTreeMap::new(),
+            changes: None,
+        };
+        let select = format!(
+            "SELECT id, {LENGTHS},
+                 (SELECT line FROM record WHERE record.job = job.id ORDER BY sequence DESC LIMIT 1),
+                 (SELECT certificate FROM state WHERE state.job = job.id),
+                 (SELECT max(sequence) FROM source WHERE source.job = job.id)
+             FROM job WHERE rowid BETWEEN $1 AND $2 ORDER BY rowid"
+        );
+        let mut after = Vec::new();
+        loop {
+            let rows = jobs.rows(tx, &after, None).await?;
+            let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return Ok(index) };
+            after = jobs.key_of(last);
+            let range = query(select.clone()).bind_all(jobs.key_of(first)).bind_all(after.clone());
+            for (row, more) in rows.iter().zip(range.fetch_all(&mut *tx).await?) {
+                let mut hash = Context::new(&SHA256);
+                // The first value is the row's number, which a copy may change.
+                row.iter().skip(1).for_each(|value| absorb(&mut hash, value));
+                absorb(&mut hash, &Value::Integer(more.try_get(5)?));
+                let line: Option<String> = more.try_get(3)?;
+                let line = line.map(|line| digest(line.as_bytes())).unwrap_or_default();
+                let certificate: Option<Vec<u8>> = more.try_get(4)?;
+                let job = JobIndex {
+                    row: digest(hash.finish().as_ref()),
+                    record: RecordHead(more.try_get(1)?, line),
+                    rounds: more.try_get(2)?,
+                    model: certificate.as_deref().map(digest).unwrap_or_default(),
+                    lost: Vec::new(),
+                };
+                index.jobs.insert(more.try_get(0)?, job);
+            }
+        }
+    }
+
+    /// Makes this the index of an incremental backup, unless `base` has another schema or is no earlier version of this
+    /// state.
+    pub(super) async fn subtract(
+        &mut self,
+        base: &Self,
+        tx: &mut Transaction,
+    ) -> Result<(), StoreError> {
+        if base.schema != self.schema || !base.own_record.begins(None, tx).await? {
+            return Ok(());
+        }
+        let lost = query_scalar::<Vec<u8>>("SELECT sha256 FROM lost_object ORDER BY 1");
+        let lost: Vec<_> = lost.fetch_all(&mut *tx).await?.iter().map(hex::encode).collect();
+        let removed = base.jobs.keys().filter(|id| !self.jobs.contains_key(*id));
+        let mut jobs: BTreeMap<_, _> = removed.map(|id| (id.clone(), WHOLE_JOB)).collect();
+        for (id, job) in &mut self.jobs {
+            // An object that the base lacks may have been put back since.
+            let is_usable =
+                |old: &&JobIndex| old.lost.iter().all(|name| lost.binary_search(name).is_ok());
+            let mut change = WHOLE_JOB;
+            if let Some(old) = base.jobs.get(id).filter(is_usable) {
+                job.lost.clone_from(&old.lost);
+                if job == old {
+                    continue;
+                }
+                if old.rounds <= job.rounds && old.record.begins(Some(id), tx).await? {
+                    let has_model = old.model != job.model;
+                    change =
+                        JobChange { first_line: old.record.0, first_round: old.rounds, has_model };
+                } else {
+                    job.lost.clear();
+                }
+            }
+            jobs.insert(id.clone(), change);
+        }
+        self.changes = Some(Changes { first_own_line: base.own_record.0, jobs });
+        Ok(())
+    }
+}
+
+impl RecordHead {
+    /// Whether a job's record, or the aggregator's own, begins with the lines that this stands for.
+    async fn begins(&self, job: Option<&str>, tx: &mut Transaction) -> Result<bool, StoreError> {
+        let Some(last) = self.0.checked_sub(1) else { return Ok(true) };
+        let select = match job {
+            Some(job) => {
+                query_scalar("SELECT line FROM record WHERE job = $1 AND sequence = $2").bind(job)
+            }
+            None => query_scalar("SELECT line FROM own_record WHERE sequence = $1"),
+        };
+        let line: Option<String> = select.bind(last).fetch_optional(tx).await?;
+        Ok(line.is_some_and(|line| digest(line.as_bytes()) == self.1))
+    }
+}
+
+impl Changes {
+    /// The rows of a table that the backup replaces; `None` stands for all rows.
+    pub(super) fn filters(&self, table: &str) -> Vec<Option<Filter>> {
+        let condition = match table {
+            "own_record" => {
+                let values = vec![self.first_own_line.into_value()];
+                return vec![Some(Filter { condition: "sequence >= $1", values })];
+            }
+            "job" => "id = $1",
+            "source" | "state" => "job = $1",
+            "record" => "job = $1 AND sequence >= $2",
+            "published_sum" => "job = $1 AND round >= $2",
+            // `what` is "state", or "sum" and a round.
+            "piece" | "object" => {
+                "job = $1 AND CASE WHEN what = 'state' THEN $3 = 1
+                                   ELSE CAST(substr(what, 5) AS BIGINT) >= $2 END"
+            }
+            _ => return vec![None],
+        };
+        let filter = |(id, change): (&String, &JobChange)| {
+            let numbers = match table {
+                "state" if !change.has_model => return None,
+                "record" => vec![change.first_line],
+                "published_sum" => vec![change.first_round],
+                "piece" | "object" => vec![change.first_round, change.has_model.into()],
+                _ => Vec::new(),
+            };
+            let mut values = vec![id.into_value()];
+            values.extend(numbers.into_iter().map(ToValue::into_value));
+            Some(Some(Filter { condition, values }))
+        };
+        self.jobs.iter().filter_map(filter).collect()
+    }
+}
+
+fn digest(bytes: &[u8]) -> String {
+    hex::encode(&name_of(bytes)[..DIGEST_BYTES])
+}

@@ -1,0 +1,87 @@
+//! Applies an incremental backup to the database of its base.
+//!
+//! Both files have the schema of the software that made them, which may be older than this one, so tables and columns are
+//! taken from the files. Migrations run when the merged file is first opened as a store.
+
+use std::path::Path;
+
+use super::index::{BackupIndex, Changes, LENGTHS};
+use super::tables::Filter;
+use crate::model::StoreError;
+use crate::sql::{Pool, Transaction, query, query_as, query_scalar, sqlite};
+
+impl BackupIndex {
+    /// Applies `changes`, the database of the incremental backup with this index, to `base`. After an error `base` is
+    /// unusable, so it has to be a scratch copy.
+    ///
+    /// # Errors
+    /// If a file cannot be read or written, or the result is not what the index describes.
+    pub async fn merge(&self, base: &Path, changes: &Path) -> Result<(), StoreError> {
+        let rows = self.changes.as_ref().ok_or(StoreError::Corrupt("the backup's index"))?;
+        let pool = Pool::Sqlite(sqlite::open_scratch(base).await?);
+        let merged = async {
+            let path = changes.to_str().ok_or(StoreError::Corrupt("the path of the backup"))?;
+            query("ATTACH DATABASE $1 AS changes").bind(path).execute(&pool).await?;
+            let mut tx = pool.begin().await?;
+            let tables = query_scalar::<String>(
+                "SELECT name FROM changes.sqlite_schema
+                 WHERE type = 'table' AND name NOT GLOB 'sqlite_*' AND name <> '_sqlx_migrations'",
+            );
+            for table in tables.fetch_all(&mut tx).await? {
+                merge_table(&mut tx, &table, rows).await?;
+            }
+            self.check_lengths(&mut tx).await?;
+            tx.commit().await
+        };
+        let merged = merged.await;
+        pool.close().await;
+        merged
+    }
+
+    async fn check_lengths(&self, tx: &mut Transaction) -> Result<(), StoreError> {
+        let select = format!("SELECT id, {LENGTHS} FROM job ORDER BY id");
+        let found = query_as::<(String, u64, u64)>(select).fetch_all(&mut *tx).await?;
+        let expected = self.jobs.iter().map(|(id, job)| (id.clone(), job.record.0, job.rounds));
+        let own = query_scalar("SELECT coalesce(max(sequence), -1) + 1 FROM own_record");
+        let own: u64 = own.fetch_one(tx).await?;
+        if own == self.own_record.0 && expected.eq(found) {
+            return Ok(());
+        }
+        Err(StoreError::Corrupt("the incremental backup: it does not fit its base"))
+    }
+}
+
+async fn merge_table(tx: &mut Transaction, name: &str, rows: &Changes) -> Result<(), StoreError> {
+    let table = quoted(name);
+    if name == "job" {
+        // The order of the rows is that of submission, so a changed job keeps its row number.
+        let columns = query_scalar::<String>("SELECT name FROM pragma_table_info('job')");
+        let columns: Vec<_> =
+            columns.fetch_all(&mut *tx).await?.iter().map(|c| quoted(c)).collect();
+        let columns = columns.join(", ");
+        let replace = format!(
+            "INSERT OR REPLACE INTO main.job (rowid, {columns})
+             SELECT (SELECT rowid FROM main.job AS old WHERE old.id = new.id), {columns}
+             FROM changes.job AS new ORDER BY new.rowid"
+        );
+        query(replace).execute(&mut *tx).await?;
+        let removed =
+            "DELETE FROM main.job WHERE id = $1 AND id NOT IN (SELECT id FROM changes.job)";
+        for filter in rows.filters(name).into_iter().flatten() {
+            query(removed).bind_all(filter.values).execute(&mut *tx).await?;
+        }
+        return Ok(());
+    }
+    for filter in rows.filters(name) {
+        let Filter { condition, values } =
+            filter.unwrap_or(Filter { condition: "1 = 1", values: Vec::new() });
+        let delete = query(format!("DELETE FROM main.{table} WHERE {condition}"));
+        delete.bind_all(values).execute(&mut *tx).await?;
+    }
+    let insert = format!("INSERT INTO main.{table} SELECT * FROM changes.{table} ORDER BY rowid");
+    query(insert).execute(tx).await.map(drop)
+}
+
+fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

@@ -1,0 +1,113 @@
+//! Which object stores a state accepts, and how lost objects are found.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::*;
+use crate::Commit;
+use crate::testing::on_both;
+
+/// The same state in a new process with this folder.
+async fn using(store: &Store, folder: &Path) -> Store {
+    store.clone().with_objects(Objects::folder(folder.to_owned())).await.unwrap()
+}
+
+fn sum(round: u32) -> Commit {
+    Commit { sum: Some((round, vec![round as u8])), ..Commit::default() }
+}
+
+fn file(store: &Store, round: u8) -> PathBuf {
+    Path::new(&store.objects_place().unwrap()).join(hex::encode(name_of(&[round])))
+}
+
+/// A state with the sums of two rounds in the folder `right`.
+async fn with_two_sums(store: &Store, dir: &Path) -> Store {
+    let store = using(store, &dir.join("right")).await;
+    store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
+    for round in 0..2 {
+        store.commit("j", &sum(round)).await.unwrap();
+    }
+    store
+}
+
+async fn assert_refused(store: &Store, words: &str) {
+    let said = store.check_objects().await.unwrap_err().to_string();
+    assert!(said.contains(words) && said.contains("store adopt"), "{said}");
+}
+
+#[tokio::test]
+async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() {
+    on_both(async |without| {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(without.check_objects().await.unwrap(), None);
+        let right = with_two_sums(&without, dir.path()).await;
+        assert_refused(&without, "`objects` is not set").await;
+        let wrong = using(&without, &dir.path().join("wrong")).await;
+        assert_refused(&wrong, "marker file is missing").await;
+        wrong.commit("j", &sum(2)).await.unwrap_err();
+        wrong.sweep_objects().await.unwrap_err();
+        wrong.snapshot(&dir.path().join("backup")).await.unwrap_err();
+        assert!(!dir.path().join("wrong").exists());
+
+        // For a running process this is a share that was unmounted.
+        fs::rename(dir.path().join("right"), dir.path().join("moved")).unwrap();
+        assert!(right.commit("j", &sum(2)).await.unwrap_err().failure_cause().is_temporary());
+        assert!(matches!(right.sum("j", 0).await, Err(StoreError::Objects { .. })));
+        assert!(!dir.path().join("right").exists());
+        assert_eq!(right.lost_objects().await.unwrap(), []);
+
+        let moved = using(&without, &dir.path().join("moved")).await;
+        fs::remove_file(file(&moved, 1)).unwrap();
+        assert_refused(&moved, "without 1 of 2 objects").await;
+        fs::write(file(&moved, 1), [1]).unwrap();
+        moved.commit("j", &sum(2)).await.unwrap();
+        // At the known location a missing object concerns only its job.
+        fs::remove_file(file(&moved, 1)).unwrap();
+        let respelt = using(&without, &dir.path().join("moved/./")).await;
+        assert_eq!(respelt.check_objects().await.unwrap(), None);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_state_from_before_markers_adopts_only_a_store_with_its_objects() {
+    on_both(async |without| {
+        let dir = tempfile::tempdir().unwrap();
+        let right = with_two_sums(&without, dir.path()).await;
+        query("DELETE FROM object_store").execute(&right.pool).await.unwrap();
+        fs::remove_file(file(&right, 1)).unwrap();
+        assert_refused(&without, "`objects` is not set").await;
+        let wrong = using(&without, &dir.path().join("wrong")).await;
+        assert_refused(&wrong, "none of the state's 2 objects").await;
+        wrong.bind_objects().await.unwrap_err();
+
+        let upgraded = using(&without, &dir.path().join("right")).await;
+        assert_eq!(upgraded.check_objects().await.unwrap(), None);
+        upgraded.sweep_objects().await.unwrap();
+        assert_eq!(upgraded.lost_objects().await.unwrap()[0].round, Some(1));
+        assert_refused(&wrong, "marker file is missing").await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn adopting_a_store_records_what_it_lacks_and_retires_the_earlier_one() {
+    on_both(async |without| {
+        let dir = tempfile::tempdir().unwrap();
+        with_two_sums(&without, dir.path()).await;
+        without.adopt_objects().await.unwrap_err();
+        let new = using(&without, &dir.path().join("new")).await;
+        new.adopt_objects().await.unwrap();
+        assert_eq!(new.lost_objects().await.unwrap().len(), 2);
+        new.commit("j", &sum(2)).await.unwrap();
+        assert_refused(&using(&without, &dir.path().join("right")).await, "marker").await;
+
+        fs::write(file(&new, 0), [0]).unwrap();
+        fs::write(file(&new, 2), [9]).unwrap();
+        assert_eq!(new.verify_objects(None).await.unwrap(), 3);
+        let lost = new.lost_objects().await.unwrap();
+        let lost: Vec<_> = lost.iter().map(|lost| (lost.round, lost.is_changed)).collect();
+        assert_eq!(lost, [(Some(1), false), (Some(2), true)]);
+    })
+    .await;
+}

@@ -1,0 +1,164 @@
+//! Objects that are missing or changed: finding them, and recording them so that every process can report them.
+
+use super::Object;
+use crate::Store;
+use crate::failure_cause::FailureCause;
+use crate::model::StoreError;
+use crate::sql::{Query, each, query};
+use crate::values::objects::{CHANGED, MISSING, Objects};
+
+/// A condition on a row of `object`.
+pub(super) const NOT_LOST: &str = "object.sha256 NOT IN (SELECT sha256 FROM lost_object)";
+
+/// Objects that are read at the same time, each of up to 4 MiB.
+pub(crate) const PARALLEL_READS: usize = 16;
+
+/// An object that the state needs and cannot read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LostObject {
+    /// The job that needs it.
+    pub job: String,
+    /// The round of whose sum it is a piece; `None` for the job's model.
+    pub round: Option<u32>,
+    /// Its file name in the state's folder, which is its SHA-256 in hex.
+    pub name: String,
+    /// Whether it is there with other content. Otherwise it is missing.
+    pub is_changed: bool,
+}
+
+impl LostObject {
+    /// The value of which it is a piece, for people.
+    #[must_use]
+    pub fn value(&self) -> String {
+        self.round.map_or_else(|| "model".to_owned(), |round| format!("sum of round {round}"))
+    }
+}
+
+impl Store {
+    /// The objects that are known to be lost, by job. The object store is not asked.
+    pub async fn lost_objects(&self) -> Result<Vec<LostObject>, StoreError> {
+        // SQLite would otherwise scan `object`, which has a row for every round that was ever run.
+        let select = query(
+            "SELECT job, what, object.sha256, is_changed FROM lost_object CROSS JOIN object
+             WHERE object.sha256 = lost_object.sha256 ORDER BY job, length(what), what, number",
+        );
+        let rows = select.fetch_all(&self.pool).await?;
+        each(&rows, |(job, what, name, is_changed): (_, String, Vec<u8>, _)| {
+            let round = what.split_once(' ').and_then(|(_, round)| round.parse().ok());
+            Ok(LostObject { job, round, name: hex::encode(name), is_changed })
+        })
+    }
+
+    /// Reads every object of one job, or of all, and updates the list of lost ones. Returns how many were read.
+    ///
+    /// # Errors
+    /// If the object store is not the state's or cannot be reached, or from the database.
+    pub async fn verify_objects(&self, job: Option<&str>) -> Result<usize, StoreError> {
+        let select = query(format!("{} WHERE $1 IS NULL OR job = $1", Object::SELECT)).bind(job);
+        let named = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
+        self.verify(&named).await.map(|()| named.len())
+    }
+
+    /// Reads a sample of the lost objects again, and forgets those that were put back.
+    ///
+    /// # Errors
+    /// As [`Store::verify_objects`].
+    pub async fn recheck_lost_objects(&self) -> Result<(), StoreError> {
+        let select = query(format!(
+            "{} WHERE object.sha256 IN (SELECT sha256 FROM lost_object ORDER BY random() LIMIT 64)",
+            Object::SELECT
+        ));
+        self.verify(&Object::from_rows(&select.fetch_all(&self.pool).await?)?).await
+    }
+
+    /// An object's bytes, checked. If it is lost, that is recorded.
+    pub(crate) async fn read_object(&self, object: &Object) -> Result<Vec<u8>, StoreError> {
+        let read = self.fetch_object(object).await;
+        let update = match &read {
+            Ok(_) if object.is_lost => object.forget_loss(),
+            Err(StoreError::BadObject { fault, .. }) if !object.is_lost => {
+                object.record_loss(fault)
+            }
+            _ => return read,
+        };
+        // A database that cannot be written must not prevent reading. The next read tries again.
+        let _ = update.execute(&self.pool).await;
+        read
+    }
+
+    /// As [`Store::read_object`] for up to [`PARALLEL_READS`] objects at once. A lost one gives its fault.
+    pub(crate) async fn read_objects(
+        &self,
+        objects: &[Object],
+    ) -> Result<Vec<Result<Vec<u8>, &'static str>>, StoreError> {
+        let read = |object: &Object| {
+            let (store, object) = (self.clone(), *object);
+            tokio::spawn(async move { store.read_object(&object).await })
+        };
+        let mut results = Vec::new();
+        for task in objects.iter().map(read).collect::<Vec<_>>() {
+            let ended = |error| StoreError::Unreadable(std::io::Error::other(error));
+            results.push(match task.await.map_err(ended)? {
+                Ok(bytes) => Ok(bytes),
+                Err(StoreError::BadObject { fault, .. }) => Err(fault),
+                Err(error) => return Err(error),
+            });
+        }
+        Ok(results)
+    }
+
+    /// An object's bytes, checked, without writing to the database.
+    pub(crate) async fn fetch_object(&self, object: &Object) -> Result<Vec<u8>, StoreError> {
+        let Some(objects) = &self.objects else {
+            return Err(if object.is_lost {
+                StoreError::BadObject { object: hex::encode(object.name), fault: MISSING }
+            } else {
+                StoreError::Objects {
+                    place: "of this state".to_owned(),
+                    cause: FailureCause::Refused,
+                    problem: "models and sums lie there, and `objects` under [store] names none"
+                        .to_owned(),
+                }
+            });
+        };
+        let read = objects.read(&object.name, object.size).await;
+        if matches!(read, Err(StoreError::BadObject { .. })) && !object.is_lost {
+            self.confirm_objects(objects).await?;
+        }
+        read
+    }
+
+    /// Records the named objects that the store does not list. Returns the listing.
+    pub(super) async fn record_missing(
+        &self,
+        objects: &Objects,
+    ) -> Result<Vec<[u8; 32]>, StoreError> {
+        // The rows come first: an object is written before the row that names it.
+        let select = query(format!("{} WHERE {NOT_LOST}", Object::SELECT));
+        let mut missing = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
+        let listed = objects.list().await?;
+        missing.retain(|object| listed.binary_search(&object.name).is_err());
+        self.verify(&missing).await.map(|()| listed)
+    }
+
+    async fn verify(&self, objects: &[Object]) -> Result<(), StoreError> {
+        for batch in objects.chunks(PARALLEL_READS) {
+            self.read_objects(batch).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Object {
+    /// The statement that lists it as lost.
+    pub(crate) fn record_loss(&self, fault: &str) -> Query {
+        let insert =
+            "INSERT INTO lost_object (sha256, is_changed) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+        query(insert).bind(self.name).bind(fault == CHANGED)
+    }
+
+    /// The statement that removes it from that list.
+    pub(crate) fn forget_loss(&self) -> Query {
+        query("DELETE FROM lost_object WHERE sha256 = $1").bind(self.name)
+    }
+}

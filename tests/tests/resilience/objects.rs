@@ -1,0 +1,199 @@
+//! The object store belongs to its state, a lost object concerns only its job, and finished jobs leave the state for an
+//! archive without losing their evidence or their lineage.
+
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tributary_launcher::Postgres;
+use tributary_model_files::provenance::sha256;
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::{call, expect_words};
+use tributary_tests::{Aggregator, Federation, Outcome};
+
+const AGENCIES: [&str; 3] = ["north", "east", "south"];
+
+/// Runs a command whose words are separated by blanks. `@` stands for the folder that holds the data directory.
+fn run(aggregator: &Aggregator, line: &str) -> Outcome {
+    let root = aggregator.dir().parent().unwrap().to_str().unwrap();
+    let words: Vec<String> = line.split(' ').map(|word| word.replace('@', root)).collect();
+    aggregator.call(&words.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+/// Writes the settings with this folder of objects, or none, to `new.toml` beside the data directory.
+fn settings_with(aggregator: &Aggregator, objects: Option<&str>) -> PathBuf {
+    let text = fs::read_to_string(aggregator.dir().join("aggregator.toml")).unwrap();
+    let store = objects.map(|folder| format!("\n[store]\nobjects = '{folder}'\n"));
+    let file = aggregator.dir().with_file_name("new.toml");
+    let others = text.split("\n[store]").next().unwrap();
+    fs::write(&file, format!("{others}{}", store.unwrap_or_default())).unwrap();
+    file
+}
+
+fn use_objects(aggregator: &Aggregator, objects: Option<&str>) {
+    fs::rename(settings_with(aggregator, objects), aggregator.dir().join("aggregator.toml"))
+        .unwrap();
+}
+
+/// Deletes the object that has the content of this file.
+fn lose(aggregator: &Aggregator, content: &Path) {
+    let state = fs::read_dir(aggregator.dir().join("objects")).unwrap().map(|e| e.unwrap().path());
+    let name = sha256(&fs::read(content).unwrap());
+    assert_eq!(state.filter(|folder| fs::remove_file(folder.join(&name)).is_ok()).count(), 1);
+}
+
+#[test]
+fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
+    let mut federation = Federation::start(&AGENCIES);
+    let [damaged, intact] = [2, 1].map(|rounds| {
+        let job = federation.aggregator.submit(&federation.job(rounds));
+        federation.aggregator.wait_until_done(&job);
+        job
+    });
+    let sum = federation.export(&damaged).join("sums/0001.bin");
+    let aggregator = &mut federation.aggregator;
+    aggregator.terminate();
+    settings_with(aggregator, Some("objects"));
+    expect_words("copy", &run(aggregator, "store copy --to @/new.toml").ok(), &["db.moved-1"]);
+
+    for (objects, words) in [(None, "`objects` is not set"), (Some("typo"), "does not belong")] {
+        use_objects(aggregator, objects);
+        for command in ["check-config", "serve", "store check", "backup create --out @/no.tar"] {
+            run(aggregator, command).refused(&[if command.starts_with("backup") {
+                "objects"
+            } else {
+                words
+            }]);
+        }
+    }
+    assert!(!aggregator.dir().join("typo").exists());
+    use_objects(aggregator, Some("objects"));
+    run(aggregator, "store check").ok();
+    let record = run(aggregator, "audit export").ok();
+    expect_words("the record", &record, &["state-copy-started", "state-copied"]);
+
+    lose(aggregator, &sum);
+    aggregator.serve();
+    aggregator.wait_until(&damaged, "marked", tributary_tests::SOON, |status| {
+        status["lost_objects"][0] == "sum of round 1"
+    });
+    expect_words("status", &run(aggregator, "status").ok(), &[&format!("{damaged} has 1 lost")]);
+    run(aggregator, "store check").refused(&["1 objects are lost", "--allow-incomplete"]);
+    run(aggregator, &format!("job export {damaged} --out @/part")).refused(&["store check"]);
+    let made = run(aggregator, "backup create --out @/backup.tar");
+    expect_words("backup", &made.stderr, &["lacks 1 lost objects", &damaged]);
+    made.ok();
+
+    let archive = format!("job archive {damaged} --out @/archive");
+    run(aggregator, &archive).refused(&["is missing", "--allow-incomplete"]);
+    let said = run(aggregator, &format!("{archive} --allow-incomplete")).ok();
+    expect_words("archive", &said, &["INCOMPLETE"]);
+    run(aggregator, "store check").ok();
+    run(aggregator, &format!("job unarchive {damaged}")).refused(&["incomplete"]);
+    federation.evidence(&intact);
+
+    // The whole store is lost.
+    let aggregator = &mut federation.aggregator;
+    run(aggregator, "store adopt").refused(&["in service"]);
+    aggregator.terminate();
+    fs::remove_dir_all(aggregator.dir().join("objects")).unwrap();
+    run(aggregator, "serve").refused(&["marker file is missing", "store adopt"]);
+    run(aggregator, "store adopt").ok();
+    run(aggregator, "check-config").ok();
+    assert_eq!(aggregator.status(&intact)["lost_objects"][0], "model");
+}
+
+#[test]
+fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() {
+    let mut federation = Federation::start(&AGENCIES);
+    let (aggregator, root) = (&federation.aggregator, federation.root().to_owned());
+    let first = aggregator.submit(&federation.job(2));
+    aggregator.wait_until_done(&first);
+    fs::create_dir(root.join("backups")).unwrap();
+    run(aggregator, "backup create --out @/backups/1.tar --base @/backups").ok();
+    fs::write(root.join("next.toml"), federation.job(1).to_toml()).unwrap();
+    let next = run(aggregator, &format!("job submit @/next.toml --from-job {first}")).last_line();
+    aggregator.wait_until_done(&next);
+    let export = format!("model export {next} --out @/model.safetensors");
+    run(aggregator, &export).ok();
+    let model = fs::read(root.join("model.safetensors")).unwrap();
+    let lineages = |aggregator: &Aggregator| {
+        [format!("lineage {next} --json"), "lineage --dataset north/toy --json".to_owned()]
+            .map(|line| run(aggregator, &line).ok())
+    };
+    let before = lineages(aggregator);
+
+    run(aggregator, &format!("job archive {first} --out @/archive")).refused(&["start of", &next]);
+    for (options, said) in
+        [("30", "0 jobs archived"), ("0 --dry-run", "2 jobs would be"), ("0", "2 jobs archived")]
+    {
+        let line = format!("job archive --out @/archive --older-than {options}");
+        expect_words("archive", &run(aggregator, &line).ok(), &[said]);
+    }
+    for job in [&first, &next] {
+        let mut verify = Command::new(binaries::path(Program::Simulate));
+        call(verify.arg("verify").arg(root.join("archive").join(job))).ok();
+    }
+    assert_eq!(lineages(aggregator), before);
+    assert!(aggregator.status(&next)["archived_at"].is_string());
+    run(aggregator, &export).refused(&["was archived", "job unarchive"]);
+    run(aggregator, &format!("job submit @/next.toml --from-job {next}")).refused(&["archived"]);
+    let said = run(aggregator, "backup create --out @/backups/2.tar --base @/backups").ok();
+    expect_words("backup", &said, &["incremental", "1.tar"]);
+
+    run(aggregator, "node revoke south").ok();
+    federation.aggregator.terminate();
+    let aggregator = &federation.aggregator;
+    fs::write(root.join("audit.jsonl"), run(aggregator, "audit export").ok()).unwrap();
+    for end in ["", "-wal", "-shm"] {
+        _ = fs::remove_file(aggregator.dir().join(format!("aggregator.db{end}")));
+    }
+    run(aggregator, "backup restore @/backups/2.tar").ok();
+    let verified = run(aggregator, "audit verify @/audit.jsonl");
+    expect_words("audit verify", &verified.stdout, &["revoked", "south"]);
+    verified.refused(&["forgotten", "--accept-restores"]);
+    run(aggregator, "audit verify @/audit.jsonl --accept-restores").ok();
+
+    run(aggregator, &format!("job unarchive {next}")).refused(&["come first"]);
+    let other = format!("job unarchive {first} --from @/archive/{next}");
+    run(aggregator, &other).refused(&["not the evidence that was archived"]);
+    fs::rename(root.join("archive"), root.join("tape")).unwrap();
+    for job in [&first, &next] {
+        run(aggregator, &format!("job unarchive {job} --from @/tape")).ok();
+    }
+    assert_eq!(lineages(aggregator), before);
+    run(aggregator, &export).ok();
+    assert!(fs::read(root.join("model.safetensors")).unwrap() == model);
+}
+
+#[test]
+fn a_process_whose_settings_differ_from_its_cluster_is_refused() {
+    let Some(postgres) = Postgres::start().unwrap() else { return };
+    let root = tempfile::tempdir().unwrap();
+    let (programs, logs) = (binaries::folder(), root.path().join("logs"));
+    let further =
+        format!("objects = '{}/right'\n[timeouts]\nstep_seconds = 30\n", root.path().display());
+    let at = (root.path(), logs.as_path());
+    let federation =
+        tributary_launcher::Federation::cluster(&programs, at, postgres, (1, &further));
+    let mut federation = federation.unwrap();
+    let other = &federation.aggregator;
+    let file = other.dir().join("aggregator.toml");
+    let settings = fs::read_to_string(&file).unwrap();
+    let try_with = |old: &str, new: &str, command: &str| {
+        fs::write(&file, settings.replace(old, new)).unwrap();
+        call(&mut other.command(&[command]))
+    };
+    try_with("/right", "/right/", "check-config").ok();
+    try_with("/right", "/wrong", "serve").refused(&["does not belong to this state"]);
+    let differs = ["timeouts.step_seconds", "stop all processes"];
+    try_with("= 30", "= 31", "check-config").refused(&differs);
+    // The service first waits for the other process's lease, in case that was killed.
+    if std::env::var_os("TRIBUTARY_ALL").is_some() {
+        try_with("= 30", "= 31", "serve").refused(&differs);
+    }
+    federation.stop().unwrap();
+}
