@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, ensure};
 use clap::Subcommand;
 use tributary_control_plane::audit::{Act, Actor};
-use tributary_control_plane::data_dir::key_bundle::KeyBundle;
+use tributary_control_plane::identity::key_bundle::KeyBundle;
 
 use crate::Dir;
 

@@ -1,7 +1,6 @@
 //! The aggregator's data directory: CA, signing identity, state database, configuration.
 
 pub mod backup;
-pub mod key_bundle;
 pub mod running;
 
 use std::path::{Path, PathBuf};

@@ -3,6 +3,7 @@
 pub mod admission;
 pub mod agencies;
 pub mod authorities;
+pub mod key_bundle;
 pub mod links;
 pub mod sign_in;
 pub mod trust;

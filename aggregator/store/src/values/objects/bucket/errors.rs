@@ -4,7 +4,6 @@ use std::error::Error as StdError;
 
 use object_store::Error;
 
-use super::credentials::Provider;
 use crate::failure_cause::FailureCause;
 use crate::values::objects::Failure;
 
@@ -63,10 +62,13 @@ impl BadCredentials {
     }
 }
 
-pub(super) async fn failure(error: Error, credentials: &Provider) -> Failure {
-    if let Some(problem) = find::<BadCredentials>(&error).map(ToString::to_string) {
-        return (FailureCause::Refused, format!("{problem}. {}", credentials.on_refusal().await));
-    }
+/// What is wrong with the credentials, if they are the cause.
+pub(super) fn credentials_problem(error: &Error) -> Option<String> {
+    find::<BadCredentials>(error).map(ToString::to_string)
+}
+
+/// The cause and the remedy of any other error.
+pub(super) fn failure(error: Error) -> Failure {
     if let Some(explained) = find::<Explained>(&error) {
         return (explained.cause, explained.text.clone());
     }

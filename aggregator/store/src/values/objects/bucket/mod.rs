@@ -24,6 +24,7 @@ pub use self::web_identity::WebIdentity;
 use self::connector::Connector;
 use self::credentials::{Provider, is_word};
 use super::{Failure, Name, parsed};
+use crate::failure_cause::FailureCause;
 
 /// How a bucket is reached.
 #[derive(Debug)]
@@ -141,10 +142,11 @@ impl Bucket {
     }
 
     async fn explained<T>(&self, done: Result<T, Error>) -> Result<T, Failure> {
-        match done {
-            Ok(value) => Ok(value),
-            Err(error) => Err(errors::failure(error, &self.credentials).await),
+        if let Some(problem) = done.as_ref().err().and_then(errors::credentials_problem) {
+            let remedy = self.credentials.on_refusal().await;
+            return Err((FailureCause::Refused, format!("{problem}. {remedy}")));
         }
+        done.map_err(errors::failure)
     }
 }
 

@@ -10,7 +10,6 @@ use time::format_description::well_known::Rfc3339;
 
 use super::web_identity::RoleSession;
 use super::*;
-use crate::failure_cause::FailureCause;
 
 /// A request's headers, with its first line under `request` and its body under `body`.
 type Request = BTreeMap<String, String>;

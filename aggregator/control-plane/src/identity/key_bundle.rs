@@ -1,13 +1,15 @@
 //! All keys of a data directory as one JSON document, from which further processes of a cluster are set up.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use tributary_daemon::keys::release_key::ReleaseKey;
 use tributary_files::{read_secret, read_text, save};
 use zeroize::Zeroizing;
 
-use super::DataDir;
-use crate::identity::authorities::Authorities;
+use super::authorities::Authorities;
+use crate::data_dir::DataDir;
 
 /// The version of the document's format.
 const VERSION: u32 = 1;
@@ -28,7 +30,7 @@ const FILES: [(&str, bool, bool); 6] = [
 #[serde(deny_unknown_fields)]
 pub struct KeyBundle {
     version: u32,
-    files: std::collections::BTreeMap<String, String>,
+    files: BTreeMap<String, String>,
 }
 
 impl KeyBundle {
@@ -40,7 +42,7 @@ impl KeyBundle {
         // This also completes a change of authority that a crash has interrupted.
         Authorities::load(dir)?;
         ReleaseKey::load_or_create(&dir.release_key())?;
-        let mut bundle = Self { version: VERSION, files: std::collections::BTreeMap::new() };
+        let mut bundle = Self { version: VERSION, files: BTreeMap::new() };
         for (name, is_secret, is_required) in FILES {
             let path = dir.path().join(name);
             if is_required || path.exists() {
