@@ -10,6 +10,9 @@ use tributary_tests::{Federation, Node, SOON, eventually};
 fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
     let keys: Vec<_> = federation.nodes.iter().map(Node::ask_for_approval).collect();
+    for node in &federation.nodes {
+        node.edit("policy.toml", |text| text.replace("per_job = 2", "per_job = 4"));
+    }
     federation.serve_nodes();
     let (aggregator, nodes) = (&federation.aggregator, &federation.nodes);
     let job = Job { epsilon: "3.5".into(), ..federation.job(2) };

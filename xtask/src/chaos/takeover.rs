@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use tributary_launcher::{Federation, State};
+use tributary_launcher::{Federation, JobStatus, State};
 
 use crate::support::interrupt;
 
@@ -13,6 +13,11 @@ const POLL: Duration = Duration::from_millis(200);
 
 /// Seconds until the job's next round is certified; `None` if no process has it now, or it ended before it was disturbed.
 pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Option<f64>> {
+    // A process that has just been restarted still owns its jobs by name. Frozen in the middle of its start, it would fail
+    // to start, so wait until it has certified a round.
+    if !is_open(next_round(processes, job, Instant::now())?.1.state) {
+        return Ok(None);
+    }
     let Some(owner) = processes.owner(job)? else { return Ok(None) };
     match freeze {
         true => processes.freeze(owner, true)?,
@@ -21,18 +26,27 @@ pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Opti
     let begun = Instant::now();
     // A step that was on its way may still be stored.
     interrupt::sleep(POLL)?;
-    let before = processes.status(job)?;
-    let is_open = |state| matches!(state, State::Waiting | State::Training);
-    let mut now = before.clone();
-    while now.round == before.round && is_open(now.state) {
-        ensure!(begun.elapsed() < NEVER, "nobody takes {job} over: {now:?}");
-        interrupt::sleep(POLL)?;
-        now = processes.status(job)?;
-    }
+    let (before, _) = next_round(processes, job, begun)?;
     let seconds = begun.elapsed().as_secs_f64();
     match freeze {
         true => processes.freeze(owner, false)?,
         false => processes.start(owner)?,
     }
     Ok(is_open(before.state).then_some(seconds))
+}
+
+/// Waits for the job's next round or its end; returns its status before and after.
+fn next_round(processes: &Federation, job: &str, since: Instant) -> Result<(JobStatus, JobStatus)> {
+    let before = processes.status(job)?;
+    let mut now = before.clone();
+    while now.round == before.round && is_open(now.state) {
+        ensure!(since.elapsed() < NEVER, "no process goes on with {job}: {now:?}");
+        interrupt::sleep(POLL)?;
+        now = processes.status(job)?;
+    }
+    Ok((before, now))
+}
+
+fn is_open(state: State) -> bool {
+    matches!(state, State::Waiting | State::Training)
 }

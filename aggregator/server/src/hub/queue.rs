@@ -151,7 +151,11 @@ impl Hub {
     }
 
     async fn fail(&mut self, id: &str, reason: String) -> anyhow::Result<()> {
-        self.waiting.remove(id);
-        Ok(self.writer_of(id).fail(id, reason).await?)
+        let waiting = self.waiting.remove(id);
+        self.writer_of(id).fail(id, reason).await?;
+        if waiting.is_none_or(|job| !job.gathering.spec().is_question()) {
+            self.metrics.job_over(false);
+        }
+        Ok(())
     }
 }

@@ -190,6 +190,10 @@ impl Hub {
                 return Err(error);
             }
             Err(error) => self.set_aside(&job.id, Some(&job.spec), &error),
+            // It has failed before it had a runner to count that.
+            Ok(Exit::Over(_)) if hash.is_none() && !job.spec.is_question() => {
+                self.metrics.job_over(false);
+            }
             Ok(_) => {}
         }
         // Agencies that were busy with it are free, unless it has only failed.

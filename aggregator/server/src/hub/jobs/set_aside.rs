@@ -32,7 +32,7 @@ pub(in crate::hub) struct FailedJob {
     pub(in crate::hub) retry_at: Instant,
     /// The cause, until the store has it.
     unwritten: Option<(PauseReason, String)>,
-    /// What it may hold at its agencies, if it trains.
+    /// What it may hold at its agencies, if it trains and has begun.
     pub(super) claim: Option<Arc<Claim>>,
 }
 
@@ -60,9 +60,14 @@ impl Hub {
             tracing::error!(job = %id, "the job waits and is tried again, and others go on: {error:#}");
         }
         self.metrics.job_paused(id, Some(&reason));
-        let claim = spec.filter(|spec| !spec.is_question()).map(|spec| {
-            Arc::new(Claim { agencies: spec.agencies.clone(), has_begun: true, ..Claim::default() })
-        });
+        let claim =
+            spec.filter(|spec| !spec.is_question() && self.unended.contains(id)).map(|spec| {
+                Arc::new(Claim {
+                    agencies: spec.agencies.clone(),
+                    has_begun: true,
+                    ..Claim::default()
+                })
+            });
         let (retry_at, unwritten) = (Instant::now() + pause, Some((reason, text)));
         self.set_aside.insert(id.to_owned(), FailedJob { pause, retry_at, unwritten, claim });
     }
