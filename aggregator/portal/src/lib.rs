@@ -18,7 +18,6 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::Context;
 use axum::Router;
 use axum::http::header::ALLOW;
 use axum::http::{HeaderMap, StatusCode};
@@ -83,9 +82,7 @@ impl Listening {
     /// If another program has it, or the certificate cannot be used.
     pub async fn begin(dir: &DataDir, settings: &PortalConfig) -> anyhow::Result<Self> {
         let tls = portal_tls(dir, settings)?;
-        let listener = TcpListener::bind(settings.listen).await.with_context(|| {
-            format!("portal.listen: {}; is another program using the port?", settings.listen)
-        })?;
+        let listener = tributary_daemon::machine::listen("portal.listen", settings.listen).await?;
         Ok(Self { listener, tls })
     }
 

@@ -4,7 +4,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use anyhow::Context;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tributary_control_plane::config::Config;
@@ -40,8 +39,11 @@ impl Member {
         let (mut relay, mut listener) = (None, None);
         if let Some(settings) = &config.cluster {
             let at = settings.listen.map_or(settings.address.clone(), |at| at.to_string());
-            listener = Some(TcpListener::bind(&at).await.with_context(|| {
-                format!("listening on {at} for other processes; is [cluster] that of this machine?")
+            listener = Some(TcpListener::bind(&at).await.map_err(|error| {
+                let advice = tributary_daemon::machine::listen_advice(&error);
+                anyhow::anyhow!(
+                    "[cluster]: listening on {at} for other processes: {error}; {advice}"
+                )
             })?);
             relay = Some(Relay::new(&identity.to_pkcs8())?);
         }

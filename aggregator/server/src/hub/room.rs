@@ -18,7 +18,8 @@ pub struct Limits {
 impl Limits {
     /// As `[capacity]` says it.
     pub fn of(jobs: Option<NonZeroUsize>, memory_mib: Option<NonZeroU64>) -> Self {
-        let machine = || machine_memory().map_or(u64::MAX, |bytes| bytes / 4 * 3);
+        let machine =
+            || crate::machine_memory::machine_memory().map_or(u64::MAX, |bytes| bytes / 4 * 3);
         Self {
             jobs: jobs.map_or(16, NonZeroUsize::get),
             memory: memory_mib.map_or_else(machine, |mib| mib.get().saturating_mul(1 << 20)),
@@ -117,19 +118,6 @@ impl<'a> Room<'a> {
             self.at.entry((agency, job.is_question)).or_default().push(job.id);
         }
     }
-}
-
-/// Bytes that the machine has, or the least that a control group above this process allows; `None` but on Linux.
-fn machine_memory() -> Option<u64> {
-    let read = |path: &std::path::Path| std::fs::read_to_string(path).unwrap_or_default();
-    let all = read("/proc/meminfo".as_ref());
-    let all = all.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"));
-    let all = all?.trim().parse::<u64>().ok()?.saturating_mul(1024);
-    let groups = read("/proc/self/cgroup".as_ref());
-    let group = groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
-    let group = std::path::Path::new("/sys/fs/cgroup").join(group);
-    let limit = |group: &std::path::Path| read(&group.join("memory.max")).trim().parse().ok();
-    group.ancestors().filter_map(limit).chain([all]).min()
 }
 
 #[cfg(test)]
