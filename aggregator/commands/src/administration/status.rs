@@ -7,8 +7,8 @@ use serde_json::json;
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::running::{self, Service};
-use tributary_control_plane::jobs::arrange;
 use tributary_control_plane::jobs::status::{JobStatus, stays_away};
+use tributary_control_plane::jobs::{arrange, job_list};
 use tributary_control_plane::models::signed_release;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::View;
@@ -47,14 +47,15 @@ struct Overview {
     /// Also those of retired jobs.
     lost: Vec<LostObject>,
     jobs: Vec<JobStatus>,
+    /// Jobs that are over and were not read, because only the newest are shown.
+    omitted: usize,
 }
 
 /// Shows it; an error, once all is shown, if the service does not run or cannot write its state.
 pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let service = running::service(dir)?;
     let store = dir.store().await?;
-    let mut jobs = arrange::statuses(&View::whole(&store)).await?;
-    jobs.retain(|job| !job.retired);
+    let (jobs, omitted) = jobs(&View::whole(&store), json).await?;
     let processes = processes(&store).await?;
     let is_served = service.is_some() || !processes.is_empty();
     let connected = if is_served { store.connected().await? } else { Vec::new() };
@@ -84,6 +85,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         outages,
         lost: store.lost_objects().await?,
         jobs,
+        omitted,
     };
     if json {
         println!("{}", overview.to_json());
@@ -130,6 +132,24 @@ async fn store_problem(store: &Store, outages: &[Outage]) -> Option<String> {
     let is_denied =
         matches!(problem.failure_cause(), FailureCause::Refused | FailureCause::ReadOnly);
     (!is_denied).then(|| problem.to_string())
+}
+
+/// The jobs that are not retired, the oldest first, and how many were left out. Unless `all` are wanted, only the newest of
+/// those that are over are read.
+async fn jobs(view: &View, all: bool) -> anyhow::Result<(Vec<JobStatus>, usize)> {
+    if all {
+        let mut jobs = arrange::statuses(view).await?;
+        jobs.retain(|job| !job.retired);
+        return Ok((jobs, 0));
+    }
+    let listed = job_list::listed(view).await?;
+    let (over, open): (Vec<_>, Vec<_>) = listed
+        .iter()
+        .filter(|job| !job.retired)
+        .partition(|job| matches!(job.state, JobState::Done | JobState::Failed));
+    let shown: Vec<_> = open.iter().chain(over.iter().take(OVER)).rev().copied().collect();
+    let jobs = job_list::with_statuses(view, &shown).await?.into_iter().map(|(status, _)| status);
+    Ok((jobs.collect(), over.len().saturating_sub(OVER)))
 }
 
 /// The processes on a server, each with its jobs.
@@ -220,7 +240,7 @@ impl Overview {
             .say_all(release_key.map(|key| format!("release key {key}")));
 
         let is_over = |job: &&JobStatus| matches!(job.state, JobState::Done | JobState::Failed);
-        let earlier = self.jobs.iter().filter(is_over).count().saturating_sub(OVER);
+        let earlier = self.omitted;
         let runs = self.jobs.iter().any(|job| job.state == JobState::Training);
         let jobs = Section::new("Jobs")
             .say_all((self.is_served() && !runs).then_some("no job runs"))
@@ -231,7 +251,7 @@ impl Overview {
             .say_all(
                 (earlier > 0).then(|| format!("{earlier} earlier jobs: `aggregator job list`")),
             );
-        let newest = self.jobs.iter().filter(is_over).skip(earlier);
+        let newest = self.jobs.iter().filter(is_over);
         let shown = newest.chain(self.jobs.iter().filter(|job| !is_over(job)));
         [self.with_processes(service), self.members(), jobs]
             .into_iter()
@@ -334,6 +354,7 @@ mod tests {
             outages: Vec::new(),
             lost: Vec::new(),
             jobs: Vec::new(),
+            omitted: 0,
         }
     }
 

@@ -79,6 +79,14 @@ impl FairnessCommand {
 impl Found {
     async fn of(target: &TargetArgs, job: &str) -> anyhow::Result<Self> {
         let status = target.open().await?.status(job).await?;
+        ensure!(
+            status.archived_at.is_none(),
+            "job {job} is archived: an operator can bring it back with `aggregator job unarchive`"
+        );
+        ensure!(
+            status.fairness.is_some() || status.lost_objects.is_empty(),
+            "job {job} has lost objects: an operator runs `aggregator store check`"
+        );
         let is_over = matches!(status.state, JobState::Done | JobState::Failed);
         ensure!(
             is_over,

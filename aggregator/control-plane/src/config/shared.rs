@@ -12,12 +12,19 @@ use tributary_model_files::provenance::sha256;
 use super::Config;
 
 /// Keys and sections that describe one machine. So does every key that ends in `_file`.
-const PER_MACHINE: [&str; 14] = [
+const PER_MACHINE: [&str; 21] = [
     "listen",
     "hosts",
     "log_json",
     "metrics",
-    "store",
+    "store.database",
+    "store.ca",
+    "store.client_cert",
+    "store.client_key",
+    "store.objects_ca",
+    "store.objects_role_arn",
+    "store.objects_sts_endpoint",
+    "store.objects_region",
     "cluster",
     "capacity",
     "timeouts.drain_seconds",
@@ -115,7 +122,7 @@ mod tests {
         for (old, new) in [
             ("127.0.0.1:7443", "0.0.0.0:8000"),
             ("10.0.0.1", "10.0.0.2"),
-            ("t@localhost", "other@localhost"),
+            ("t@localhost/t\"", "other@localhost/t\", ca = 'ca.pem', password_file = 'secret'"),
             ("/srv/objects", "srv/objects/"),
             ("step_seconds = 30, drain_seconds = 15", "drain_seconds = 1"),
             ("nih.pem", "/etc/nih.pem"),

@@ -250,9 +250,9 @@ impl From<QueryError> for Trouble {
 
 /// This person's job of this name that is not over.
 async fn under_way(view: &View, name: &str, who: &str) -> Result<Option<String>, OperationError> {
-    let jobs = arrange::statuses(view).await?;
+    let jobs = tributary_control_plane::jobs::job_list::listed(view).await?;
     let goes_on = |state| matches!(state, JobState::Waiting | JobState::Training);
-    let mut own = jobs.into_iter().filter(|job| job.name == name && job.submitter == who);
+    let mut own = jobs.into_iter().rev().filter(|job| job.name == name && job.submitter == who);
     Ok(own.find(|job| goes_on(job.state)).map(|job| job.id))
 }
 

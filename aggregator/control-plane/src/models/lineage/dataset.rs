@@ -124,5 +124,7 @@ pub(super) async fn uses_of_known(
 fn is_about(job: &StoredJob, agency: &str, dataset: &str) -> bool {
     let asks =
         |spec: &JobSpec| spec.dataset == dataset && spec.agencies.iter().any(|name| name == agency);
-    job.manifest.is_some() && job.spec().is_ok_and(asks)
+    // Searching the text first saves parsing the jobs of all other datasets.
+    job.manifest.as_ref().is_some_and(|manifest| manifest.contains(dataset))
+        && job.spec().is_ok_and(asks)
 }
