@@ -13,6 +13,7 @@ use tributary_job::spec::{DataSpec, ModelSpec, TokenizerSpec};
 use tributary_training::compute::Device;
 use tributary_training::remote::{
     Library, PROGRAM, Process, Program, RemoteTrainer, Running, SplitTrainer, TRANSFORMERS_PROGRAM,
+    transformers_program,
 };
 use tributary_training::trainers::{Machine, transformers};
 use tributary_training::{Compute, TrainerKind, trainers};
@@ -146,6 +147,19 @@ impl Trainers {
     /// # Errors
     /// Why larger models cannot be trained here, and what to do.
     pub fn used(&self, policy: &Policy) -> Result<String, String> {
+        self.describe(policy, true)
+    }
+
+    /// As [`Self::used`], for the daemon's start. Importing PyTorch can take a minute, so the transformers trainer is only
+    /// looked for, unless the node must not start without its GPU.
+    ///
+    /// # Errors
+    /// As [`Self::used`].
+    pub fn used_at_start(&self, policy: &Policy) -> Result<String, String> {
+        self.describe(policy, self.are_needed())
+    }
+
+    fn describe(&self, policy: &Policy, starts_python: bool) -> Result<String, String> {
         let Compute { threads, device, .. } = self.compute();
         let itself = format!("{threads} thread{}", if threads.get() == 1 { "" } else { "s" });
         let mut families = trainers::families_of_program(self.kind, device);
@@ -155,13 +169,15 @@ impl Trainers {
         let mut used = vec![itself];
         let types = policy.allowed_model_types();
         if !types.is_empty() && self.kind != TrainerKind::Reference {
-            let running = Process::new(self.transformers()).running()?;
-            note(&self.data_dir, "transformers", &running);
-            used.push(format!(
-                "the transformers trainer {}: {}",
-                in_words(&running),
-                types.join(", ")
-            ));
+            let place = if starts_python {
+                let running = Process::new(self.transformers()).running()?;
+                note(&self.data_dir, "transformers", &running);
+                in_words(&running)
+            } else {
+                let path = transformers_program(self.transformers_program.as_deref())?;
+                path.display().to_string()
+            };
+            used.push(format!("the transformers trainer {place}: {}", types.join(", ")));
             // A node that has only this trainer needs no other for the models that it allows.
             if !self.program.is_installed() {
                 families.retain(|family| !["pretrained", "cnn", "encoder"].contains(family));

@@ -45,6 +45,7 @@ MODELS = {
     "modernbert": ({**TEXT, "cls_token_id": 2, "sep_token_id": 1}, True),
     "deberta-v2": (TEXT, True),
     "vit": ({**SMALL, **IMAGE}, True),
+    "beit": ({**SMALL, **IMAGE, "num_hidden_layers": 1}, True),
     "dinov2": ({**SMALL, **IMAGE}, True),
 }
 

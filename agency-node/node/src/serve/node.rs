@@ -172,7 +172,7 @@ async fn engine(
     let trainer = trainer.unwrap_or(config.trainer);
     let setup = dir.setup(config, trainer, &datasets, &salt)?;
     let trainers = dir.trainers(config, trainer, &setup.policy);
-    match trainers.used(&setup.policy) {
+    match trainers.used_at_start(&setup.policy) {
         Ok(used) => tracing::info!("trains on {used}"),
         Err(problem) if trainers.are_needed() => bail!(problem),
         Err(problem) => tracing::warn!("larger models cannot be trained here: {problem}"),

@@ -36,7 +36,10 @@ fn the_sandbox_leaves_base_models_libraries_and_devices_and_nothing_else() {
     let mut confinement = Confinement::new(true);
     confinement.devices.push(folder.path().join("device"));
     let mut command = Command::new(python);
-    command.arg("-B").arg(python_folder().join("tests/confined.py")).arg(folder.path());
+    command
+        .arg("-B")
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/confined.py"))
+        .arg(folder.path());
     command.env("PYTHONPATH", python_folder().join("src")).env("OMP_NUM_THREADS", "1");
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(json!(confinement).to_string().as_bytes()).unwrap();
