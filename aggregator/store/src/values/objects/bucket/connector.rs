@@ -105,8 +105,13 @@ impl HttpService for Connector {
         let (head, body) = request.into_parts();
         let request = Request::from_parts(head, Vec::from(body.collect().await?.to_bytes()));
         let connector = self.clone();
-        let asked = tokio::task::spawn_blocking(move || connector.ask(request)).await;
-        asked.map_err(|ended| HttpError::new(HttpErrorKind::Unknown, ended))?
+        // Not on the runtime's blocking threads: a program would wait for them before it exits, for minutes if the bucket
+        // is frozen.
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        let thread = std::thread::Builder::new().name("bucket".to_owned());
+        let started = thread.spawn(move || drop(answer.send(connector.ask(request))));
+        started.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        answered.await.map_err(|ended| HttpError::new(HttpErrorKind::Unknown, ended))?
     }
 }
 
