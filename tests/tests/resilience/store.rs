@@ -225,6 +225,14 @@ fn a_job_trains_with_its_models_in_a_bucket() {
     let job = federation.aggregator.submit(&federation.job(3));
     federation.aggregator.wait_until_done(&job);
     federation.evidence(&job);
+    let backup = format!("{}/backup.tar", federation.root().display());
+    federation.aggregator.call(&["backup", "create", "--out", &backup]).ok();
+    federation.aggregator.call(&["store", "check"]).ok();
+    let file = federation.aggregator.dir().join("aggregator.toml");
+    let settings = fs::read_to_string(&file).unwrap();
+    fs::write(&file, settings.replace("tributary/federation", "tributary/federaton")).unwrap();
+    federation.aggregator.call(&["serve"]).refused(&["does not belong to this state"]);
+    fs::write(&file, settings).unwrap();
     drop(server);
     let out = format!("{}/again", federation.root().display());
     let export = ["job", "export", &job, "--out", &out];
