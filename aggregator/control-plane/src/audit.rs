@@ -386,14 +386,26 @@ impl Actor {
     /// # Errors
     /// If it cannot be made durable.
     pub async fn note(&self, store: &Store, event: Act) -> Result<(), StoreError> {
-        const CORRUPT: StoreError = StoreError::Corrupt("the aggregator's own record");
         let occasion = event.occasion();
+        self.note_with(store, event, occasion).await.map(drop)
+    }
+
+    /// Marks an occasion and appends its entry in one transaction. Returns false if there was nothing to mark.
+    pub(crate) async fn note_with(
+        &self,
+        store: &Store,
+        event: Act,
+        occasion: Option<Occasion>,
+    ) -> Result<bool, StoreError> {
+        const CORRUPT: StoreError = StoreError::Corrupt("the aggregator's own record");
+        let mut is_appended = false;
         let mut body = serde_json::to_value(event).map_err(|_| CORRUPT)?;
         let fields = body.as_object_mut().ok_or(CORRUPT)?;
         let kind = fields.remove("what").ok_or(CORRUPT)?;
         fields.insert("by".into(), self.by.clone().into());
         let now = utc(unix_now());
         let make = |last: Option<&str>| {
+            is_appended = true;
             let last = last.map(serde_json::from_str::<Entry>).transpose().map_err(|_| CORRUPT)?;
             let head = last.as_ref().map_or_else(Head::default, |last| Head {
                 length: last.sequence + 1,
@@ -407,7 +419,8 @@ impl Actor {
             let entry = entry.map_err(|_| CORRUPT)?;
             Ok((entry.sequence, entry.to_line().map_err(|_| CORRUPT)?))
         };
-        store.append_own(occasion.as_ref(), make).await
+        store.append_own(occasion.as_ref(), make).await?;
+        Ok(is_appended)
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tributary_job::catalogue::Study;
 use tributary_store::access::accounts::Account;
-use tributary_store::{Store, StoreError};
+use tributary_store::{Occasion, Store, StoreError};
 use tributary_transport::{Member, Role};
 
 use crate::audit::{Act, Actor};
@@ -102,10 +102,15 @@ async fn end_lost_credentials(
             store.fill_group_roles(&account.name, &roles).await?;
         }
         let roles = current_roles(store, settings, &account).await?;
-        let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
-        for member in store.restrict_to_roles(&account.name, &roles, unix_now()).await? {
-            tracing::warn!(%member, "[sign_in] no longer gives this role: its sessions and certificates end");
-            service.note(store, Act::RoleEnded { member }).await?;
+        for lost in Role::ALL.into_iter().filter(|role| !roles.contains(role)) {
+            let member = format!("{lost}/{}", account.name);
+            let end = Occasion::RoleEnd(member.clone(), unix_now());
+            if service
+                .note_with(store, Act::RoleEnded { member: member.clone() }, Some(end))
+                .await?
+            {
+                tracing::warn!(%member, "[sign_in] no longer gives this role: its sessions and certificates end");
+            }
         }
     }
     Ok(())
@@ -163,10 +168,12 @@ async fn end_work_of(
                 }
             }
             WorkId::Study(hash) => {
-                if store.close_study(&hash, unix_now()).await? {
-                    let study = hex::encode(hash);
+                let (study, end) = (hex::encode(hash), Occasion::StudyEnd(hash, unix_now()));
+                if service
+                    .note_with(store, Act::AccessEnded { study: study.clone() }, Some(end))
+                    .await?
+                {
                     tracing::info!(%study, %member, "a study is closed by {cause}");
-                    service.note(store, Act::AccessEnded { study }).await?;
                 }
             }
         }
@@ -177,6 +184,7 @@ async fn end_work_of(
 /// Whether it is certain that a person holds neither the role in which they submitted work nor that of an operator.
 ///
 /// A change of `issuer` or `roles` alone makes nothing certain: a group may have been renamed, and stored groups are old.
+/// Nor is anything certain about a person without a known address, whom an address in `people` may mean.
 async fn has_lost_role(
     store: &Store,
     settings: Option<&SignInConfig>,
@@ -187,12 +195,14 @@ async fn has_lost_role(
     else {
         return Ok(false);
     };
-    if settings.is_none_or(|settings| settings.issuer != account.issuer) {
+    let Some(settings) = settings.filter(|settings| settings.issuer == account.issuer) else {
         return Ok(false);
-    }
-    let current = current_roles(store, settings, &account).await?;
-    let is_held = |role: Role| {
-        current.contains(&role) || account.group_roles.iter().any(|given| given == role.as_str())
     };
-    Ok(!is_held(*role) && !is_held(Role::Operator))
+    let current = current_roles(store, Some(settings), &account).await?;
+    let may_hold = |role: Role| {
+        current.contains(&role)
+            || (account.email.is_empty() && settings.gives_by_email(role))
+            || account.group_roles.iter().any(|given| given == role.as_str())
+    };
+    Ok(!may_hold(*role) && !may_hold(Role::Operator))
 }

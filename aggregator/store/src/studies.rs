@@ -6,6 +6,10 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{array, each, query, query_as};
 
+/// Ends the study `$2` at the time `$1`, unless it has ended.
+pub(crate) const CLOSE_STUDY: &str =
+    "UPDATE study SET ended_at = $1 WHERE hash = $2 AND ended_at IS NULL";
+
 /// An access request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredStudy {
@@ -78,8 +82,7 @@ impl Store {
 
     /// Ends a study before its last day; false if there is none, or if it has ended.
     pub async fn close_study(&self, study: &[u8; 32], at: i64) -> Result<bool, StoreError> {
-        let update = "UPDATE study SET ended_at = $1 WHERE hash = $2 AND ended_at IS NULL";
-        let update = query(update).bind(at).bind(study);
+        let update = query(CLOSE_STUDY).bind(at).bind(study);
         Ok(update.execute(&self.pool).await?.rows_affected() > 0)
     }
 

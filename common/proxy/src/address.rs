@@ -43,6 +43,15 @@ impl ProxyAddress {
     /// # Errors
     /// If it is malformed, or the scheme is neither `http` nor `https`.
     pub fn parse(text: &str, source: &'static str) -> Result<Self, ProxyError> {
+        Self::parse_with_default_port(text, source, DEFAULT_PORT)
+    }
+
+    /// The same, with the port of an `http://` proxy that names none.
+    pub(crate) fn parse_with_default_port(
+        text: &str,
+        source: &'static str,
+        default_port: u16,
+    ) -> Result<Self, ProxyError> {
         let refuse = |problem| ProxyError { from: source, problem };
         let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
         let text = Zeroizing::new(text);
@@ -60,7 +69,7 @@ impl ProxyAddress {
         };
         let port = match address.strip_prefix(host).unwrap_or_default().trim_start_matches(':') {
             "" if uses_tls => DEFAULT_TLS_PORT,
-            "" => DEFAULT_PORT,
+            "" => default_port,
             port => port.parse().map_err(|_| refuse("its port is not one from 1 to 65535"))?,
         };
         let credentials = user.map(|user| Zeroizing::new(percent_decode_str(user).collect()));

@@ -48,12 +48,10 @@ impl ProxyRouter {
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
         let is_loopback = host == "localhost" || address.is_ok_and(|address| address.is_loopback());
         let port = to.port_u16().unwrap_or(default_port);
-        if (is_loopback && (is_plain || self.loopback == Loopback::Direct))
-            || self.variables.no_proxy().exempts(host, Some(port))
-        {
+        if is_loopback && (is_plain || self.loopback == Loopback::Direct) {
             return Ok(None);
         }
-        self.variables.proxy(scheme)
+        self.variables.http_client_proxy(scheme, host, port)
     }
 }
 

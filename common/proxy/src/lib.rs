@@ -1,4 +1,5 @@
-//! The one interpretation of the proxy variables, shared by the gRPC client and all HTTP clients. It follows curl.
+//! The interpretation of the proxy variables for the gRPC client and all HTTP clients. It follows curl, except where
+//! released HTTP clients, which followed ureq, depend on another reading.
 //!
 //! It resolves no names and opens no connections.
 

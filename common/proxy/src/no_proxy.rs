@@ -1,4 +1,4 @@
-//! Which hosts `NO_PROXY` exempts: domains, addresses and networks by curl's rules, each also with a port.
+//! Which hosts `NO_PROXY` exempts: domains, addresses and networks by curl's rules, and ureq's wildcards, each also with a port.
 
 use std::net::IpAddr;
 
@@ -17,12 +17,32 @@ impl NoProxy {
     /// Whether a host is reached directly at a port. An IPv6 address may be in brackets on both sides.
     pub fn exempts(&self, host: &str, port: Option<u16>) -> bool {
         let host = bare(&host.to_ascii_lowercase());
-        let mut entries = self.0.split(|c: char| c == ',' || c.is_whitespace());
         let matches = |entry: &str| {
-            entry == "*" || at_port(entry, port).is_some_and(|name| covers(&bare(name), &host))
+            let is_match = |name| covers(&bare(name), &host) || matches_wildcard(name, &host);
+            entry == "*" || at_port(entry, port).is_some_and(is_match)
         };
-        !host.is_empty() && entries.any(matches)
+        !host.is_empty() && self.entries().any(matches)
     }
+
+    /// Whether the host begins with an entry that ends in a dot, as `s3.` does. To curl, such an entry is a whole domain.
+    pub(crate) fn has_leading_labels_of(&self, host: &str) -> bool {
+        let host = host.to_ascii_lowercase();
+        self.entries().any(|entry| entry.ends_with('.') && host.starts_with(entry))
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &str> {
+        self.0.split(|c: char| c == ',' || c.is_whitespace())
+    }
+}
+
+/// Whether an entry of the form `*.example.gov`, `10.*` or `192.168.` matches the host.
+fn matches_wildcard(entry: &str, host: &str) -> bool {
+    if let Some(suffix) = entry.strip_prefix('*') {
+        return !suffix.is_empty() && host.ends_with(suffix);
+    }
+    let is_partial_address = entry.ends_with('.') && host.parse::<IpAddr>().is_ok();
+    let prefix = entry.strip_suffix('*').or(is_partial_address.then_some(entry));
+    prefix.is_some_and(|prefix| host.starts_with(prefix))
 }
 
 /// An entry without its port, unless it names another one.
@@ -69,7 +89,7 @@ mod tests {
         expect(true, "agg.example.gov.", &["example.gov"]);
         let other = ["xample.gov", "example.com", "agg.example", "x.agg.example.gov", "", ".", ","];
         expect(false, host, &other);
-        expect(false, host, &["*.example.gov", "10.0.0.0/8", "*.", "[*]", "*:7443", "*.:7443"]);
+        expect(false, host, &["10.0.0.0/8", "*.", "[*]", "*:7443", "*.:7443"]);
         expect(false, "", &["*", "a"]);
     }
 
@@ -98,5 +118,13 @@ mod tests {
         expect(false, four, &["10.1.2.3:443"]);
         expect(false, six, &["[fd00::1]:443"]);
         assert!(!NoProxy::new("example.gov:443").exempts(name, None));
+    }
+
+    #[test]
+    fn wildcards_match_the_beginning_or_the_end() {
+        expect(true, "agg.example.gov", &["*.example.gov", "*ample.gov", "agg.*", "*.gov:7443"]);
+        expect(false, "example.gov", &["*.example.gov", "agg.*", "*.gov:443", "example."]);
+        expect(true, "10.1.2.3", &["10.*", "10.1.", "a, 10.1.2.*"]);
+        expect(false, "110.1.2.3", &["10.*", "10.", "11."]);
     }
 }

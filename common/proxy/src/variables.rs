@@ -20,12 +20,21 @@ pub enum Scheme {
 /// A variable's name and its value, which may hold a password.
 type Variable = (&'static str, Zeroizing<String>);
 
+/// The names of each variable, in lower and in upper case.
+type Names = [&'static str; 2];
+const HTTPS_PROXY: Names = ["https_proxy", "HTTPS_PROXY"];
+const HTTP_PROXY: Names = ["http_proxy", "HTTP_PROXY"];
+const ALL_PROXY: Names = ["all_proxy", "ALL_PROXY"];
+const NO_PROXY: Names = ["no_proxy", "NO_PROXY"];
+
+/// The port at which HTTP clients reach an `http://` proxy that names none.
+const HTTP_CLIENT_DEFAULT_PORT: u16 = 80;
+
 /// The proxy variables of an environment.
 #[derive(Clone)]
 pub struct ProxyVariables {
-    https: Option<Variable>,
-    http: Option<Variable>,
-    all: Option<Variable>,
+    /// Those that are set and not empty.
+    variables: Vec<Variable>,
     no_proxy: NoProxy,
 }
 
@@ -35,49 +44,76 @@ impl ProxyVariables {
         Self::from_lookup(|name| std::env::var(name).ok())
     }
 
-    /// Reads the variables that `lookup` returns. As in curl, the lower-case name wins, and an empty value is none.
+    /// Reads the variables that `lookup` returns. An empty value is none.
     pub fn from_lookup(lookup: impl Fn(&str) -> Option<String>) -> Self {
-        let first = |names: [&'static str; 2]| {
-            let set = names.into_iter().filter_map(|name| Some((name, lookup(name)?)));
-            set.map(|(name, text)| (name, Zeroizing::new(text))).find(|(_, text)| !text.is_empty())
-        };
-        let list = first(["no_proxy", "NO_PROXY"]);
-        Self {
-            https: first(["https_proxy", "HTTPS_PROXY"]),
-            http: first(["http_proxy", "HTTP_PROXY"]),
-            all: first(["all_proxy", "ALL_PROXY"]),
-            no_proxy: list.map(|(_, list)| NoProxy::new(&list)).unwrap_or_default(),
+        let names = [HTTPS_PROXY, HTTP_PROXY, ALL_PROXY, NO_PROXY].into_iter().flatten();
+        let set = names.filter_map(|name| Some((name, Zeroizing::new(lookup(name)?))));
+        let variables = set.filter(|(_, text)| !text.is_empty()).collect();
+        let mut read = Self { variables, no_proxy: NoProxy::default() };
+        if let Some((_, list)) = read.first(NO_PROXY) {
+            read.no_proxy = NoProxy::new(list);
         }
+        read
     }
 
-    /// The destinations that are reached directly.
+    /// The destinations that the gRPC client reaches directly.
     pub fn no_proxy(&self) -> &NoProxy {
         &self.no_proxy
     }
 
-    /// The proxy for destinations of this scheme that [`Self::no_proxy`] does not exempt.
+    /// The gRPC client's proxy for destinations of this scheme that [`Self::no_proxy`] does not exempt. As in curl, the
+    /// lower-case name wins.
     ///
     /// # Errors
     /// If the variable that applies is malformed. A client must not connect directly in that case.
     pub fn proxy(&self, scheme: Scheme) -> Result<Option<ProxyAddress>, ProxyError> {
-        let specific = match scheme {
-            Scheme::Http => &self.http,
-            Scheme::Https => &self.https,
-        };
-        let variable = specific.as_ref().or_else(|| self.general());
+        let specific = if scheme == Scheme::Http { HTTP_PROXY } else { HTTPS_PROXY };
+        let general = || self.first(ALL_PROXY).filter(|all| has_scheme(all, &["http"]));
+        let variable = self.first(specific).or_else(general);
         variable.map(|(name, text)| ProxyAddress::parse(text, name)).transpose()
     }
 
-    /// `ALL_PROXY`, unless it names another kind of proxy, such as SOCKS, which is meant for other programs.
-    fn general(&self) -> Option<&Variable> {
-        static WARNING: Once = Once::new();
-        let variable @ (name, text) = self.all.as_ref()?;
-        if text.split_once("://").is_none_or(|(scheme, _)| scheme.eq_ignore_ascii_case("http")) {
-            return Some(variable);
+    /// An HTTP client's proxy for a destination. Deployments rely on what released clients did: the upper-case name wins,
+    /// the other scheme's variable is the last resort, and the default port is 80.
+    pub(crate) fn http_client_proxy(
+        &self,
+        scheme: Scheme,
+        host: &str,
+        port: u16,
+    ) -> Result<Option<ProxyAddress>, ProxyError> {
+        let upper_first = |[lower, upper]: Names| self.first([upper, lower]);
+        let no_proxy =
+            upper_first(NO_PROXY).map(|(_, list)| NoProxy::new(list)).unwrap_or_default();
+        if no_proxy.exempts(host, Some(port)) || no_proxy.has_leading_labels_of(host) {
+            return Ok(None);
         }
-        WARNING.call_once(|| tracing::warn!("{name} names no http:// proxy; it is ignored"));
-        None
+        let (specific, other) = match scheme {
+            Scheme::Http => (HTTP_PROXY, HTTPS_PROXY),
+            Scheme::Https => (HTTPS_PROXY, HTTP_PROXY),
+        };
+        let mut fallbacks = [ALL_PROXY, other].into_iter().filter_map(upper_first);
+        let variable = upper_first(specific)
+            .or_else(|| fallbacks.find(|fallback| has_scheme(fallback, &["http", "https"])));
+        let parse = |(name, text): &Variable| {
+            ProxyAddress::parse_with_default_port(text, name, HTTP_CLIENT_DEFAULT_PORT)
+        };
+        variable.map(parse).transpose()
     }
+
+    fn first(&self, names: Names) -> Option<&Variable> {
+        names.into_iter().find_map(|name| self.variables.iter().find(|(set, _)| *set == name))
+    }
+}
+
+/// Whether a fallback names a proxy that the client supports. Another kind, such as SOCKS, is meant for other programs.
+fn has_scheme((name, text): &Variable, schemes: &[&str]) -> bool {
+    static WARNING: Once = Once::new();
+    let scheme = text.split_once("://").map_or("http", |(scheme, _)| scheme);
+    let is_supported = schemes.iter().any(|known| scheme.eq_ignore_ascii_case(known));
+    if !is_supported {
+        WARNING.call_once(|| tracing::warn!("{name} names no http:// proxy; it is ignored"));
+    }
+    is_supported
 }
 
 impl fmt::Debug for ProxyVariables {
@@ -117,5 +153,31 @@ mod tests {
                 .map(|scheme| variables.proxy(scheme).unwrap().map(|proxy| proxy.to_string()));
             assert_eq!(found.each_ref().map(Option::as_deref), expected, "{pairs:?}");
         }
+    }
+
+    #[test]
+    fn each_client_keeps_its_released_reading_where_the_two_conflict() {
+        let https = ("HTTPS_PROXY", "tls:1");
+        // The expected proxies are those of an HTTP client and of the gRPC client.
+        for (pairs, expected) in [
+            (vec![("HTTP_PROXY", "plain:1")], [Some("plain:1"), None]),
+            (vec![("HTTP_PROXY", "socks5://other:1")], [None, None]),
+            (vec![("ALL_PROXY", "https://all")], [Some("all:443"), None]),
+            (vec![("HTTPS_PROXY", "http://tls")], [Some("tls:80"), Some("tls:1080")]),
+            (vec![https, ("https_proxy", "low:1")], [Some("tls:1"), Some("low:1")]),
+            (vec![https, ("ALL_PROXY", "all:1")], [Some("tls:1"), Some("tls:1")]),
+            (vec![https, ("NO_PROXY", "s3."), ("no_proxy", "other")], [None, Some("tls:1")]),
+        ] {
+            let variables = ProxyVariables::from_pairs(&pairs);
+            let found = [
+                variables.http_client_proxy(Scheme::Https, "s3.example.gov", 443),
+                variables.proxy(Scheme::Https),
+            ];
+            let found = found.map(|proxy| proxy.unwrap().map(|proxy| proxy.to_string()));
+            assert_eq!(found.each_ref().map(Option::as_deref), expected, "{pairs:?}");
+        }
+        let plain =
+            ProxyVariables::from_pairs(&[https]).http_client_proxy(Scheme::Http, "mirror", 80);
+        assert_eq!(plain.unwrap().unwrap().to_string(), "tls:1");
     }
 }

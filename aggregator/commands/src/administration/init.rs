@@ -169,6 +169,13 @@ mod tests {
         assert!(init("second", &document, "").await.unwrap_err().contains("--cluster-address"));
         let error = init("second", &document[..200], address).await.unwrap_err();
         assert!(error.contains("keys export") && !at("second").exists(), "{error}");
+        let whole: serde_json::Value = serde_json::from_str(&document).unwrap();
+        for name in whole["files"].as_object().unwrap().keys() {
+            let mut damaged = whole.clone();
+            damaged["files"][name] = "00".into();
+            let error = init("second", &damaged.to_string(), address).await.unwrap_err();
+            assert!(error.contains("is damaged") && !at("second").exists(), "{name}: {error}");
+        }
         assert!(
             init("foreign", &document, address).await.unwrap_err().contains("another federation")
         );

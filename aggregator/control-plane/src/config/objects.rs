@@ -71,13 +71,12 @@ impl StoreConfig {
         let region = set_or(&self.objects_region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let endpoint = set_or(&self.objects_endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
-        let sts = self.objects_sts_endpoint.clone().or_else(|| environment("AWS_ENDPOINT_URL_STS"));
-        let sts = sts.unwrap_or_else(|| default_token_service(endpoint.as_deref(), &region));
+        let credentials = self.credentials(data_dir, environment, endpoint.as_deref(), &region)?;
         Ok(BucketAccess {
             endpoint,
             region,
             authorities: self.objects_ca.as_ref().map(|file| data_dir.join(file)),
-            credentials: self.credentials(data_dir, environment, sts)?,
+            credentials,
             encryption: self.encryption(),
         })
     }
@@ -87,7 +86,8 @@ impl StoreConfig {
         &self,
         data_dir: &Path,
         environment: Environment<'_>,
-        token_service: String,
+        bucket_endpoint: Option<&str>,
+        region: &str,
     ) -> anyhow::Result<CredentialSource> {
         if let Some(file) = &self.objects_credentials_file {
             return Ok(CredentialSource::File(data_dir.join(file)));
@@ -106,8 +106,31 @@ impl StoreConfig {
         )?;
         let session_name = environment("AWS_ROLE_SESSION_NAME");
         let session_name = session_name.unwrap_or_else(|| "tributary-aggregator".to_owned());
-        let identity = WebIdentity { endpoint: token_service, role_arn, session_name, token_file };
+        let named =
+            self.objects_sts_endpoint.clone().or_else(|| environment("AWS_ENDPOINT_URL_STS"));
+        let endpoint =
+            named.map_or_else(|| self.default_token_service(bucket_endpoint, region), Ok)?;
+        let identity = WebIdentity { endpoint, role_arn, session_name, token_file };
         Ok(CredentialSource::WebIdentity(identity))
+    }
+
+    /// Other servers than Amazon's have the token service at the bucket's address, and their tokens must not go to Amazon.
+    /// A token from the environment may be one that a platform has issued for Amazon, which must not go to them.
+    fn default_token_service(
+        &self,
+        bucket_endpoint: Option<&str>,
+        region: &str,
+    ) -> anyhow::Result<String> {
+        let is_amazon = |url: &str| url.trim_end_matches('/').ends_with(".amazonaws.com");
+        let Some(other) = bucket_endpoint.filter(|url| !is_amazon(url)) else {
+            return Ok(format!("https://sts.{region}.amazonaws.com"));
+        };
+        anyhow::ensure!(
+            self.objects_token_file.is_some(),
+            "the bucket is not Amazon's, and the token of AWS_WEB_IDENTITY_TOKEN_FILE may be meant for another service: \
+             name its token service with `objects_sts_endpoint`, or give the bucket other credentials"
+        );
+        Ok(other.to_owned())
     }
 
     fn encryption(&self) -> Option<Encryption> {
@@ -119,13 +142,6 @@ impl StoreConfig {
         };
         Some(Encryption { algorithm, kms_key: self.objects_kms_key.clone() })
     }
-}
-
-/// Other servers than Amazon's have the token service at the bucket's address, and their tokens must not go to Amazon.
-fn default_token_service(bucket_endpoint: Option<&str>, region: &str) -> String {
-    let is_amazon = |url: &str| url.trim_end_matches('/').ends_with(".amazonaws.com");
-    let other = bucket_endpoint.filter(|url| !is_amazon(url));
-    other.map_or_else(|| format!("https://sts.{region}.amazonaws.com"), str::to_owned)
 }
 
 #[cfg(test)]
@@ -165,11 +181,17 @@ mod tests {
                 .then(|| name.to_lowercase())
         };
         let fips = "objects_endpoint = 'https://s3-fips.us-gov-west-1.amazonaws.com'\nobjects_region = 'us-gov-west-1'";
+        let other = "objects_endpoint = 'https://s3.example.gov'";
+        let error = settings(other).access(Path::new(""), &variables).unwrap_err().to_string();
+        assert!(error.contains("objects_sts_endpoint"), "{error}");
         for (text, expected) in [
             ("", "https://sts.us-east-1.amazonaws.com"),
             (fips, "https://sts.us-gov-west-1.amazonaws.com"),
-            ("objects_endpoint = 'https://s3.example.gov'", "https://s3.example.gov"),
-            ("objects_sts_endpoint = 'https://sts.example.gov'", "https://sts.example.gov"),
+            (&format!("{other}\nobjects_token_file = 'token'"), "https://s3.example.gov"),
+            (
+                &format!("{other}\nobjects_sts_endpoint = 'https://sts.example.gov'"),
+                "https://sts.example.gov",
+            ),
         ] {
             let found = settings(text).access(Path::new(""), &variables).unwrap().credentials;
             assert!(

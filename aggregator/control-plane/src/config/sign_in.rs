@@ -11,6 +11,9 @@ use tributary_transport::Role;
 /// Longest life of a certificate that nobody at the provider can take back: a week.
 const MAX_HOURS: u32 = 168;
 
+/// Marks a key of `people` as a subject, whatever it looks like.
+const SUBJECT_PREFIX: &str = "sub:";
+
 /// Values of `prompt` with which a person can sign in (OpenID Connect Core, 3.1.2.1).
 const PROMPTS: [&str; 3] = ["login", "select_account", "consent"];
 
@@ -64,7 +67,8 @@ pub struct SignInConfig {
     /// The role that each group gives: `operator`, `researcher` or `auditor`. A person without a role stays out.
     #[serde(default)]
     pub roles: BTreeMap<String, String>,
-    /// Roles of single people, by their subject or by an email address that the provider has verified.
+    /// Roles of single people, by an email address that the provider has verified or by their subject. A subject that
+    /// contains `@` needs the prefix `sub:`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub people: BTreeMap<String, String>,
     /// What the claim `amr` has to list for somebody to be an operator, such as `mfa`.
@@ -106,6 +110,11 @@ fn list_or_words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Strin
     })
 }
 
+/// Whether a key of `people` is an email address. It never matches a subject, which some providers let people choose.
+fn is_email_key(key: &str) -> bool {
+    key.contains('@') && !key.starts_with(SUBJECT_PREFIX)
+}
+
 fn default_userinfo() -> bool {
     true
 }
@@ -136,8 +145,13 @@ impl SignInConfig {
     /// The roles of a person by their groups and by `people`, the one that may do most first. `email` is a verified address,
     /// or empty.
     pub fn roles_of_person(&self, subject: &str, email: &str, groups: &[String]) -> Vec<Role> {
-        let is_person =
-            |key: &str| key == subject || (key.contains('@') && key.eq_ignore_ascii_case(email));
+        let is_person = |key: &str| {
+            if is_email_key(key) {
+                key.eq_ignore_ascii_case(email)
+            } else {
+                key.strip_prefix(SUBJECT_PREFIX).unwrap_or(key) == subject
+            }
+        };
         let is_assigned = |role: &Role| {
             self.people.iter().any(|(key, given)| is_person(key) && given == role.as_str())
         };
@@ -147,7 +161,18 @@ impl SignInConfig {
 
     /// Whether `people` names anyone by an email address.
     pub fn has_people_by_email(&self) -> bool {
-        self.people.keys().any(|key| key.contains('@'))
+        self.people.keys().any(|key| is_email_key(key))
+    }
+
+    /// Whether `people` gives this role to an email address.
+    pub(crate) fn gives_by_email(&self, role: Role) -> bool {
+        self.people.iter().any(|(key, given)| is_email_key(key) && given == role.as_str())
+    }
+
+    /// The key of `people` that names a subject.
+    pub(crate) fn subject_key(subject: &str) -> String {
+        let needs_prefix = subject.contains('@') || subject.starts_with(SUBJECT_PREFIX);
+        format!("{}{subject}", if needs_prefix { SUBJECT_PREFIX } else { "" })
     }
 
     /// How long a certificate is valid, seconds.

@@ -51,8 +51,8 @@ pub struct StoreConfig {
     /// A file with the OpenID Connect token for that role; else `AWS_WEB_IDENTITY_TOKEN_FILE`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_token_file: Option<PathBuf>,
-    /// The token service for that role; else `AWS_ENDPOINT_URL_STS`, else the bucket's server, or Amazon's STS for the
-    /// region if the bucket is Amazon's.
+    /// The token service for that role; else `AWS_ENDPOINT_URL_STS`, else Amazon's STS for the region if the bucket is
+    /// Amazon's, or the bucket's server if `objects_token_file` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_sts_endpoint: Option<String>,
     /// The server-side encryption that each write requests; `aws:kms` if a key is named, else the bucket's default.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tributary_daemon::keys::release_key::ReleaseKey;
 use tributary_files::{read_secret, read_text, save};
+use tributary_secagg::Identity;
+use tributary_transport::{CertificateAuthority, TrustDomain};
 use zeroize::Zeroizing;
 
 use super::authorities::Authorities;
@@ -54,7 +56,8 @@ impl KeyBundle {
         Ok(bundle)
     }
 
-    /// Parses the document. Errors repeat nothing of it.
+    /// Parses the document and every key in it, so that a damaged key is found before any is written. Errors
+    /// repeat nothing of it.
     ///
     /// # Errors
     /// If it is no complete bundle of this version.
@@ -64,7 +67,30 @@ impl KeyBundle {
         ensure!(bundle.version == VERSION, "it was exported by another version; export it again");
         let mut required = FILES.iter().filter(|(.., is_required)| *is_required);
         ensure!(required.all(|(name, ..)| bundle.files.contains_key(*name)), EXPECTED);
+        if let Some(key) = bundle.malformed_key() {
+            bail!("its {key} is damaged; run `aggregator keys export` again");
+        }
         Ok(bundle)
+    }
+
+    /// The name of the first key that cannot be parsed.
+    fn malformed_key(&self) -> Option<&'static str> {
+        let [signing, release, next, next_key, ca, ca_key] =
+            FILES.map(|(name, ..)| self.files.get(name).map_or("", String::as_str));
+        let is_authority = |pem: &str, key: &str| {
+            CertificateAuthority::from_pem(pem, key, TrustDomain::default()).is_ok()
+        };
+        let signing = hex::decode(signing.trim()).map(Zeroizing::new);
+        let has_next = FILES
+            .iter()
+            .any(|(name, _, is_required)| !is_required && self.files.contains_key(*name));
+        let checks = [
+            ("signing key", signing.is_ok_and(|bytes| Identity::from_pkcs8(&bytes).is_ok())),
+            ("release key", ReleaseKey::is_valid_pem(release)),
+            ("certificate authority", is_authority(ca, ca_key)),
+            ("next certificate authority", !has_next || is_authority(next, next_key)),
+        ];
+        checks.into_iter().find(|(_, is_valid)| !is_valid).map(|(name, _)| name)
     }
 
     /// The document.
@@ -78,15 +104,14 @@ impl KeyBundle {
     /// Writes the keys into a directory that has none.
     ///
     /// # Errors
-    /// From the file system, or if a key is malformed.
+    /// From the file system.
     pub fn install(&self, dir: &DataDir) -> anyhow::Result<()> {
         for (name, is_secret, _) in FILES {
             if let Some(text) = self.files.get(name) {
                 save(&dir.path().join(name), text.as_bytes(), is_secret)?;
             }
         }
-        dir.identity()?;
-        Authorities::load(dir).map(drop)
+        Ok(())
     }
 
     /// Whether a directory has this bundle's signing key, which is the identity of the federation.

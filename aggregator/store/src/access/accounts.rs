@@ -85,19 +85,6 @@ impl Store {
         Ok(Some(Standing { name, is_revoked, ended }))
     }
 
-    /// Ends an account's certificates and sessions in all roles but `held`. Returns the members that had any.
-    pub async fn restrict_to_roles(
-        &self,
-        account: &str,
-        held: &[&str],
-        now: i64,
-    ) -> Result<Vec<String>, StoreError> {
-        let mut tx = self.pool.begin().await?;
-        let ended = end_other_roles(&mut tx, account, held, now).await?;
-        tx.commit().await?;
-        Ok(ended)
-    }
-
     /// Stores the roles that an account's groups give, if none are stored: earlier releases kept only the groups.
     pub async fn fill_group_roles(&self, account: &str, roles: &[&str]) -> Result<(), StoreError> {
         let update = "UPDATE account SET group_roles = $1 WHERE name = $2 AND group_roles = ''";
@@ -290,7 +277,11 @@ async fn members(
 }
 
 /// Ends a member's certificates, sessions, links and codes; returns whether there were any. Studies and jobs stay.
-async fn end_access(tx: &mut Transaction, member: &str, now: i64) -> Result<bool, StoreError> {
+pub(crate) async fn end_access(
+    tx: &mut Transaction,
+    member: &str,
+    now: i64,
+) -> Result<bool, StoreError> {
     let mut found = 0;
     for statement in [
         "UPDATE certificate SET revoked_at = $1 WHERE member = $2 AND revoked_at IS NULL AND ends_at >= $1",

@@ -5,8 +5,10 @@
 use std::collections::BTreeSet;
 
 use crate::Store;
+use crate::access::accounts::end_access;
 use crate::model::{JobState, StoreError};
 use crate::sql::{Transaction, array, each, query, query_as, query_scalar};
+use crate::studies::CLOSE_STUDY;
 
 /// Rows of each kind that are found at a time.
 const AT_ONCE: u32 = 64;
@@ -24,6 +26,10 @@ pub enum Occasion {
     Begins(String),
     /// It holds no more.
     Ends(String),
+    /// This member's certificates and sessions end at this time, Unix seconds. Marking ends them, if there are any.
+    RoleEnd(String, i64),
+    /// This study ends at this time. Marking closes it, if it is open.
+    StudyEnd([u8; 32], i64),
 }
 
 /// What an agency says to a study.
@@ -76,6 +82,8 @@ impl Occasion {
                     .bind(subject)
             }
             Self::Ends(subject) => query("DELETE FROM noted_condition WHERE subject = $1").bind(subject),
+            Self::RoleEnd(member, at) => return end_access(tx, member, *at).await,
+            Self::StudyEnd(study, at) => query(CLOSE_STUDY).bind(*at).bind(study),
         };
         Ok(mark.execute(tx).await?.rows_affected() > 0)
     }

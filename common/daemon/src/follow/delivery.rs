@@ -29,8 +29,8 @@ pub(super) enum FailureKind {
     /// The target refuses the call as a whole, for example for its size. Its halves are sent separately, and a single notice
     /// is dropped.
     RefusedTogether,
-    /// The refusal concerns either this content or every call, like the 403 of a firewall. The notices are dropped only if
-    /// the target accepts later ones.
+    /// The refusal concerns either this content or every call, like the 403 of a firewall. Its halves are sent separately,
+    /// and a single notice is dropped only if the target accepts a later one.
     Ambiguous,
 }
 

@@ -1,6 +1,6 @@
 //! Reading on from each target's place, and trying again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -24,7 +24,7 @@ const BATCH: u32 = 256;
 /// them can reach other recipients.
 const MAX_BATCHES: usize = 64;
 
-/// Later calls that are tried after an ambiguous refusal.
+/// Later calls that are tried after an ambiguous refusal, before the newest notice is.
 const MAX_LOOKAHEAD: usize = 8;
 
 /// Longest pause that a server can ask for.
@@ -87,7 +87,10 @@ impl Follower {
             };
             let (source, sender, metrics) =
                 (source.clone(), sender.clone(), metrics.of(&target.name));
-            tasks.spawn(Reader { source, target, sender, metrics, place, kept: place }.run());
+            let probed = BTreeSet::new();
+            tasks.spawn(
+                Reader { source, target, sender, metrics, place, kept: place, probed }.run(),
+            );
         }
         // Whoever is put back months later wants no news of those months. A copy of the record must have no gap.
         for name in places.into_keys() {
@@ -108,6 +111,8 @@ struct Reader<S> {
     place: u64,
     /// The place that is durable.
     kept: u64,
+    /// Entries after the place that the target has accepted as probes, and does not get again in their turn.
+    probed: BTreeSet<u64>,
 }
 
 impl<S: Source> Reader<S> {
@@ -157,17 +162,15 @@ impl<S: Source> Reader<S> {
                 Ok(()) => {}
                 Err(failure) => match failure.kind {
                     FailureKind::Temporary { .. } => return Err(failure),
-                    FailureKind::RefusedTogether if call.len() > 1 => {
-                        let (first, second) = call.split_at(call.len() / 2);
-                        calls.push_front(second);
-                        calls.push_front(first);
+                    FailureKind::RefusedTogether | FailureKind::Ambiguous if call.len() > 1 => {
+                        push_halves(call, &mut calls);
                         continue;
                     }
                     FailureKind::Refused | FailureKind::RefusedTogether => {
                         self.drop_refused(call, &failure)
                     }
                     FailureKind::Ambiguous => {
-                        self.try_later_calls(call, failure, &mut calls).await?
+                        self.try_later_calls(call, failure, &mut calls, length).await?
                     }
                 },
             }
@@ -196,7 +199,7 @@ impl<S: Source> Reader<S> {
                 };
                 next = entry.sequence.max(next).saturating_add(1);
                 let meaning = S::meaning(&entry);
-                if self.target.wants(&meaning) {
+                if self.target.wants(&meaning) && !self.probed.contains(&entry.sequence) {
                     due.push(Notice::of(entry, line, &meaning));
                 }
             }
@@ -218,32 +221,87 @@ impl<S: Source> Reader<S> {
     }
 
     /// Finds out whether an ambiguous refusal concerns the content of `call`: it does if the target accepts a later call and
-    /// then refuses this one again. Takes the calls that it has settled from `later`.
+    /// then refuses this one again. Takes the calls that it has settled from `later`. `length` is that of the record.
     async fn try_later_calls<'a>(
-        &self,
+        &mut self,
         call: &'a [Notice],
         failure: Failure,
         later: &mut VecDeque<&'a [Notice]>,
+        length: u64,
     ) -> Result<(), Failure> {
-        let mut refused = vec![call];
-        loop {
-            let Some(probe) = later.pop_front().filter(|_| refused.len() <= MAX_LOOKAHEAD) else {
-                return Err(failure);
-            };
-            match self.tell(probe).await {
-                Ok(()) => break,
-                Err(other) if other.is_temporary() => return Err(other),
-                Err(_) => refused.push(probe),
+        let mut refused = VecDeque::from([call]);
+        while refused.len() <= MAX_LOOKAHEAD
+            && let Some(probe) = later.pop_front()
+        {
+            if self.accepts_probe(probe).await? {
+                return self.repeat_refused(refused).await;
             }
+            refused.push_back(probe);
         }
-        for call in refused {
+        // The newest notice changes as the record grows, so no run of refused entries blocks the target for ever.
+        let newest = self.newest_notice(length).await.map_err(|error| format!("{error:#}"))?;
+        let is_untried = |newest: &Notice| {
+            !refused.iter().any(|call| matches!(call, [only] if only.sequence == newest.sequence))
+        };
+        let Some(newest) = newest.filter(is_untried) else { return Err(failure) };
+        if !self.accepts_probe(std::slice::from_ref(&newest)).await? {
+            return Err(failure);
+        }
+        remove_last(newest.sequence, &mut refused);
+        remove_last(newest.sequence, later);
+        self.repeat_refused(refused).await
+    }
+
+    /// Makes a call before its turn. Only a temporary failure is an error.
+    async fn accepts_probe(&mut self, probe: &[Notice]) -> Result<bool, Failure> {
+        match self.tell(probe).await {
+            Ok(()) => {
+                self.target.forget(probe);
+                self.probed.extend(probe.iter().map(|notice| notice.sequence));
+                Ok(true)
+            }
+            Err(failure) if failure.is_temporary() => Err(failure),
+            Err(_) => Ok(false),
+        }
+    }
+
+    /// Repeats calls after the target has accepted another one, and drops the notices that it still refuses.
+    async fn repeat_refused(&self, mut calls: VecDeque<&[Notice]>) -> Result<(), Failure> {
+        while let Some(call) = calls.pop_front() {
             match self.tell(call).await {
                 Ok(()) => {}
                 Err(again) if again.is_temporary() => return Err(again),
+                Err(again) if again.kind != FailureKind::Refused && call.len() > 1 => {
+                    push_halves(call, &mut calls);
+                    continue;
+                }
                 Err(again) => self.drop_refused(call, &again),
             }
+            self.target.forget(call);
         }
         Ok(())
+    }
+
+    /// The last notice for the target among the first `length` entries. It may have served as a probe before.
+    async fn newest_notice(&self, length: u64) -> anyhow::Result<Option<Notice>> {
+        let mut end = length;
+        for _ in 0..MAX_BATCHES {
+            let first = end.saturating_sub(BATCH.into()).max(self.place);
+            if first >= end {
+                break;
+            }
+            let lines = self.source.lines(first, u32::try_from(end - first)?).await?;
+            for line in lines.into_iter().rev() {
+                // A damaged entry is reported when its turn comes.
+                let Ok(entry) = serde_json::from_str::<Entry>(&line) else { continue };
+                let meaning = S::meaning(&entry);
+                if self.target.wants(&meaning) {
+                    return Ok(Some(Notice::of(entry, line, &meaning)));
+                }
+            }
+            end = first;
+        }
+        Ok(None)
     }
 
     fn drop_refused(&self, call: &[Notice], failure: &Failure) {
@@ -259,6 +317,7 @@ impl<S: Source> Reader<S> {
     /// Moves the place to `next`. `is_told`: the target was called since the last move.
     async fn pass(&mut self, next: u64, length: u64, is_told: bool) {
         self.place = next;
+        self.probed.retain(|sequence| *sequence >= next);
         self.metrics.pending(length.saturating_sub(next));
         // Passing over entries again costs less than a write to the disk with every round.
         if is_told || next.saturating_sub(self.kept) >= u64::from(BATCH) {
@@ -270,6 +329,25 @@ impl<S: Source> Reader<S> {
                     self.target.name
                 ),
             }
+        }
+    }
+}
+
+/// Makes the halves of a call the next two calls.
+fn push_halves<'a>(call: &'a [Notice], calls: &mut VecDeque<&'a [Notice]>) {
+    let (first, second) = call.split_at(call.len() / 2);
+    calls.push_front(second);
+    calls.push_front(first);
+}
+
+/// Removes the last notice of the last call if it is the entry `sequence`.
+fn remove_last(sequence: u64, calls: &mut VecDeque<&[Notice]>) {
+    if let Some((last, rest)) = calls.back().copied().and_then(<[Notice]>::split_last)
+        && last.sequence == sequence
+    {
+        calls.pop_back();
+        if !rest.is_empty() {
+            calls.push_back(rest);
         }
     }
 }

@@ -14,7 +14,7 @@ use lettre::transport::smtp::extension::ClientId;
 use lettre::{Address, Message};
 
 use super::config::FollowConfig;
-use super::delivery::{Failure, Report};
+use super::delivery::{Failure, FailureKind, Report};
 use super::network::{self, PATIENCE, Server};
 use super::notice::{Notice, Sender, clipped};
 use super::smtp::{self, RecipientOutcome};
@@ -173,7 +173,17 @@ impl Mail {
         let outcomes = smtp::send(&mut connection, &self.from.email, recipients, &message);
         // Sends QUIT, whose reply changes no outcome.
         connection.abort();
-        outcomes
+        let outcomes = outcomes?;
+        // A refusal of every configured recipient usually concerns the settings, such as the right to relay.
+        let refusal = |(recipient, outcome): (&Address, &RecipientOutcome)| match outcome {
+            RecipientOutcome::Refused(reply) => Some(format!("it refuses {recipient}: {reply}")),
+            _ => None,
+        };
+        let refusals: Vec<String> = recipients.iter().zip(&outcomes).filter_map(refusal).collect();
+        if refusals.len() == self.to.len() {
+            return Err(Failure { kind: FailureKind::Ambiguous, problem: refusals.join("; ") });
+        }
+        Ok(outcomes)
     }
 
     fn message(&self, notices: &[Notice], sender: &Sender) -> Result<Message, String> {

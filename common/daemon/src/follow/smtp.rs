@@ -16,8 +16,11 @@ const AUTHENTICATION_CODES: [u16; 4] = [530, 534, 535, 538];
 /// "Too many recipients", which older servers send in place of 452 (RFC 5321, section 4.5.3.1.10).
 const TOO_MANY_RECIPIENTS: &str = "5.5.3";
 
-/// The enhanced status codes for security and policy, such as a denied relay (RFC 3463, section 3.8).
-const POLICY_CODES: &str = "5.7.";
+/// The enhanced status codes for a message that is too large (RFC 3463, sections 3.3 and 3.4).
+const SIZE_CODES: [&str; 2] = ["5.2.3", "5.3.4"];
+
+/// The reply to such a message from a server without enhanced status codes (RFC 1870, section 6).
+const SIZE_REPLY: u16 = 552;
 
 /// What became of a message for one recipient.
 #[derive(Debug)]
@@ -51,7 +54,7 @@ pub(super) fn send(
     }
     let has_utf8 = server.supports_feature(Extension::SmtpUtfEight);
     connection.command(Mail::new(Some(from.clone()), parameters)).map_err(|e| e.to_string())?;
-    let (mut outcomes, mut policy_refusals) = (Vec::new(), Vec::new());
+    let mut outcomes = Vec::new();
     for recipient in recipients {
         if !has_utf8 && !is_ascii(recipient) {
             outcomes.push(RecipientOutcome::Refused("it does not support SMTPUTF8".to_owned()));
@@ -60,22 +63,14 @@ pub(super) fn send(
         outcomes.push(match connection.command(Rcpt::new(recipient.clone(), Vec::new())) {
             Ok(_) => RecipientOutcome::Delivered,
             Err(error)
-                if error.is_transient() || has_enhanced_code(&error, TOO_MANY_RECIPIENTS) =>
+                if error.is_transient()
+                    || enhanced_code(&error).as_deref() == Some(TOO_MANY_RECIPIENTS) =>
             {
                 RecipientOutcome::Deferred(error.to_string())
             }
-            Err(error) if is_permanent(&error) => {
-                if has_enhanced_code(&error, POLICY_CODES) {
-                    policy_refusals.push(error.to_string());
-                }
-                RecipientOutcome::Refused(error.to_string())
-            }
+            Err(error) if is_permanent(&error) => RecipientOutcome::Refused(error.to_string()),
             Err(error) => return Err(error.to_string().into()),
         });
-    }
-    // A policy that refuses every recipient concerns the sender, who can be given the right to relay.
-    if policy_refusals.len() == recipients.len() {
-        return Err(policy_refusals.pop().unwrap_or_default().into());
     }
     if !outcomes.iter().any(|outcome| matches!(outcome, RecipientOutcome::Delivered)) {
         // The outcomes stand even if the server closes the connection now.
@@ -86,7 +81,13 @@ pub(super) fn send(
     match connection.message(message) {
         Ok(_) => Ok(outcomes),
         Err(error) if is_permanent(&error) => {
-            Err(Failure { kind: FailureKind::RefusedTogether, problem: error.to_string() })
+            // Some servers, such as Exchange Online, refuse the sender only after the message.
+            let kind = if is_too_large(&error) {
+                FailureKind::RefusedTogether
+            } else {
+                FailureKind::Ambiguous
+            };
+            Err(Failure { kind, problem: error.to_string() })
         }
         Err(error) => Err(error.to_string().into()),
     }
@@ -101,7 +102,15 @@ fn is_permanent(error: &Error) -> bool {
     error.is_permanent() && code.is_some_and(|code| !AUTHENTICATION_CODES.contains(&code))
 }
 
-/// Whether the text of a reply begins with this enhanced status code (RFC 2034, section 4).
-fn has_enhanced_code(error: &Error, prefix: &str) -> bool {
-    error.source().is_some_and(|reply| reply.to_string().starts_with(prefix))
+fn is_too_large(error: &Error) -> bool {
+    match enhanced_code(error) {
+        Some(code) => SIZE_CODES.contains(&code.as_str()),
+        None => error.status().map(u16::from) == Some(SIZE_REPLY),
+    }
+}
+
+/// The enhanced status code with which the text of a permanent refusal begins (RFC 2034, section 4).
+fn enhanced_code(error: &Error) -> Option<String> {
+    let reply = error.source()?.to_string();
+    reply.split_whitespace().next().filter(|word| word.starts_with("5.")).map(str::to_owned)
 }

@@ -133,16 +133,17 @@ impl WebHook {
         let text = without_secrets(text, &address, token.as_ref().map(|token| token.as_str()));
         let kind = match status.as_u16() {
             200..=299 => return Ok(text),
-            400 | 422 => FailureKind::Refused,
+            // OTLP defines these as bad data. Other servers also answer so to a wrong key or address.
+            400 | 422 if self.is_collector => FailureKind::Refused,
             413 => FailureKind::RefusedTogether,
             401 | 407 | 408 | 425 | 429 | 502..=504 => FailureKind::Temporary { retry_after },
-            402..=499 => FailureKind::Ambiguous,
+            400..=499 => FailureKind::Ambiguous,
             // OTLP counts only 502, 503 and 504 as temporary server errors.
             500..=599 if self.is_collector => FailureKind::Ambiguous,
             _ => FailureKind::Temporary { retry_after },
         };
         // Error pages for other statuses say little, and often quote the request.
-        let has_reason = matches!(kind, FailureKind::Refused | FailureKind::RefusedTogether);
+        let has_reason = matches!(status.as_u16(), 400 | 413 | 422);
         let reason = if has_reason { text.trim() } else { "" };
         let separator = if reason.is_empty() { "" } else { ": " };
         Err(Failure { kind, problem: format!("it answers {status}{separator}{reason}") })

@@ -26,11 +26,19 @@ pub struct Claims {
     pub groups: Result<Vec<String>, Refusal>,
     /// How they have signed in: the claim `amr`.
     pub methods: Vec<String>,
+    /// Why UserInfo, which was needed, gave no claims. It is also the error of `groups` if the ID token has none.
+    pub user_info_failure: Option<Refusal>,
 }
 
 impl Claims {
     /// From the claims of a verified ID token, and of UserInfo where the token lacks them.
-    pub(super) fn new(token: &Value, user_info: Option<&Value>, settings: &SignInConfig) -> Self {
+    pub(super) fn new(
+        token: &Value,
+        user_info: &Result<Option<Value>, Refusal>,
+        settings: &SignInConfig,
+    ) -> Self {
+        let user_info_failure = user_info.as_ref().err().cloned();
+        let user_info = user_info.as_ref().ok().and_then(Option::as_ref);
         let sources = || [token].into_iter().chain(user_info);
         let text = |key: &str| sources().find_map(|claims| claims.get(key)?.as_str());
         let shown = ["preferred_username", "name", "email"].into_iter().find_map(text);
@@ -39,8 +47,12 @@ impl Claims {
             subject: text("sub").unwrap_or_default().to_owned(),
             shown: Text::clipped(shown.unwrap_or_default()).into_string(),
             email: sources().find_map(verified_email).unwrap_or_default(),
-            groups: groups(with_groups.unwrap_or(token), &settings.groups),
+            groups: match (with_groups, &user_info_failure) {
+                (None, Some(failure)) => Err(failure.clone()),
+                _ => groups(with_groups.unwrap_or(token), &settings.groups),
+            },
             methods: texts(token.get("amr")),
+            user_info_failure,
         }
     }
 }

@@ -73,15 +73,30 @@ pub fn check_logout(
     settings: &SignInConfig,
     now: i64,
 ) -> Result<(String, i64), Refusal> {
-    let claims = signed(token, keys)?;
-    check_parties(&claims, settings)?;
+    logout_claims(&signed(token, keys)?, settings, now)
+}
+
+/// Checks all of a logout token but its signature, so that an arbitrary request causes no call to the provider.
+pub fn precheck_logout(token: &str, settings: &SignInConfig, now: i64) -> Result<(), Refusal> {
+    header(token)?;
+    let claims = jsonwebtoken::dangerous::insecure_decode_claims::<Value>(token);
+    let claims = claims.map_err(|_| Refusal::Token("it is no logout token"))?;
+    logout_claims(&claims, settings, now).map(drop)
+}
+
+fn logout_claims(
+    claims: &Value,
+    settings: &SignInConfig,
+    now: i64,
+) -> Result<(String, i64), Refusal> {
+    check_parties(claims, settings)?;
     let event = claims.get("events").and_then(|events| events.get(LOGOUT_EVENT));
     if !event.is_some_and(Value::is_object) || claims.get("nonce").is_some() {
         return Err(Refusal::Token("it is no logout token"));
     }
-    check_time(&claims, now)?;
+    check_time(claims, now)?;
     let made_at = claims.get("iat").and_then(Value::as_f64).map_or(now, |at| at as i64);
-    Ok((subject(&claims)?.to_owned(), made_at))
+    Ok((subject(claims)?.to_owned(), made_at))
 }
 
 /// Checks that a token is from the provider and for this client.
@@ -110,13 +125,17 @@ fn subject(claims: &Value) -> Result<&str, Refusal> {
         .ok_or(Refusal::Token("it names nobody"))
 }
 
-/// The claims of a token that one of these keys has signed. Keys and addresses in the token itself count for nothing.
-fn signed(token: &str, keys: &[Value]) -> Result<Value, Refusal> {
+/// The header of a token, if its algorithm is accepted.
+fn header(token: &str) -> Result<Header, Refusal> {
     // With a shared secret whoever can check a token can make one. `none` is no header to the library.
     let header = jsonwebtoken::decode_header(token).ok();
     let header = header.filter(|header| header.alg.family() != AlgorithmFamily::Hmac);
-    let header =
-        header.ok_or(Refusal::Token("it is not signed by RSA, ECDSA (P-256, P-384) or Ed25519"))?;
+    header.ok_or(Refusal::Token("it is not signed by RSA, ECDSA (P-256, P-384) or Ed25519"))
+}
+
+/// The claims of a token that one of these keys has signed. Keys and addresses in the token itself count for nothing.
+fn signed(token: &str, keys: &[Value]) -> Result<Value, Refusal> {
+    let header = header(token)?;
     // Claims are checked above, where each has words of its own.
     let mut signature_alone = Validation::new(header.alg);
     signature_alone.required_spec_claims.clear();

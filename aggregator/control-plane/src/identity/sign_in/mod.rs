@@ -104,15 +104,17 @@ impl SignIn {
                 unix_now(),
             )?;
             claims::check_required(&verified, settings)?;
-            let user_info = match &tokens.access_token {
+            let body = match &tokens.access_token {
                 Some(token) if claims::needs_user_info(&verified, settings) => {
-                    provider.user_info(token)?
+                    provider.user_info(token)
                 }
-                _ => None,
+                _ => Ok(None),
             };
-            let user_info =
-                user_info.map(|body| id_token::check_user_info(&body, &keys, settings, &verified));
-            Ok((Claims::new(&verified, user_info.transpose()?.as_ref(), settings), tokens.id_token))
+            // A failure here does not end the call: the token shows who it is, and their unconfirmed roles have to end.
+            let check =
+                |body: Vec<u8>| id_token::check_user_info(&body, &keys, settings, &verified);
+            let user_info = body.and_then(|body| body.map(check).transpose());
+            Ok((Claims::new(&verified, &user_info, settings), tokens.id_token))
         };
         self.finishing.make(call).await
     }
@@ -134,6 +136,7 @@ impl SignIn {
     /// # Errors
     /// If the token does not hold, or the provider or the store cannot be asked.
     pub async fn end_sessions(&self, store: &Store, logout_token: String) -> Result<(), Refusal> {
+        id_token::precheck_logout(&logout_token, self.settings(), unix_now())?;
         let provider = self.provider.clone();
         let check = move || {
             id_token::check_logout(&logout_token, &provider.keys()?, &provider.settings, unix_now())

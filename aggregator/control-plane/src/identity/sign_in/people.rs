@@ -55,7 +55,14 @@ pub async fn enter(
     };
     let group_roles: Vec<&str> =
         settings.roles_of(groups).iter().map(|role| role.as_str()).collect();
-    let chosen = choose(settings, claims, &roles, wanted);
+    // Nor does a failure of UserInfo. Only the roles that the ID token confirms keep their credentials.
+    let failure = claims.user_info_failure.as_ref();
+    let groups_failure = failure.filter(|failure| claims.groups.as_ref().err() == Some(*failure));
+    let chosen = match groups_failure {
+        Some(failure) => Err(failure.clone()),
+        None => choose(settings, claims, &roles, wanted)
+            .map_err(|refusal| failure.cloned().unwrap_or(refusal)),
+    };
     let (issuer, subject) = (settings.issuer.clone(), claims.subject.clone());
     let held: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
     let names = names(&issuer, claims);
@@ -65,7 +72,7 @@ pub async fn enter(
         shown: &claims.shown,
         email: &claims.email,
         groups,
-        group_roles: (!is_unlisted).then_some(&group_roles),
+        group_roles: (!is_unlisted && groups_failure.is_none()).then_some(&group_roles),
         roles: &held,
         enters_as: chosen.as_ref().ok().map(|(role, _)| role.as_str()),
         names: &names,
@@ -131,9 +138,10 @@ fn choose(
 ) -> Result<(Role, Option<Refusal>), Refusal> {
     if roles.is_empty() {
         if !settings.people.is_empty() && !has_unlisted_groups(settings, claims) {
+            let subject = SignInConfig::subject_key(&claims.subject);
             return Err(Refusal::NotListed(match claims.email.as_str() {
-                "" => format!("the subject {}", claims.subject),
-                email => format!("{email}, or to the subject {}", claims.subject),
+                "" => format!("the subject {subject}"),
+                email => format!("{email}, or to the subject {subject}"),
             }));
         }
         claims.groups.as_ref().map_err(Refusal::clone)?;
@@ -180,6 +188,7 @@ mod tests {
                     email: String::new(),
                     groups: Ok(vec![]),
                     methods: vec![],
+                    user_info_failure: None,
                 },
             );
             assert!(all.iter().all(|name| PersonName::new(name.as_str()).is_ok()), "{all:?}");

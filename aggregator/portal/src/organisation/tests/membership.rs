@@ -147,3 +147,59 @@ async fn a_start_ends_what_the_settings_or_an_interrupted_change_have_taken_away
         "a renamed group or a misspelt issuer must lose no work"
     );
 }
+
+#[tokio::test]
+async fn an_unknown_email_address_ends_credentials_and_no_work() {
+    let scene =
+        start("people = { \"ada@example.gov\" = \"researcher\", 2 = \"researcher\" }").await;
+    let with_email = async |email: &str, is_verified: bool| {
+        scene
+            .sign_in("", json!({"groups": null, "email": email, "email_verified": is_verified}))
+            .await
+    };
+    let ada = with_email("ada@example.gov", true).await;
+    let bob = scene.sign_in("", json!({"sub": "2", "groups": null})).await;
+    let (of_ada, of_bob) =
+        (submit(&scene, ada.member(), None).await, submit(&scene, bob.member(), None).await);
+    with_email("ada@example.gov", false).await.refuses("have no role");
+    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
+    assert!(is_open(&scene, &of_ada).await);
+
+    restart(&scene, |settings| {
+        let role = settings.people.remove("2").unwrap();
+        settings.people.insert("bob@example.gov".to_owned(), role);
+    })
+    .await;
+    assert!(is_open(&scene, &of_bob).await);
+    with_email("other@example.gov", true).await.refuses("have no role");
+    assert!(!is_open(&scene, &of_ada).await, "a verified address without an entry is a loss");
+}
+
+#[tokio::test]
+async fn a_failure_of_user_info_ends_unconfirmed_credentials_and_no_work() {
+    let scene = start("people = { \"bob@example.gov\" = \"auditor\" }").await;
+    scene.provider.says().description["userinfo_endpoint"] =
+        format!("{}/userinfo", scene.provider.issuer).into();
+    scene.provider.says().user_info.0 = axum::http::StatusCode::SERVICE_UNAVAILABLE;
+    // The token lacks only the address, on which her role does not depend.
+    let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
+    let work = submit(&scene, ada.member(), Some("cardio")).await;
+    scene.sign_in("", json!({"groups": null})).await.refuses("cannot be reached");
+    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
+    assert!(is_open(&scene, &work).await);
+}
+
+#[tokio::test]
+async fn neither_a_role_nor_a_study_ends_without_its_audit_entry() {
+    let scene = start("people = { 1 = \"researcher\" }").await;
+    let ada = scene.sign_in("", json!({"groups": null})).await;
+    submit(&scene, ada.member(), None).await;
+    // No entry can follow a damaged one.
+    scene.store.append_own(None, |_| Ok((1000, "damaged".to_owned()))).await.unwrap();
+    let mut settings = scene.config.sign_in.clone().unwrap();
+    settings.people.clear();
+    membership::end_lost_work(&scene.store, Some(&settings), &scene.actor).await;
+    assert_eq!(scene.store.studies().await.unwrap()[0].ended_at, None);
+    membership::start(scene.store.clone(), Some(settings), scene.actor.clone()).await.unwrap_err();
+    assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 200);
+}

@@ -51,7 +51,7 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
 #[tokio::test]
 async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level() {
     let settings = "acr_values = \"level-2 level-3\"\nrequired_claims = { hd = [\"example.gov\"] }\n\
-                    people = { 7 = \"auditor\", \"Ada@example.gov\" = \"researcher\" }";
+                    people = { 7 = \"auditor\", \"sub:8@idp\" = \"auditor\", \"Ada@example.gov\" = \"researcher\" }";
     let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
     scene.get("/sign-in", "").await.says("&acr_values=level-2+level-3");
     let sign_in = async |changes: Value| {
@@ -63,7 +63,10 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
     };
     assert!(sign_in(json!({})).await.member().starts_with("researcher/"));
     assert!(sign_in(json!({"sub": "7", "email": null})).await.member().starts_with("auditor/"));
+    assert!(sign_in(json!({"sub": "8@idp", "email": null})).await.member().starts_with("auditor/"));
     for (changes, says) in [
+        (json!({"sub": "Ada@example.gov", "email": null}), "the subject sub:Ada@example.gov"),
+        (json!({"sub": "2", "email": "sub:8@idp"}), "have no role"),
         (json!({"sub": "2", "email_verified": false}), "give one to the subject 2"),
         (json!({"sub": "2", "email_verified": null}), "give one to the subject 2"),
         (json!({"sub": "2", "email": "bob@example.gov"}), "give one to bob@example.gov"),
@@ -146,11 +149,20 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
     };
     let key = &scene.provider.key;
     assert_eq!(post(&Key::new("first"), "jti", json!("1")).await, 400);
-    for (claim, value) in
-        [("aud", json!("payroll")), ("events", json!({})), ("nonce", json!("1")), ("iat", json!(5))]
-    {
+    // While the provider is away, a request that needs its keys is answered with 503.
+    scene.provider.says().is_away = true;
+    assert_eq!(post(key, "jti", json!("1")).await, 503);
+    assert_eq!(scene.post("/sign-in/logout", "", "logout_token=text").await.status(), 400);
+    for (claim, value) in [
+        ("iss", json!("other")),
+        ("aud", json!("payroll")),
+        ("events", json!({})),
+        ("nonce", json!("1")),
+        ("iat", json!(5)),
+    ] {
         assert_eq!(post(key, claim, value).await, 400, "{claim}");
     }
+    scene.provider.says().is_away = false;
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 200);
     assert_eq!(post(key, "jti", json!("1")).await, 200);
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);

@@ -120,15 +120,71 @@ async fn mail_is_kept_while_the_server_refuses_the_sender() {
     for (command, reply, is_kept) in [
         ("MAIL", "550 5.7.1 sender not allowed", true),
         ("RCPT", "554 5.7.1 relay access denied", true),
+        ("RCPT", "550 relay not permitted", true),
         ("RCPT", "530 authentication required", true),
         ("DATA ", "451 4.3.0 try again", true),
-        ("RCPT", "550 5.1.1 user unknown", false),
+        ("DATA ", "550 5.7.60 no permission to send as this sender", true),
+        ("DATA ", "554 5.2.252 send as denied", true),
+        ("DATA ", "552 5.2.2 quota exceeded", true),
+        ("DATA ", "552 5.3.4 message too big", false),
+        ("DATA ", "552 message too big", false),
     ] {
         let server = mocks::smtp(move |line| line.starts_with(command).then_some(reply));
-        let (result, report) = call(mail(&server, "ada@x.example"), Path::new(""), "a").await;
-        assert_eq!(result.is_err_and(|failure| failure.is_temporary()), is_kept, "{reply}");
-        assert_eq!(report.dropped, u64::from(!is_kept), "{reply}");
+        let config = mail(&server, "ada@x.example,bob@x.example");
+        let scene = Scene::start(config, &["notice-1", "notice-2"]).await;
+        if is_kept {
+            scene.wait_for_failure().await;
+            assert_eq!(scene.record.place("t"), Some(0), "{reply}");
+        } else {
+            assert_eq!(scene.finish().await, 2, "{reply}");
+        }
     }
+}
+
+#[tokio::test]
+async fn a_recipient_that_is_deferred_and_then_refused_by_policy_blocks_nothing() {
+    let mut replies = ["451 4.7.1 greylisted"].into_iter();
+    let server = mocks::smtp(move |command| {
+        (command == "RCPT TO:<bob@x.example>").then(|| replies.next().unwrap_or("550 5.7.1 denied"))
+    });
+    let scene = Scene::start(mail(&server, "ada@x.example,bob@x.example"), &["notice-1"]).await;
+    assert_eq!(scene.finish().await, 1);
+    assert_eq!(mailbox(&server, "ada@x.example"), ["notice-1"]);
+}
+
+#[tokio::test]
+async fn a_long_run_of_refused_entries_does_not_block_a_web_hook() {
+    // The longer run does not fit into one reading of the record.
+    for count in [9, 300] {
+        let server = mocks::http(|_, body| {
+            (if body["entry"]["body"] == "bad" { 403 } else { 200 }, "", String::new())
+        });
+        let texts = [vec!["bad"; count], vec!["a", "b"]].concat();
+        let scene =
+            Scene::start(json!({ "to": format!("http://{}", server.address) }), &texts).await;
+        assert_eq!(scene.finish().await, count as u64);
+        let mut texts = accepted(&server);
+        if count > 9 {
+            // The newest entry is the probe for each nine refused ones.
+            texts.dedup();
+        }
+        assert_eq!(texts, ["b", "a"]);
+    }
+}
+
+#[tokio::test]
+async fn a_collector_behind_a_firewall_loses_only_the_offending_records() {
+    let server = mocks::http(|_, body| {
+        (if log_records(body).contains(&"bad") { 403 } else { 200 }, "", String::new())
+    });
+    let config = json!({ "to": format!("otlp+http://{}", server.address) });
+    let scene = Scene::start(config, &["bad", "bad", "a", "bad", "b", "bad", "c", "d"]).await;
+    assert_eq!(scene.finish().await, 4);
+    let requests = server.received();
+    let accepted = requests.iter().filter(|request| request.status == 200);
+    let mut records: Vec<&str> = accepted.flat_map(|request| log_records(&request.body)).collect();
+    records.sort_unstable();
+    assert_eq!(records, ["a", "b", "c", "d"]);
 }
 
 #[tokio::test]
@@ -164,8 +220,8 @@ async fn a_web_hook_that_refuses_some_entries_gets_the_later_ones_in_order() {
 #[tokio::test]
 async fn a_web_hook_that_refuses_every_call_loses_nothing() {
     let lose_nothing = async |status: u16| {
-        // The server recovers between two attempts. A 403 or 404 is tried with each of the three entries.
-        let mut failures = if matches!(status, 403 | 404) { 3 } else { 1 };
+        // The server recovers between two attempts. An ambiguous refusal is tried with each of the three entries.
+        let mut failures = if matches!(status, 400 | 403 | 404 | 422) { 3 } else { 1 };
         let server = mocks::http(move |_, _| {
             failures -= 1;
             (if failures < 0 { 200 } else { status }, "", String::new())
@@ -177,6 +233,8 @@ async fn a_web_hook_that_refuses_every_call_loses_nothing() {
         assert_eq!(accepted(&server), ["a", "b", "c"], "{status}");
     };
     tokio::join!(
+        lose_nothing(400),
+        lose_nothing(422),
         lose_nothing(401),
         lose_nothing(403),
         lose_nothing(404),

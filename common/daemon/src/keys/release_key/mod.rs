@@ -47,11 +47,7 @@ impl ReleaseKey {
             create(path).map_err(refuse)?;
         }
         let pem = tributary_files::read_secret(path).map_err(|error| refuse(error.to_string()))?;
-        let key = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).ok().and_then(|der| {
-            let der = Zeroizing::new(der);
-            EcdsaKeyPair::from_pkcs8(&ECDSA_P384_SHA384_ASN1_SIGNING, der.secret_pkcs8_der()).ok()
-        });
-        let pair = key.ok_or_else(|| {
+        let pair = key_pair(&pem).ok_or_else(|| {
             refuse(
                 "holds no ECDSA P-384 key: restore it, or move it away to have a fresh one made"
                     .into(),
@@ -61,6 +57,12 @@ impl ReleaseKey {
         let public = public.map_err(|_| refuse("its public half cannot be written".into()))?;
         let public_pem = pem_of("PUBLIC KEY", public.as_ref()).to_string();
         Ok(Self { pair, public_pem })
+    }
+
+    /// Whether a text is what the key's file has to hold.
+    #[must_use]
+    pub fn is_valid_pem(pem: &str) -> bool {
+        key_pair(pem).is_some()
     }
 
     /// Signs a message: ECDSA P-384 with SHA-384, ASN.1 DER.
@@ -78,6 +80,11 @@ impl ReleaseKey {
     pub fn public_pem(&self) -> String {
         self.public_pem.clone()
     }
+}
+
+fn key_pair(pem: &str) -> Option<EcdsaKeyPair> {
+    let der = Zeroizing::new(PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).ok()?);
+    EcdsaKeyPair::from_pkcs8(&ECDSA_P384_SHA384_ASN1_SIGNING, der.secret_pkcs8_der()).ok()
 }
 
 impl fmt::Debug for ReleaseKey {
