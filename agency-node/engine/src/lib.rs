@@ -14,4 +14,4 @@ pub mod engine;
 mod fixtures;
 pub mod policy;
 
-pub use contribution::{ContributionError, Scored, scores_of_each};
+pub use contribution::{ContributionError, Scored, computed_rows_per_round, scores_of_each};

@@ -329,10 +329,12 @@ impl Trainer for Shifted {
 /// The suite's rows are numbers, so it runs on a model of images; clipping is the same code for every task. BEiT has no final
 /// normalisation, so large inputs saturate its logits, which the suite needs for records without a gradient.
 #[test]
-fn the_conformance_suite_holds_with_adapters_and_for_a_head_alone() {
+fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };
     let process = fixture.process(Compute::default());
-    for layers in [1, 0] {
+    // The suite computes some hundred thousand gradients. With adapters that takes a quarter of an hour or more.
+    let with_adapters = std::env::var_os("TRIBUTARY_ALL").map(|_| 1);
+    for layers in std::iter::once(0).chain(with_adapters) {
         let job = fixture.job("beit", Some(layers));
         let network = fixture.network("beit", &job, &Compute::default());
         let make = |_: &ModelSpec, _, _| -> Box<dyn Trainer> {

@@ -108,6 +108,8 @@ pub enum Event {
     Refused(NodeIndex, Refusal, RefusalReason),
     /// A frame of the secure-aggregation protocol.
     Secagg(NodeIndex, Bytes),
+    /// It is still computing for the running attempt.
+    Computing(NodeIndex),
     /// It gave up an attempt.
     Reported {
         /// The node.

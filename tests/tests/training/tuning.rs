@@ -121,6 +121,12 @@ fn train_on(
         let page = node.call(&["requests", "show", &hash]).ok();
         assert!(!page.contains("which is not here"), "{page}");
     }
+    // Loading and training a language model at three nodes takes minutes on a busy machine.
+    let is_over = |status: &serde_json::Value| {
+        std::thread::sleep(Duration::from_millis(500));
+        status["state"] == "done" || status["state"] == "failed"
+    };
+    federation.aggregator.wait_until(&job, "over", Duration::from_secs(900), is_over);
     federation.aggregator.wait_until_done(&job);
     let evidence = federation.evidence(&job);
     assert!(evidence.rounds.iter().all(|round| round.survivors == AGENCIES));

@@ -6,6 +6,7 @@
 mod changes;
 mod operator;
 mod outputs;
+mod progress;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -23,6 +24,7 @@ pub use self::changes::pause;
 pub use self::operator::OperatorState;
 pub(crate) use self::outputs::carry_out;
 use self::outputs::send;
+use self::progress::Progress;
 use crate::approval::hook;
 use crate::data_dir::DataDir;
 use crate::engine::{Engine, Output};
@@ -291,7 +293,9 @@ async fn exchange_frames(
         let is_step =
             matches!(frame, ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::StateChunk(_));
         let begun = Instant::now();
+        let progress = Progress::start(&frame, to_server);
         let outputs = tokio::task::block_in_place(|| engine.handle(&now, frame));
+        drop(progress);
         metrics.handled(begun.elapsed(), &outputs);
         let asked = hook::asked_approvals(&outputs);
         let carry = (&mut *gate, to_server, &mut *stop);

@@ -128,8 +128,16 @@ pub fn open(
             running.gpus
         ));
     }
-    let first = load(first)?;
-    let others = (1..count).map(|gpu| load(start(gpu))).collect::<Result<_, _>>()?;
+    // Loading takes long, so all processes do it at the same time.
+    let (first, others) = std::thread::scope(|scope| {
+        let threads: Vec<_> = (1..count).map(|gpu| scope.spawn(move || load(start(gpu)))).collect();
+        let first = load(first);
+        let others = threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|_| Err("a thread failed".into())));
+        (first, others.collect::<Vec<_>>())
+    });
+    let (first, others) = (first?, others.into_iter().collect::<Result<_, _>>()?);
     if count > 1 {
         running.device = format!("{} (the first of {count} processes)", running.device);
     }

@@ -26,8 +26,13 @@ impl TryFrom<v1::NodeFrame> for FromNode {
             Frame::JobReply(m) => job_reply(m).map(Self::JobReply),
             Frame::Secagg(m) => m.try_into().map(Self::Secagg),
             Frame::Report(m) => report(m).map(Self::Report),
-            Frame::Heartbeat(v1::Heartbeat { book: None }) => Ok(Self::Heartbeat),
-            Frame::Heartbeat(v1::Heartbeat { book: Some(book) }) => {
+            Frame::Heartbeat(v1::Heartbeat { book: None, computing }) if computing.is_empty() => {
+                Ok(Self::Heartbeat)
+            }
+            Frame::Heartbeat(v1::Heartbeat { book: None, computing }) => {
+                array("heartbeat.computing", &computing).map(Self::Computing)
+            }
+            Frame::Heartbeat(v1::Heartbeat { book: Some(book), .. }) => {
                 book_mark("heartbeat.book.mark", &book).map(Self::Book)
             }
             Frame::Card(m) => card(m).map(Self::Card),
@@ -64,8 +69,13 @@ impl From<FromNode> for v1::NodeFrame {
                 code: m.code.to_wire(),
                 text: m.text.into_string(),
             }),
-            FromNode::Heartbeat => Frame::Heartbeat(v1::Heartbeat { book: None }),
-            FromNode::Book(book) => Frame::Heartbeat(v1::Heartbeat { book: Some(book.into()) }),
+            FromNode::Heartbeat => Frame::Heartbeat(v1::Heartbeat::default()),
+            FromNode::Book(book) => {
+                Frame::Heartbeat(v1::Heartbeat { book: Some(book.into()), computing: Vec::new() })
+            }
+            FromNode::Computing(job) => {
+                Frame::Heartbeat(v1::Heartbeat { book: None, computing: job.to_vec() })
+            }
             FromNode::Card(m) => Frame::Card(v1::Card {
                 dataset: m.dataset.into(),
                 card: m.card,

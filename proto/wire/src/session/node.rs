@@ -22,6 +22,8 @@ pub enum FromNode {
     Heartbeat,
     /// Its budget book has new entries. Earlier software takes it for a [`FromNode::Heartbeat`].
     Book(BookMark),
+    /// The node is still computing for a round of this job. Earlier software takes it for a [`FromNode::Heartbeat`].
+    Computing([u8; 32]),
     /// A card that the aggregator has asked for.
     Card(Card),
     /// The answer to a study that the aggregator has offered in this session, and each later one.

@@ -30,6 +30,8 @@ ENVIRONMENT = {
     "HF_HUB_DISABLE_IMPLICIT_TOKEN": "1",
     "USE_HUB_KERNELS": "NO",
     "TRANSFORMERS_VERBOSITY": "error",
+    # Threads that spin while they wait make a pass many times slower on a machine that does anything else.
+    "OMP_WAIT_POLICY": "PASSIVE",
     # PyTorch asks for the user's name, and the sandbox closes the user database.
     "USER": "tributary",
     # Some operations would otherwise compile a Triton kernel, for which the sandbox has no compiler.

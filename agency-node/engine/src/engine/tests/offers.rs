@@ -178,7 +178,7 @@ fn a_new_job_brings_no_identifiers_into_its_model() {
 fn a_tensor_librarys_words_stay_here() {
     let mut federation = Federation::new(JOB);
     let mut setup = federation.setup(0);
-    setup.trainers = Box::new(|_, _| {
+    setup.trainers = Box::new(|_, _, _| {
         NewTrainer::Made(Err(crate::engine::MakeTrainerError::Factory(
             "libtorch at /secret/place".into(),
         )))

@@ -85,7 +85,7 @@ fn work(capacity: usize, training: &str, restart: Option<u32>) -> Vec<(u64, u64)
     let mut federation = Federation::declaring(1000, &job, tables, MANIFEST_VERSION);
     let shared = Shared::new(Mutex::new((RecordCache::new(capacity), 0)));
     let (mut setup, of_trainer) = (federation.setup(0), shared.clone());
-    setup.trainers = Box::new(move |model, data| {
+    setup.trainers = Box::new(move |model, data, _| {
         let (inner, shared) = (ReferenceTrainer::of(model, data), of_trainer.clone());
         NewTrainer::Made(Ok(Box::new(CachingTrainer { inner, shared, writes: true })))
     });

@@ -113,7 +113,8 @@ fn a_job_too_many_is_asked_for_again_when_another_is_over() {
 #[test]
 fn memory_and_disk_count_over_all_jobs() {
     let job = Federation::new(JOB).job;
-    let (memory, disk) = (resources::most_memory_mib(&job), resources::disk_mib(&job));
+    let (memory, disk) =
+        (resources::most_memory_mib(&job, &two_at_most()), resources::disk_mib(&job));
     for (what, max_memory_mib, max_disk_mib) in
         [("memory", 2 * memory - 1, 2 * disk), ("disk", 2 * memory, 2 * disk - 1)]
     {
