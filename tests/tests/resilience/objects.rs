@@ -38,11 +38,28 @@ fn use_objects(aggregator: &Aggregator, objects: Option<&str>) {
         .unwrap();
 }
 
-/// Deletes the object that has the content of this file.
-fn lose(aggregator: &Aggregator, content: &Path) {
-    let state = fs::read_dir(aggregator.dir().join("objects")).unwrap().map(|e| e.unwrap().path());
+/// The object of a data directory that has the content of this file.
+fn object(data_dir: &Path, content: &Path) -> PathBuf {
+    let folders = fs::read_dir(data_dir.join("objects")).unwrap().map(|e| e.unwrap().path());
     let name = sha256(&fs::read(content).unwrap());
-    assert_eq!(state.filter(|folder| fs::remove_file(folder.join(&name)).is_ok()).count(), 1);
+    folders.map(|folder| folder.join(&name)).find(|file| file.is_file()).unwrap()
+}
+
+/// Unpacks the objects of a backup as the guide says, and returns the scratch data directory that has them.
+fn unpack_objects(aggregator: &Aggregator, backup: &str) -> PathBuf {
+    let scratch = aggregator.dir().with_file_name("scratch");
+    fs::create_dir(&scratch).unwrap();
+    fs::rename(settings_with(aggregator, None), scratch.join("aggregator.toml")).unwrap();
+    let command = |words: [&str; 2]| {
+        let mut command = Command::new(binaries::path(Program::Aggregator));
+        command.args(words).arg("--data-dir").arg(&scratch);
+        command
+    };
+    let backup = aggregator.dir().with_file_name(backup);
+    call(command(["backup", "restore"]).arg(backup).arg("--keys").arg(aggregator.dir())).ok();
+    let settings = settings_with(aggregator, Some("objects"));
+    call(command(["store", "copy"]).arg("--to").arg(settings)).ok();
+    scratch
 }
 
 #[test]
@@ -75,7 +92,14 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
     let record = run(aggregator, "audit export").ok();
     expect_words("the record", &record, &["state-copy-started", "state-copied"]);
 
-    lose(aggregator, &sum);
+    aggregator.serve();
+    run(aggregator, "backup create --out @/earlier.tar").ok();
+    for job in [&damaged, &intact] {
+        run(aggregator, &format!("job export {job} --out @/earlier/{job}")).ok();
+    }
+    aggregator.terminate();
+    let lost = object(aggregator.dir(), &sum);
+    fs::remove_file(&lost).unwrap();
     aggregator.serve();
     aggregator.wait_until(&damaged, "marked", tributary_tests::SOON, |status| {
         status["lost_objects"][0] == "sum of round 1"
@@ -84,13 +108,30 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
     run(aggregator, "store check").refused(&["1 objects are lost", "--allow-incomplete"]);
     run(aggregator, &format!("job export {damaged} --out @/part")).refused(&["store check"]);
     let made = run(aggregator, "backup create --out @/backup.tar");
-    expect_words("backup", &made.stderr, &["lacks 1 lost objects", &damaged]);
+    expect_words("backup", &made.stderr, &["lacks 1 lost objects", &damaged, "Keep the earlier"]);
     made.ok();
+    fs::copy(object(&unpack_objects(aggregator, "earlier.tar"), &sum), &lost).unwrap();
+    run(aggregator, "store check").ok();
+    fs::remove_file(&lost).unwrap();
+
+    // An archive that has more than the state is never replaced.
+    let root = aggregator.dir().parent().unwrap().to_owned();
+    run(aggregator, &format!("job archive {damaged} --out @/earlier --allow-incomplete"))
+        .refused(&["has complete evidence"]);
+    let record = root.join(format!("earlier/{intact}/rounds.jsonl"));
+    let longer = fs::read_to_string(&record).unwrap() + "{}\n";
+    fs::write(&record, &longer).unwrap();
+    run(aggregator, &format!("job archive {intact} --out @/earlier")).refused(&["state lacks"]);
+    assert_eq!(fs::read_to_string(&record).unwrap(), longer);
 
     let archive = format!("job archive {damaged} --out @/archive");
     run(aggregator, &archive).refused(&["is missing", "--allow-incomplete"]);
     let said = run(aggregator, &format!("{archive} --allow-incomplete")).ok();
     expect_words("archive", &said, &["INCOMPLETE"]);
+    // The model was intact, and the remaining sums cannot rebuild it.
+    let last_state = root.join(format!("archive/{damaged}/last-state"));
+    object(aggregator.dir(), &last_state.join("state.bin"));
+    assert!(last_state.join("certificate.bin").is_file());
     run(aggregator, "store check").ok();
     run(aggregator, &format!("job unarchive {damaged}")).refused(&["incomplete"]);
     federation.evidence(&intact);
@@ -167,6 +208,7 @@ fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() 
     assert_eq!(lineages(aggregator), before);
     run(aggregator, &export).ok();
     assert!(fs::read(root.join("model.safetensors")).unwrap() == model);
+    run(aggregator, &format!("job archive {next} --out @/tape")).ok();
 }
 
 #[test]

@@ -111,7 +111,8 @@ fn verify(file: &Path) -> anyhow::Result<()> {
 fn warn_of_incomplete_jobs(index: &BackupIndex) {
     for (job, count) in index.incomplete_jobs() {
         eprintln_hint!(
-            "warning: the backup lacks {count} lost objects of job {job}; `aggregator store check` names them"
+            "warning: the backup lacks {count} lost objects of job {job}; `aggregator store check` names them. \
+             Keep the earlier backups: they may have the only copies"
         );
     }
 }

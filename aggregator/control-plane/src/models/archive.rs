@@ -1,14 +1,18 @@
 //! Moves the record, sums and model of a finished job into a folder of evidence, and back.
 //!
 //! The folder is what `aggregator job export` writes, plus `job.json`. It is verified as an auditor would verify it before
-//! anything is removed. The model is not stored, because replaying the sums rebuilds it byte for byte.
+//! anything is removed. The model is not stored, because replaying the sums rebuilds it byte for byte. Only
+//! evidence that does not verify gets a copy of the last certified state.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use tributary_evidence::RunDir;
+use tributary_daemon::data_dir::archive::StagingFolder;
 use tributary_evidence::replay::Replay;
+use tributary_evidence::{EvidenceError, RECORD, RunDir};
+use tributary_ledger::Head;
 use tributary_store::{CertifiedState, Commit, JobState, Store, StoreError};
 
 use crate::audit::{Act, Actor};
@@ -23,6 +27,9 @@ use crate::view::View;
 /// The job's status and its file, for people who look through an archive.
 const DESCRIPTION: &str = "job.json";
 
+/// The folder with the last certified state of a job whose evidence cannot rebuild it.
+const LAST_STATE: &str = "last-state";
+
 /// A job that was archived.
 #[derive(Debug)]
 pub struct Archived {
@@ -36,8 +43,8 @@ pub struct Archived {
 /// With `allow_incomplete`, lost sums are left out and evidence that does not verify is archived too.
 ///
 /// # Errors
-/// If the job is open, archived or needed by another job, or its evidence cannot be written or does not verify. Then the
-/// state keeps it.
+/// If the job is open, archived or needed by another job, if its evidence cannot be written or does not verify, or if it
+/// would replace better evidence. Then the state keeps it.
 pub async fn archive(
     store: &Store,
     job: &StoredJob,
@@ -51,6 +58,7 @@ pub async fn archive(
     let folder = std::path::absolute(out.join(&job.id))?;
     tributary_files::create_folder(&folder)?;
     let record_length = store.record_length(&job.id).await?;
+    check_earlier_record(store, job, &folder).await?;
     let mut summary = ArchiveSummary {
         at: unix_now(),
         folder: folder.display().to_string(),
@@ -60,17 +68,9 @@ pub async fn archive(
     };
     let mut defect = None;
     if job.manifest.is_some() {
-        let remedy = "`--allow-incomplete` archives what is left of it";
-        write_evidence(store, job, &folder, allow_incomplete).await.map_err(|error| match error
-            .downcast_ref()
-        {
-            Some(StoreError::BadObject { .. }) => anyhow::anyhow!("{error}; {remedy}"),
-            _ => error,
-        })?;
-        match verify(store, job, &folder).await {
-            Ok(replay) => summary.head = Some(replay.record.head),
-            Err(error) if allow_incomplete => defect = Some(format!("{error:#}")),
-            Err(error) => anyhow::bail!("its evidence does not verify: {error:#}; {remedy}"),
+        match place_evidence(store, job, &folder, allow_incomplete).await? {
+            Ok(head) => summary.head = Some(head),
+            Err(why) => defect = Some(why),
         }
         let attendance = lineage::attendance_to_archive(store, job).await;
         let (rounds, by_agency) = attendance.context("its lineage could not be kept")?;
@@ -149,6 +149,81 @@ pub async fn unarchive(
     Ok(actor.note(store, Act::JobUnarchived { job: id.clone() }).await?)
 }
 
+/// Refuses a folder whose record has entries that the state lacks, as after the restore of an older backup.
+async fn check_earlier_record(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result<()> {
+    let path = folder.join(RECORD);
+    let earlier = tributary_files::if_there(fs::read(&path));
+    let Some(earlier) = earlier.with_context(|| format!("reading {}", path.display()))? else {
+        return Ok(());
+    };
+    let record = store.record(&job.id).await?.join("\n") + "\n";
+    ensure!(
+        record.as_bytes().starts_with(&earlier),
+        "{} has entries that this state lacks, as after the restore of an older backup: keep that folder, and name \
+         another archive with --out",
+        path.display()
+    );
+    Ok(())
+}
+
+/// Writes and verifies the evidence beside `folder`, and then moves it there. Returns the end of its record, or its defect
+/// if `allow_incomplete` is set.
+async fn place_evidence(
+    store: &Store,
+    job: &StoredJob,
+    folder: &Path,
+    allow_incomplete: bool,
+) -> anyhow::Result<Result<Head, String>> {
+    let remedy = "`--allow-incomplete` archives what is left of it";
+    let staging = StagingFolder::beside(&folder.join("evidence"))?;
+    let staged = staging.path();
+    if let Err(error) = write_evidence(store, job, staged, allow_incomplete).await {
+        return Err(match error.downcast_ref() {
+            Some(StoreError::BadObject { .. }) => anyhow::anyhow!("{error}; {remedy}"),
+            _ => error,
+        });
+    }
+    let outcome = split_defect(verify(store, job, staged).await)?;
+    if let Err(defect) = &outcome {
+        ensure!(allow_incomplete, "its evidence does not verify: {defect}; {remedy}");
+        ensure!(
+            split_defect(replay(RunDir::at(folder)).await)?.is_err(),
+            "{} has complete evidence of it, which incomplete evidence must not replace: keep that folder, and name \
+             another archive with --out",
+            folder.display()
+        );
+        save_last_state(store, job, &staged.join(LAST_STATE)).await?;
+    }
+    move_tree(staged, folder).with_context(|| format!("writing {}", folder.display()))?;
+    Ok(outcome.map(|replay| replay.record.head))
+}
+
+/// Separates a defect of a job's data, the inner error, from a failure to read it, after which another try may succeed.
+fn split_defect<T>(result: anyhow::Result<T>) -> anyhow::Result<Result<T, String>> {
+    let error = match result {
+        Ok(value) => return Ok(Ok(value)),
+        Err(error) => error,
+    };
+    let is_defect = match (error.downcast_ref::<StoreError>(), error.downcast_ref()) {
+        (Some(StoreError::BadObject { .. }), _) => true,
+        (Some(error), _) => !error.failure_cause().is_temporary(),
+        (_, Some(EvidenceError::Io { source, .. })) => source.kind() == ErrorKind::NotFound,
+        _ => !error.is::<tokio::task::JoinError>(),
+    };
+    if is_defect { Ok(Err(format!("{error:#}"))) } else { Err(error) }
+}
+
+/// Copies the last certified state and its certificate into a folder, unless they are lost too.
+async fn save_last_state(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result<()> {
+    let Ok(Some(state)) = split_defect(store.state(&job.id).await.map_err(Into::into))? else {
+        return Ok(());
+    };
+    fs::create_dir(folder)
+        .and_then(|()| fs::write(folder.join("state.bin"), state.bytes))
+        .and_then(|()| fs::write(folder.join("certificate.bin"), state.certificate))
+        .with_context(|| format!("writing {}", folder.display()))
+}
+
 async fn write_evidence(
     store: &Store,
     job: &StoredJob,
@@ -194,6 +269,20 @@ fn final_state(replay: &Replay) -> anyhow::Result<Option<CertifiedState>> {
     Ok(Some(CertifiedState { round, bytes: replay.state.encode(), certificate }))
 }
 
+/// Moves every file below `from` to the same path below `to`. Other files there stay, such as sums that were lost since.
+fn move_tree(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)?.collect::<Result<Vec<_>, _>>()? {
+        let target = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            move_tree(&entry.path(), &target)?;
+        } else {
+            fs::rename(entry.path(), target)?;
+        }
+    }
+    Ok(())
+}
+
 /// Makes every file below a folder durable. The state's copy is deleted next.
 fn sync_tree(folder: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(folder)? {
@@ -205,4 +294,28 @@ fn sync_tree(folder: &Path) -> std::io::Result<()> {
         }
     }
     tributary_files::sync_folder(folder)
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_store::FailureCause;
+
+    use super::*;
+
+    #[test]
+    fn a_failure_to_read_is_no_defect_of_the_evidence() {
+        let is_defect = |error: anyhow::Error| split_defect::<()>(Err(error)).is_ok();
+        let io = |kind: ErrorKind| EvidenceError::Io { path: "sums".into(), source: kind.into() };
+        assert!(is_defect(io(ErrorKind::NotFound).into()));
+        assert!(is_defect(StoreError::Corrupt("job.state").into()));
+        assert!(!is_defect(io(ErrorKind::TimedOut).into()));
+        assert!(!is_defect(
+            StoreError::Objects {
+                place: "a bucket".into(),
+                cause: FailureCause::Away,
+                problem: String::new()
+            }
+            .into()
+        ));
+    }
 }
