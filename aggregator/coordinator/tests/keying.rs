@@ -4,8 +4,9 @@ use crate::common;
 
 use common::{Federation, TIMEOUTS};
 use tributary_coordinator::record::{KIND_AGENCY, KIND_EPOCH, KIND_ROUND};
-use tributary_coordinator::{Event, JobPhase};
+use tributary_coordinator::{Event, JobPhase, Refusal};
 use tributary_secagg::{MAX_EPOCHS, NodeIndex};
+use tributary_wire::reasons::released::parse_refusal;
 
 const ALL: usize = 100_000;
 
@@ -32,6 +33,19 @@ fn assert_done(f: &mut Federation) {
 
 fn garbage(f: &mut Federation, i: u16) {
     f.event(Event::Secagg(NodeIndex(i), vec![0xff; 40].into()));
+}
+
+#[test]
+fn an_agency_that_gives_way_as_the_key_agreement_starts_is_not_blamed() {
+    let mut f = in_keying();
+    f.event(Event::Refused(NodeIndex(3), Refusal::Busy, parse_refusal("busy: in job older")));
+    f.run(ALL);
+    assert!(f.coordinator.is_offered());
+    f.connect(3);
+    f.run(ALL);
+    assert_done(&mut f);
+    assert!(f.entries(KIND_AGENCY).is_empty(), "{:?}", f.entries(KIND_AGENCY));
+    assert_eq!(names(&f.entries(KIND_ROUND)[0]["cohort"]), ["a", "b", "c", "d", "e"]);
 }
 
 #[test]

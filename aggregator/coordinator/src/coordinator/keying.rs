@@ -93,6 +93,15 @@ impl Coordinator {
         self.blame(now, node, "left", ("left while keys were agreed on", None), effects);
     }
 
+    /// A node may give way to an older job just as the key agreement starts, which is no fault: the job returns to its offer.
+    /// After [`NEW_EPOCHS`] the node counts as having left, so that it cannot use up the job's epochs.
+    pub(super) fn busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= NEW_EPOCHS {
+            self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
+            effects.push(self.persist(DurableUpdate::default()));
+        }
+    }
+
     fn keying_outputs(&mut self, now: Now, outputs: Vec<ServerOutput>, effects: &mut Vec<Effect>) {
         let mut aborted = None;
         for output in outputs {

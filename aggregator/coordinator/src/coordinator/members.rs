@@ -216,6 +216,7 @@ impl Coordinator {
                 if last.as_ref() != Some(&reason) {
                     effects.push(Effect::Note(format!("{name} does not take part now: {reason}")));
                 }
+                self.busy_in_keying(now, effects);
                 self.disconnected(now, node, effects);
                 if let Some(member) = self.member_mut(node) {
                     member.busy = Some(reason);
