@@ -72,6 +72,8 @@ pub struct Hub {
     set_aside: jobs::SetAside,
     /// Jobs that have begun and whose end no task has told the nodes yet.
     unended: HashSet<String>,
+    /// Agency and job hash of the ends that found a session's queue full. Each tick sends them again.
+    unsent_ends: Vec<(String, [u8; 32])>,
     /// A deadlock whose jobs have been offered again, to see whether it is real.
     suspected: Option<jobs::SuspectedDeadlock>,
     /// `None` where a file has one process.
@@ -131,6 +133,7 @@ impl Hub {
             left: HashSet::new(),
             set_aside: jobs::SetAside::new(),
             unended: HashSet::new(),
+            unsent_ends: Vec::new(),
             suspected: None,
             sharing: None,
             turns: Turns::default(),

@@ -1,6 +1,6 @@
 //! A job begins, or is taken up again from what is stored.
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use tokio::sync::watch;
 use tributary_control_plane::audit::Act;
 use tributary_control_plane::error::OperationError;
@@ -8,7 +8,9 @@ use tributary_control_plane::jobs::resource_estimate::ResourceEstimate;
 use tributary_control_plane::models::predecessor::Predecessor;
 use tributary_control_plane::unix_now;
 use tributary_coordinator::bridge::Bridge;
-use tributary_coordinator::{Coordinator, Effect, Event, Now, Setup, Snapshot, Timeouts};
+use tributary_coordinator::{
+    Coordinator, CoordinatorError, Effect, Event, Now, Setup, Snapshot, Timeouts,
+};
 use tributary_job::{Job, Manifest, StartModel};
 use tributary_store::{Commit, JobState, StoreError};
 
@@ -79,8 +81,8 @@ async fn begin(
 }
 
 /// # Errors
-/// From the database, or if the job that it goes on from is lost there: that one had all that it takes, and an end of this
-/// one would be for good.
+/// From the database, if the job's snapshot or state is damaged, or if the job that it goes on from is lost. An operator can
+/// repair these, whereas an end of the job would be final.
 async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result<Made> {
     let certified = context.writer.store.state(&job.id).await?.map(|s| (s.bytes, s.certificate));
     let other = match predecessor(context, job.from_job.as_deref()).await {
@@ -95,11 +97,11 @@ async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result
             );
         }
     };
-    Ok(blocking(|| {
+    let snapshot = serde_json::from_slice(job.snapshot.as_deref().unwrap_or_default());
+    let snapshot: Snapshot = snapshot.context(StoreError::Corrupt("job.snapshot"))?;
+    let made: Made = blocking(|| {
         let text = job.manifest.as_deref().ok_or(StoreError::Corrupt("job.manifest"))?;
         let planned = Job::from_canonical(text)?;
-        let snapshot = job.snapshot.as_deref().ok_or(StoreError::Corrupt("job.snapshot"))?;
-        let snapshot: Snapshot = serde_json::from_slice(snapshot)?;
         let (mut bridge, start, setup) = parts(context, &planned, other.as_ref())?;
         if certified.is_some() {
             bridge.begun();
@@ -107,7 +109,13 @@ async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result
         let coordinator =
             Coordinator::restore(planned, start, setup, at_first(), &snapshot, certified)?;
         Ok((coordinator, bridge, Vec::new()))
-    }))
+    });
+    match made {
+        Err(error) if matches!(error.downcast_ref(), Some(CoordinatorError::Stored(_))) => {
+            Err(error.context(StoreError::Corrupt("job.state")))
+        }
+        made => Ok(made),
+    }
 }
 
 impl Runner {

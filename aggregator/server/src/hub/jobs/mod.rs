@@ -13,7 +13,7 @@ use tributary_store::Queued;
 
 pub(super) use self::deadlock::SuspectedDeadlock;
 pub(super) use self::set_aside::{SetAside, is_store_unavailable};
-use super::{Hub, ended_jobs};
+use super::Hub;
 use crate::runner;
 use crate::runner::messages::{Command, Context, Exit, Link, Opening, Report, View};
 
@@ -175,9 +175,10 @@ impl Hub {
         if let (Ok(Exit::Over(heard)), Some(hash)) = (&exit, hash) {
             self.unended.remove(&job.id);
             // Who came while it was ending.
-            let sessions = job.spec.agencies.iter().filter_map(|name| self.sessions.get(name));
-            for session in sessions.filter(|session| !heard.contains(&session.id)) {
-                let _ = session.frames.try_send(ended_jobs::end_of(hash));
+            for agency in &job.spec.agencies {
+                if self.sessions.get(agency).is_some_and(|session| !heard.contains(&session.id)) {
+                    self.send_end(agency, hash);
+                }
             }
         }
         if hash.is_some() && !matches!(exit, Ok(Exit::Over(_))) {

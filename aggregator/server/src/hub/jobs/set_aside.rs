@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::mpsc::error::TrySendError;
 use tributary_control_plane::jobs::reasons;
 use tributary_coordinator::precedence::Claim;
 use tributary_coordinator::{JobPhase, Progress};
@@ -132,6 +133,9 @@ impl Hub {
     /// Tells nodes of the jobs that have ended without a task to say so, such as one that was cancelled while set aside.
     /// `queue` has all jobs that are not over.
     pub(in crate::hub) async fn announce_ends(&mut self, queue: &[Queued]) -> anyhow::Result<()> {
+        for (agency, hash) in std::mem::take(&mut self.unsent_ends) {
+            self.send_end(&agency, hash);
+        }
         let begun = queue.iter().filter(|job| job.state == JobState::Training);
         self.unended.extend(begun.map(|job| job.id.clone()));
         let open = queue.iter().map(|job| &job.id).chain(self.jobs.iter().map(|job| &job.id));
@@ -149,12 +153,19 @@ impl Hub {
             let hash = JobHash::of(manifest.as_bytes()).0;
             let agencies = tributary_job::json::manifest(&manifest).map(|read| read.spec.agencies);
             let agencies = agencies.unwrap_or_default();
-            for session in agencies.iter().filter_map(|agency| self.sessions.get(agency)) {
-                let _ = session.frames.try_send(ended_jobs::end_of(hash));
-            }
+            agencies.iter().for_each(|agency| self.send_end(agency, hash));
             self.ask_busy(|other| agencies.iter().any(|agency| other.has(agency)));
         }
         Ok(())
+    }
+
+    /// Tells an agency that a job is over, at a later tick if its queue is full. A node without a session hears it when it
+    /// connects.
+    pub(super) fn send_end(&mut self, agency: &str, hash: [u8; 32]) {
+        let Some(session) = self.sessions.get(agency) else { return };
+        if let Err(TrySendError::Full(_)) = session.frames.try_send(ended_jobs::end_of(hash)) {
+            self.unsent_ends.push((agency.to_owned(), hash));
+        }
     }
 }
 

@@ -18,6 +18,14 @@ impl Scene {
         self.tick().await;
     }
 
+    /// Replaces the snapshot of the job that trains, and returns the earlier one.
+    async fn replace_snapshot(&self, snapshot: Vec<u8>) -> Vec<u8> {
+        let (store, snapshot) = (&self.hub.store, Some(snapshot));
+        let earlier = store.job("long").await.unwrap().unwrap().snapshot.unwrap();
+        store.commit("long", &Commit { snapshot, ..Commit::default() }).await.unwrap();
+        earlier
+    }
+
     async fn status(&self, job: &str) -> JobStatus {
         arrange::status(&View::whole(&self.hub.store), job).await.unwrap()
     }
@@ -85,9 +93,47 @@ async fn a_lost_object_shows_in_status_and_metrics_and_a_cancellation_frees_the_
 async fn nodes_hear_of_a_job_that_fails_when_it_is_taken_up() {
     let (mut scene, long, _) = Scene::begun().await;
     scene.cancel("short").await;
-    let (store, snapshot) = (scene.hub.store.clone(), Some(b"no snapshot".to_vec()));
-    store.commit("long", &Commit { snapshot, ..Commit::default() }).await.unwrap();
-    scene.restart_on(store).await;
+    // The manifest names another signing key.
+    scene.identity = Arc::new(Identity::generate().unwrap());
+    scene.restart_on(scene.hub.store.clone()).await;
     assert_eq!(scene.state("long").await.0, JobState::Failed);
+    assert_eq!(scene.told(), [Told::End(long)]);
+}
+
+#[tokio::test]
+async fn a_job_with_a_damaged_snapshot_waits_and_resumes_after_the_repair() {
+    let (mut scene, long, _) = Scene::begun().await;
+    scene.cancel("short").await;
+    let intact = scene.replace_snapshot(Vec::new()).await;
+    let mut ahead: serde_json::Value = serde_json::from_slice(&intact).unwrap();
+    ahead["completed"] = 1.into();
+    for damaged in ["no snapshot".to_owned(), ahead.to_string()] {
+        scene.replace_snapshot(damaged.into_bytes()).await;
+        scene.restart_on(scene.hub.store.clone()).await;
+        let status = scene.status("long").await;
+        assert_eq!(
+            (status.state, status.pause_reason),
+            (JobState::Training, Some(PauseReason::Damaged))
+        );
+    }
+    scene.replace_snapshot(intact).await;
+    scene.hub.set_aside.get_mut("long").unwrap().retry_at = Instant::now();
+    scene.tick().await;
+    assert_eq!(scene.told(), [Told::Offer(long)]);
+}
+
+#[tokio::test]
+async fn an_end_that_finds_a_full_queue_is_sent_later() {
+    let (mut scene, long, _) = Scene::begun().await;
+    scene.cancel("short").await;
+    scene.replace_snapshot(b"no snapshot".to_vec()).await;
+    scene.restart_on(scene.hub.store.clone()).await;
+    while scene.hub.sessions["a"].frames.try_send(ended_jobs::end_of([0; 32])).is_ok() {}
+    scene.cancel("long").await;
+    scene.tick().await;
+    while scene.received[0].try_recv().is_ok() {}
+    for _ in 0..2 {
+        scene.tick().await;
+    }
     assert_eq!(scene.told(), [Told::End(long)]);
 }
