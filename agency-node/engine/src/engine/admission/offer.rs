@@ -149,11 +149,18 @@ impl Engine {
     }
 
     /// Keeps as many waiting offers of training jobs as could be taken, the oldest ones. The others are offered again later.
+    ///
+    /// One more stays if it lacks only its trainer. Otherwise it would load its model at every offer and never be accepted.
     fn refuse_surplus(&mut self, now: &Now, out: &mut Vec<Output>) {
         let training = self.waiting.iter().filter(|waiting| !waiting.asks());
-        let mut places: Vec<_> = training.map(|one| (one.offered.place, one.hash)).collect();
-        places.sort_unstable();
-        for (_, hash) in places.into_iter().skip(self.takes_at_once() as usize) {
+        let mut surplus: Vec<_> =
+            training.map(|one| (one.offered.place, one.hash, one.lacks_trainer())).collect();
+        surplus.sort_unstable();
+        surplus.drain(..surplus.len().min(self.takes_at_once() as usize));
+        if let Some(loading) = surplus.iter().position(|&(.., lacks_trainer)| lacks_trainer) {
+            surplus.remove(loading);
+        }
+        for (_, hash, _) in surplus {
             self.waiting.retain(|waiting| waiting.hash != hash);
             let busy = Refusal::new(RefusalCode::Busy, "older jobs wait here");
             self.refuse(now, hash, &busy.into(), out);

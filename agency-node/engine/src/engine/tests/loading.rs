@@ -15,7 +15,7 @@ use crate::fixtures::questions::ask;
 use crate::fixtures::{Federation, JOB, policy};
 
 /// A federation whose first agency has a model loaded as soon as it is told, and how many were begun.
-fn slow() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
+pub(super) fn slow() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
     let mut federation = Federation::new(JOB);
     let (tell, told) = mpsc::channel();
     let (told, begun) = (Arc::new(Mutex::new(told)), Arc::new(AtomicU32::new(0)));
@@ -41,7 +41,7 @@ fn offer(federation: &mut Federation) -> Vec<FromNode> {
 }
 
 /// Until the thread has ended that loads the model.
-fn wait(federation: &Federation) {
+pub(super) fn wait(federation: &Federation) {
     for _ in 0..1000 {
         if !federation.engines[0].makes_trainer() {
             return;

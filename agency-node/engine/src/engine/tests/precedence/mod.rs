@@ -6,6 +6,7 @@ use tributary_job::Job;
 use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, ToNode};
 
 use super::consent::{Scene, code};
+use super::loading;
 use super::several_jobs::end;
 use crate::book::{Book, BookError, BudgetLimit};
 use crate::engine::{Engine, Record, job_cost};
@@ -138,6 +139,37 @@ fn the_oldest_offers_wait_and_the_others_hear_that_they_are_to_be_repeated() {
     let waits = Some(RefusalCode::NotApproved);
     assert_eq!(offer(&mut federation, &jobs, 1, true), [(1, waits)]);
     assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, waits), (1, BUSY)]);
+}
+
+#[test]
+fn an_approved_job_keeps_loading_its_model_while_an_older_one_waits_for_approval() {
+    let (federation, finish_loading, _) = loading::slow();
+    let mut scene = Scene { federation, ..Scene::new() };
+    let jobs = jobs(&mut scene.federation, 2);
+    let policy = Policy { max_training_jobs: 1, ..scene.policy() };
+    scene.federation.engines[0].set_policy(policy);
+    scene.approve("2026-02-01T00:00:00Z");
+    let federation = &mut scene.federation;
+    assert_eq!(offer(federation, &jobs, 0, true), [(0, Some(RefusalCode::NotApproved))]);
+    assert_eq!(offer(federation, &jobs, 1, true), []);
+    finish_loading.send(()).unwrap();
+    loading::wait(federation);
+    assert_eq!(answers(&jobs, federation.reconsider(0)), [(1, None)]);
+}
+
+/// With `busy`, it would keep its reservations at other nodes, where the younger job waits for it.
+#[test]
+fn an_older_job_that_would_not_fit_alone_is_refused_as_if_the_younger_one_were_not_there() {
+    let refusals = [false, true].map(|has_younger| {
+        let (mut federation, mut jobs) = competing(1);
+        federation.change(|manifest| manifest.spec.training.rounds = 60);
+        jobs[0] = federation.job.clone();
+        if has_younger {
+            assert_eq!(offer(&mut federation, &jobs, 1, true), [(1, None)]);
+        }
+        offer(&mut federation, &jobs, 0, true)
+    });
+    assert_eq!(refusals, [[(0, Some(RefusalCode::BudgetSpent))]; 2]);
 }
 
 #[test]
