@@ -36,14 +36,18 @@ impl Engine {
         if job.spec().is_question() {
             return Ok(());
         }
-        let together = |mib: fn(&Job) -> u64| {
+        let together = |mib: &dyn Fn(&Job) -> u64| {
             let held = self.jobs.training.iter().map(|held| mib(&held.job));
             held.fold(mib(job), u64::saturating_add)
         };
         let policy = &self.setup.policy;
         for (what, needed, most) in [
-            ("memory", together(resources::most_memory_mib), policy.max_memory_mib),
-            ("disk", together(resources::disk_mib), policy.max_disk_mib),
+            (
+                "memory",
+                together(&|job| resources::most_memory_mib(job, policy)),
+                policy.max_memory_mib,
+            ),
+            ("disk", together(&resources::disk_mib), policy.max_disk_mib),
         ] {
             if needed > most {
                 let text =

@@ -20,7 +20,7 @@ pub(super) fn slow() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
     let (tell, told) = mpsc::channel();
     let (told, begun) = (Arc::new(Mutex::new(told)), Arc::new(AtomicU32::new(0)));
     let (mut setup, count) = (federation.setup(0), begun.clone());
-    setup.trainers = Box::new(move |model, data| {
+    setup.trainers = Box::new(move |model, data, _| {
         count.fetch_add(1, Ordering::Relaxed);
         let (told, trainer) = (told.clone(), ReferenceTrainer::of(model, data));
         NewTrainer::Awaited(thread::spawn(move || -> MadeTrainer {
@@ -110,7 +110,7 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
     let mut federation = Federation::new(JOB);
     let is_fetched = Arc::new(AtomicBool::new(false));
     let (mut setup, fetched) = (federation.setup(0), is_fetched.clone());
-    setup.trainers = Box::new(move |model, data| {
+    setup.trainers = Box::new(move |model, data, _| {
         NewTrainer::Made(if fetched.load(Ordering::Relaxed) {
             Ok(Box::new(ReferenceTrainer::of(model, data)))
         } else {
