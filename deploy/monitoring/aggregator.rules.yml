@@ -87,6 +87,16 @@ groups:
             Its stored state is damaged, or older than that of its agencies, which keep their reservations meanwhile.
             `aggregator job status JOB` says what to restore. `aggregator job cancel JOB` frees the agencies.
 
+      - alert: TributaryAggregatorObjectsLost
+        expr: tributary_aggregator_lost_objects > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Stored models or sums are missing or changed"
+          description: >-
+            New backups lack them, so keep the earlier ones. `aggregator store check` names the objects and the repair
+            for each job.
+
       - alert: TributaryAggregatorAttemptsFail
         expr: >-
           increase(tributary_aggregator_attempts_failed_total[1h]) > 3 and

@@ -42,6 +42,7 @@ pub struct Metrics {
     object_store: Mutex<Option<String>>,
     ready: Gauge,
     writable: Gauge,
+    lost_objects: Gauge,
     sessions: Gauge,
     connected: Family<Label<String>, Gauge>,
     job: Family<Label<String>, Gauge>,
@@ -92,6 +93,7 @@ impl Metrics {
                 "state_writable",
                 "Whether the aggregator can write its state: 0 while its disk, database or object store takes nothing",
             ),
+            lost_objects: set.made("lost_objects", "Objects known to be missing or changed"),
             sessions: set.made("sessions", "Agencies with an open session"),
             connected: set.made(
                 "agency_connected",
@@ -163,6 +165,11 @@ impl Metrics {
         known
             .filter_map(|known| known.lock().unwrap_or_else(PoisonError::into_inner).clone())
             .next()
+    }
+
+    /// Sets the number of objects that the state records as lost.
+    pub fn lost_objects(&self, count: usize) {
+        self.lost_objects.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// A session is open.
@@ -337,6 +344,7 @@ mod tests {
         metrics.round_certified(Duration::from_millis(250));
         metrics.phase_over("uploading", Duration::from_millis(40));
         metrics.received(1000);
+        metrics.lost_objects(2);
         metrics.job_over(true);
         metrics.question_over(false, Duration::from_millis(1300));
         metrics.certificate("server", UNIX_EPOCH + Duration::from_secs(1_900_000_000));
@@ -345,6 +353,7 @@ mod tests {
             "tributary_aggregator_ready 1",
             "tributary_aggregator_jobs_ended_total{outcome=\"stopped\"} 0",
             "tributary_aggregator_state_writable 1",
+            "tributary_aggregator_lost_objects 2",
             "tributary_aggregator_sessions 1",
             "tributary_aggregator_agency_connected{agency=\"nasa\"} 0",
             "tributary_aggregator_job{job_id=\"b-2\"} 1",

@@ -86,7 +86,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         true => Some(Member::join(&dir, &config, &identity, trust.clone()).await?),
         false => None,
     };
-    crate::sweeper::start(store.clone(), objects_answer).await;
+    crate::sweeper::start(store.clone(), objects_answer, metrics.clone()).await;
     let cluster = member.as_ref().map(|member| member.cluster.clone());
     let others = cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
     let federation = FederationService { hub: to_hub, next_id: Arc::default(), others };

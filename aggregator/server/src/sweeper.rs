@@ -1,12 +1,15 @@
 //! Looks after the object store while the service runs: it finds lost objects, notices those that were put back, and
 //! deletes those that the state has not named for a day.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_store::Store;
+
+use crate::metrics::Metrics;
 
 /// Between two looks at all objects.
 const PAUSE: Duration = Duration::from_secs(3 * 3600);
@@ -32,7 +35,7 @@ pub async fn check(dir: &DataDir, config: &Config, store: &Store) -> anyhow::Res
 
 /// Ties the object store to the state, if there is one, and starts the background task. This comes after every check that
 /// can refuse the process, because it changes the state.
-pub async fn start(store: Store, has_answered: bool) {
+pub async fn start(store: Store, has_answered: bool, metrics: Arc<Metrics>) {
     if store.objects_place().is_none() {
         return;
     }
@@ -57,6 +60,10 @@ pub async fn start(store: Store, has_answered: bool) {
             }
             let next_sweep = Instant::now() + PAUSE;
             while Instant::now() < next_sweep {
+                // Commands and other processes record losses too, so the count comes from the database.
+                if let Ok(lost) = store.lost_objects().await {
+                    metrics.lost_objects(lost.len());
+                }
                 sleep(RECHECK).await;
                 if let Err(error) = store.recheck_lost_objects().await {
                     tracing::debug!(%error, "lost objects were not checked again");

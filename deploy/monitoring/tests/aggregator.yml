@@ -218,6 +218,25 @@ tests:
     alert_rule_test:
       - {eval_time: 7m, alertname: TributaryAggregatorJobNeedsOperator, exp_alerts: []}
 
+  - name: "TributaryAggregatorObjectsLost fires"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_lost_objects{job="tributary-aggregator",instance="a"}
+        values: "0 1x9"
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="TributaryAggregatorObjectsLost",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{severity="critical"}', value: 1}
+
+  - name: "TributaryAggregatorObjectsLost is silent: the object was put back"
+    interval: 1m
+    input_series:
+      - series: tributary_aggregator_lost_objects{job="tributary-aggregator",instance="a"}
+        values: "1 1 0x8"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: TributaryAggregatorObjectsLost, exp_alerts: []}
+
   - name: "TributaryAggregatorAttemptsFail fires: most fail"
     interval: 1m
     input_series:

@@ -105,10 +105,12 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
         status["lost_objects"][0] == "sum of round 1"
     });
     expect_words("status", &run(aggregator, "status").ok(), &[&format!("{damaged} has 1 lost")]);
-    run(aggregator, "store check").refused(&["1 objects are lost", "--allow-incomplete"]);
+    let checked = run(aggregator, "store check");
+    assert!(!checked.stderr.contains("job cancel"), "{}", checked.stderr);
+    checked.refused(&["1 object is lost", "--allow-incomplete"]);
     run(aggregator, &format!("job export {damaged} --out @/part")).refused(&["store check"]);
     let made = run(aggregator, "backup create --out @/backup.tar");
-    expect_words("backup", &made.stderr, &["lacks 1 lost objects", &damaged, "Keep the earlier"]);
+    expect_words("backup", &made.stderr, &["lacks 1 lost object of", &damaged, "Keep the earlier"]);
     made.ok();
     fs::copy(object(&unpack_objects(aggregator, "earlier.tar"), &sum), &lost).unwrap();
     run(aggregator, "store check").ok();
@@ -145,6 +147,8 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
     run(aggregator, "store adopt").ok();
     run(aggregator, "check-config").ok();
     assert_eq!(aggregator.status(&intact)["lost_objects"][0], "model");
+    let export = format!("model export {intact} --out @/model.safetensors");
+    run(aggregator, &export).refused(&["is lost: an operator runs", "store check`"]);
 }
 
 #[test]
@@ -184,6 +188,17 @@ fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() 
     run(aggregator, &format!("job submit @/next.toml --from-job {next}")).refused(&["archived"]);
     let said = run(aggregator, "backup create --out @/backups/2.tar --base @/backups").ok();
     expect_words("backup", &said, &["incremental", "1.tar"]);
+
+    // A copy without its base verifies only through the original, and says so.
+    fs::create_dir(root.join("copy")).unwrap();
+    for (from, to, is_complete) in [("2.tar", "2.tar", false), ("1.tar", "renamed.tar", true)] {
+        fs::copy(root.join("backups").join(from), root.join("copy").join(to)).unwrap();
+        let mut verify = Command::new(binaries::path(Program::Aggregator));
+        let verified = call(verify.args(["backup", "verify"]).arg(root.join("copy/2.tar")));
+        let has_warning = verified.stderr.contains("1.tar is outside the folder");
+        assert_eq!(has_warning, !is_complete, "{}", verified.stderr);
+        verified.ok();
+    }
 
     run(aggregator, "node revoke south").ok();
     federation.aggregator.terminate();

@@ -14,6 +14,7 @@ use tributary_process::println_hint;
 use tributary_store::Store;
 use tributary_value::calendar::DAY;
 
+use super::counted;
 use crate::target::TargetArgs;
 
 #[derive(Debug, clap::Args)]
@@ -77,9 +78,9 @@ impl Archive {
         }
         store.close().await;
         if self.dry_run {
-            println!("{} jobs would be archived; nothing was changed", archived.len());
+            println!("{} would be archived; nothing was changed", counted(archived.len(), "job"));
         } else {
-            println!("{} jobs archived", archived.len());
+            println!("{} archived", counted(archived.len(), "job"));
             if !archived.is_empty() {
                 println_hint!(
                     "keep {} safe: new backups do not contain these jobs' evidence. `simulate verify FOLDER` checks a job",
@@ -87,7 +88,7 @@ impl Archive {
                 );
             }
         }
-        ensure!(failed == 0, "{failed} jobs were not archived");
+        ensure!(failed == 0, "{} could not be archived", counted(failed, "job"));
         Ok(())
     }
 

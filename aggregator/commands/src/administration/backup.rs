@@ -15,6 +15,7 @@ use tributary_process::shell::quoted;
 use tributary_process::{eprintln_hint, println_hint};
 use tributary_store::{BackupIndex, JobState};
 
+use super::counted;
 use crate::Dir;
 
 /// Copy the state while the service runs, or restore a copy.
@@ -102,6 +103,16 @@ fn verify(file: &Path) -> anyhow::Result<()> {
         println!("{}  {}", file.contents.date(), file.path.display());
     }
     println!("all hashes hold; a restore needs the files above");
+    if let Some((newest, bases)) = chain.split_last() {
+        for base in bases.iter().filter(|base| !base.is_beside(newest)) {
+            eprintln!(
+                "warning: the base {} is outside the folder of {}. That folder alone cannot be restored: copy the \
+                 base into it",
+                base.path.display(),
+                file.display()
+            );
+        }
+    }
     if let Some(index) = chain.last().map(BackupFile::index).transpose()?.flatten() {
         warn_of_incomplete_jobs(&index);
     }
@@ -110,8 +121,9 @@ fn verify(file: &Path) -> anyhow::Result<()> {
 
 fn warn_of_incomplete_jobs(index: &BackupIndex) {
     for (job, count) in index.incomplete_jobs() {
+        let objects = counted(count, "lost object");
         eprintln_hint!(
-            "warning: the backup lacks {count} lost objects of job {job}; `aggregator store check` names them. \
+            "warning: the backup lacks {objects} of job {job}; run `aggregator store check`. \
              Keep the earlier backups: they may have the only copies"
         );
     }
@@ -133,11 +145,12 @@ async fn restore(file: &Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Resul
     store.close().await;
     println!("{} is as it was when the backup was made", dir.path().display());
     println!(
-        "  made by version {} at {}, {} agencies, {} jobs",
+        "  made by version {} at {}, {} {}, {}",
         contents.software,
         contents.date(),
         agencies.len(),
-        jobs.len()
+        if agencies.len() == 1 { "agency" } else { "agencies" },
+        counted(jobs.len(), "job")
     );
     println!("  enrolled since: needs a new token; revoked since: revoke again");
     println_hint!(

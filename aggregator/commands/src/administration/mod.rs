@@ -10,3 +10,8 @@ pub(crate) mod init;
 pub(crate) mod keys;
 pub(crate) mod status;
 pub(crate) mod store;
+
+/// A count with its noun, whose plural ends in "s": `1 job`, `2 jobs`.
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

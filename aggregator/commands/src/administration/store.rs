@@ -10,8 +10,9 @@ use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::running;
 use tributary_process::shell::quoted;
 use tributary_process::{eprintln_hint, println_hint};
-use tributary_store::LostObject;
+use tributary_store::{JobState, LostObject};
 
+use super::counted;
 use crate::Dir;
 
 /// Move the state to another database or object store, or check its objects.
@@ -120,24 +121,57 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
     }
     let count = store.verify_objects(None).await?;
     let lost = store.lost_objects().await?;
+    let jobs = if lost.is_empty() { Vec::new() } else { store.jobs().await? };
     store.close().await;
     let place = store.objects_place();
     match &place {
-        Some(place) => println!("{count} objects read in {place}"),
+        Some(place) => println!("{} read in {place}", counted(count, "object")),
         None => println!("the state has no object store"),
     }
     for object in &lost {
         let fault = if object.is_changed { "changed" } else { "missing" };
         println!("{fault}  {}  job {}, {}", object.name, object.job, object.value());
     }
-    ensure!(
-        lost.is_empty(),
-        "{} objects are lost. Put them back into {} under these names, from an earlier version or a copy of the object \
-         store. Or give them up: `aggregator job cancel`, then `aggregator job archive --allow-incomplete`",
-        lost.len(),
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let mut message = match lost.len() {
+        1 => "1 object is lost. Put it back under this name".to_owned(),
+        count => format!("{count} objects are lost. Put them back under these names"),
+    };
+    message += &format!(
+        " into {}, from an earlier version or a copy of the object store. Otherwise:",
         place.as_deref().unwrap_or("an object store")
     );
-    Ok(())
+    for objects in lost.chunk_by(|one, next| one.job == next.job) {
+        let Some(LostObject { job: id, .. }) = objects.first() else { continue };
+        let is_finished = jobs
+            .iter()
+            .any(|job| job.id == *id && matches!(job.state, JobState::Done | JobState::Failed));
+        let has_all_sums = objects.iter().all(|object| object.round.is_none());
+        message += &format!("\n  {}", remedy(id, is_finished, has_all_sums));
+    }
+    bail!(message)
+}
+
+/// What to do about a job whose lost objects cannot be put back.
+fn remedy(job: &str, is_finished: bool, has_all_sums: bool) -> String {
+    let archive = format!("aggregator job archive {job} --out DIR");
+    let steps = if has_all_sums {
+        format!("`{archive}`, then `aggregator job unarchive {job}`")
+    } else {
+        format!("`{archive} --allow-incomplete`")
+    };
+    match (is_finished, has_all_sums) {
+        (true, true) => format!("rebuild the model from its sums, without loss: {steps}"),
+        (true, false) => format!("export the model if it is intact, and give the job up: {steps}"),
+        (false, true) => {
+            format!(
+                "end the job and rebuild its last model: `aggregator job cancel {job}`, then {steps}"
+            )
+        }
+        (false, false) => format!("give the job up: `aggregator job cancel {job}`, then {steps}"),
+    }
 }
 
 async fn adopt(dir: &DataDir) -> anyhow::Result<()> {
@@ -158,8 +192,8 @@ async fn adopt(dir: &DataDir) -> anyhow::Result<()> {
 /// A sentence for each job that has lost objects. `lost` is ordered by job.
 pub(super) fn lost_lines(lost: &[LostObject]) -> impl Iterator<Item = String> {
     lost.chunk_by(|one, next| one.job == next.job).filter_map(|objects| {
-        let (job, count) = (&objects.first()?.job, objects.len());
-        Some(format!("job {job} has {count} lost objects; `aggregator store check` names them"))
+        let (job, count) = (&objects.first()?.job, counted(objects.len(), "lost object"));
+        Some(format!("job {job} has {count}; run `aggregator store check`"))
     })
 }
 

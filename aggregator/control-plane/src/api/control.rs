@@ -414,8 +414,16 @@ fn read<M, T: TryFrom<M, Error: Display>>(request: Request<M>) -> Result<(Caller
     Ok((Caller::of(&request)?, T::try_from(request.into_inner()).map_err(malformed)?))
 }
 
+/// Replaces the store's own message, which has the object's path and is longer than a client shows.
+const LOST_OBJECT: &str =
+    "a stored object of this job is lost: an operator runs `aggregator store check`";
+
 /// Why files are not handed out.
 fn stays(error: anyhow::Error) -> Status {
+    if let Some(tributary_store::StoreError::BadObject { .. }) = error.downcast_ref() {
+        tracing::error!("an export failed: {error:#}");
+        return Status::failed_precondition(LOST_OBJECT);
+    }
     Status::failed_precondition(format!("{error:#}"))
 }
 
@@ -445,9 +453,9 @@ fn pieces(files: FileSender) -> Response<Answers<v1::FileChunk>> {
         piece.map(v1::FileChunk::from).map_err(|error| {
             tracing::error!("files on their way to a person: {error:#}");
             match error.downcast_ref() {
-                Some(tributary_store::StoreError::BadObject { .. }) => Status::data_loss(
-                    "a stored object of this job is lost: an operator runs `aggregator store check`",
-                ),
+                Some(tributary_store::StoreError::BadObject { .. }) => {
+                    Status::data_loss(LOST_OBJECT)
+                }
                 _ => Status::unavailable("the aggregator cannot read on; try again later"),
             }
         })

@@ -68,19 +68,36 @@ impl BackupFile {
         Ok(chain)
     }
 
+    /// Whether both files are in one folder, however their paths spell it.
+    pub fn is_beside(&self, other: &Self) -> bool {
+        let folder = |file: &Self| fs::canonicalize(file.path.with_file_name(".")).ok();
+        folder(self) == folder(other)
+    }
+
+    /// As [`Self::chain`], and checks every hash of every file.
+    pub(super) fn verified_chain(self) -> anyhow::Result<Vec<Self>> {
+        let chain = self.chain()?;
+        for file in &chain {
+            archive::verify(&file.path)?;
+        }
+        Ok(chain)
+    }
+
     fn index_sha256(&self) -> Option<&String> {
         self.contents.files.get(INDEX).map(|item| &item.sha256)
     }
 
-    /// Looks beside this file, then in the original place, then for a renamed file.
+    /// Looks beside this file, then for a renamed file in its folder, then in the original place.
     fn find_base(&self) -> anyhow::Result<Option<Self>> {
         let Some(base) = &self.base else { return Ok(None) };
         let name = base.path.file_name().unwrap_or_default();
         let is_base = |file: &Self| file.index_sha256() == Some(&base.index_sha256);
         let folder = self.path.with_file_name(".");
-        let likely = [self.path.with_file_name(name), base.path.clone()];
-        let found = likely.iter().filter_map(|path| Self::open(path).ok()).find(is_base);
-        match found.or_else(|| backups_in(&folder).ok()?.find(is_base)) {
+        let open_base = |path: &Path| Self::open(path).ok().filter(is_base);
+        let found = open_base(&self.path.with_file_name(name))
+            .or_else(|| backups_in(&folder).ok()?.find(is_base))
+            .or_else(|| open_base(&base.path));
+        match found {
             Some(found) => Ok(Some(found)),
             None => bail!(
                 "{} is an incremental backup, and its base {} is missing or damaged: put that file into the same folder",
@@ -92,7 +109,7 @@ impl BackupFile {
 }
 
 /// The base for a new backup: this file, or the newest backup in this folder. The inner error says why the new backup has
-/// to be a full one.
+/// to be a full one. The whole chain is read, because a backup on a damaged base could not be restored.
 ///
 /// # Errors
 /// If the path is neither a folder nor a backup.
@@ -109,11 +126,15 @@ pub(super) fn choose_base(
     } else {
         BackupFile::open(path)?
     };
-    let (Some(index_sha256), Some(index)) = (file.index_sha256().cloned(), file.index()?) else {
+    let index = match file.index() {
+        Ok(index) => index,
+        Err(error) => return Ok(Err(format!("{error:#}"))),
+    };
+    let (Some(index_sha256), Some(index)) = (file.index_sha256().cloned(), index) else {
         return Ok(Err(format!("{} was made by an older version", path.display())));
     };
     let reference = BaseReference { path: std::path::absolute(&file.path)?, index_sha256 };
-    Ok(match file.chain() {
+    Ok(match file.verified_chain() {
         Ok(chain) if chain.len() < MAX_CHAIN => Ok((reference, index)),
         Ok(_) => Err(format!("the chain has reached {MAX_CHAIN} backups")),
         Err(error) => Err(format!("{error:#}")),

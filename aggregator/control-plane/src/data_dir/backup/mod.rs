@@ -117,11 +117,7 @@ pub async fn create(
 /// # Errors
 /// If one is missing or damaged.
 pub fn verify(file: &Path) -> anyhow::Result<Vec<BackupFile>> {
-    let chain = BackupFile::open(file)?.chain()?;
-    for file in &chain {
-        archive::verify(&file.path)?;
-    }
-    Ok(chain)
+    BackupFile::open(file)?.verified_chain()
 }
 
 /// Puts a backup back into a directory without a database. `keys` is a folder with the keys, for

@@ -122,6 +122,28 @@ async fn a_chain_is_restored_from_its_newest_file_and_a_broken_one_is_not_contin
 }
 
 #[tokio::test]
+async fn a_changed_byte_anywhere_in_the_chain_leads_to_a_full_backup() {
+    for damaged in ["1.tar", "2.tar"] {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, folder) = (service(&root.path().join("a")).await, root.path().join("backups"));
+        fs::create_dir(&folder).unwrap();
+        next_backup(&dir, &folder, 1).await;
+        next_backup(&dir, &folder, 2).await;
+        let mut bytes = fs::read(folder.join(damaged)).unwrap();
+        let at = bytes.windows(13).position(|w| w == b"SQLite format").unwrap();
+        bytes[at] ^= 1;
+        fs::write(folder.join(damaged), bytes).unwrap();
+
+        let full = next_backup(&dir, &folder, 3).await;
+        assert_eq!(full.base, None);
+        let why = full.why_full.unwrap();
+        assert!(why.contains(damaged) && why.contains("damaged"), "{why}");
+        next_backup(&dir, &folder, 4).await;
+        assert_eq!(verify(&folder.join("4.tar")).unwrap().len(), 2);
+    }
+}
+
+#[tokio::test]
 async fn a_backup_during_a_rotation_restores_both_authorities_unless_the_rotation_has_ended() {
     use crate::identity::authorities::{self, Authorities};
 
