@@ -287,8 +287,10 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
 /// Moves all parameters away from zero. The suite uses a job's initial ones, where a zero head gives adapters no gradient.
 struct Shifted(RemoteTrainer);
 
+/// The offset follows a value's sign, also that of a zero, because the suite negates parameters to change them.
 fn shifted(parameters: &[f32]) -> Vec<f32> {
-    parameters.iter().enumerate().map(|(i, value)| value + 0.05 * (i as f32).cos()).collect()
+    let shift = |(i, value): (usize, &f32)| value + 0.05f32.copysign(*value) * (i as f32).cos();
+    parameters.iter().enumerate().map(shift).collect()
 }
 
 impl Trainer for Shifted {

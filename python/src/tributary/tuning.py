@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import shutil
 import subprocess
@@ -71,6 +72,8 @@ class Tuned:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", check=False)
         if done.returncode:
             message = done.stderr.rpartition("error: ")[2].strip()
+            if message.startswith("--ask"):
+                message = f"pass a dictionary with a text for each column of the prompt ({message})"
             raise SimulationError(message, done.returncode, self.run.folder)
         return done.stdout.removesuffix("\n")
 
@@ -102,7 +105,7 @@ def tune(
     progress: bool = True,
     **more: Any,
 ) -> Tuned:
-    """Tunes a pretrained language model in a simulated federation. Needs the extra ``torch``.
+    """Tunes a pretrained language model in a simulated federation. Needs the extra ``torch`` or ``transformers``.
 
     Args:
         texts: A table file, a folder of documents, a data frame, or a list of dictionaries or of texts.
@@ -147,6 +150,11 @@ def tune(
     # Warnings about cut texts or too much noise matter before a long run, so they are not collected.
     shown.quiet = not progress
     run = run_scenario(folder / GIVEN / "scenario.toml", folder, {"no_comparisons": True, **more}, shown)
+    losses = [point["test_log_loss"] for point in run.summary.get("learning_curve") or []]
+    if len(losses) > 1 and None not in losses:
+        # exp overflows above 709, which only a diverged model reaches.
+        before, after = (math.exp(min(loss, 700)) for loss in (losses[0], losses[-1]))
+        Display().say(f"Perplexity of the held-out texts: {before:.1f} before, {after:.1f} after.")
     if run.summary.get("epsilon") is not None:
         Display().say(_training.SIMULATED_NOISE)
     return Tuned(run)

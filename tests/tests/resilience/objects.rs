@@ -149,6 +149,21 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
     assert_eq!(aggregator.status(&intact)["lost_objects"][0], "model");
     let export = format!("model export {intact} --out @/model.safetensors");
     run(aggregator, &export).refused(&["is lost: an operator runs", "store check`"]);
+
+    // With its sums back, the advised commands rebuild the model.
+    let mut folders = fs::read_dir(aggregator.dir().join("objects")).unwrap();
+    let folder = folders.find(|e| e.as_ref().unwrap().file_name() != "probe");
+    let folder = folder.unwrap().unwrap().path();
+    for sum in fs::read_dir(root.join(format!("earlier/{intact}/sums"))).unwrap() {
+        let bytes = fs::read(sum.unwrap().path()).unwrap();
+        fs::write(folder.join(sha256(&bytes)), &bytes).unwrap();
+    }
+    let unarchive = format!("job unarchive {intact}");
+    run(aggregator, "store check").refused(&["without loss", &unarchive]);
+    run(aggregator, &format!("job archive {intact} --out @/archive")).ok();
+    run(aggregator, &unarchive).ok();
+    run(aggregator, "store check").ok();
+    run(aggregator, &export).ok();
 }
 
 #[test]

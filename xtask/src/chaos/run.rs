@@ -31,6 +31,9 @@ const AT_ONCE: usize = 2;
 /// The object store fails once in so many kills, for a second and up to so many milliseconds more.
 const KILLS_PER_OUTAGE: u32 = 12;
 const OUTAGE: u64 = 6000;
+/// Disturbances after which a job may certify a round in peace. Each can cost it an attempt, and it has sixteen for a round,
+/// so kills at a fixed pace would fail it on a slow machine without any defect.
+const MAX_DISTURBANCES_PER_ROUND: u32 = 6;
 const POLL: Duration = Duration::from_millis(60);
 
 /// Runs a job with nobody disturbing it; returns its model.
@@ -60,6 +63,8 @@ struct OpenJob {
     round: u32,
     /// Whether it has certified a round while another job had rounds too.
     has_overlapped: bool,
+    /// Disturbances since its last certified round.
+    disturbances: u32,
 }
 
 /// Keeps jobs running while processes die, until enough have; adds what came of it to the summary.
@@ -82,7 +87,7 @@ pub fn disturbed(
             submitted += 1;
             let id = federation.submit(&job::text(u32::try_from(submitted)?, args.rounds))?;
             let watch = Watch::new(&id, STALL);
-            open.push(OpenJob { id, watch, round: 0, has_overlapped: false });
+            open.push(OpenJob { id, watch, round: 0, has_overlapped: false, disturbances: 0 });
         }
         let are_overlapping = open.iter().filter(|job| job.round > 0).count() > 1;
         for mut job in std::mem::take(&mut open) {
@@ -93,6 +98,9 @@ pub fn disturbed(
                 summary.findings.push(format!("{id}: back from round {round} to {}", status.round));
             }
             job.has_overlapped |= are_overlapping && status.round > job.round;
+            if status.round > job.round {
+                job.disturbances = 0;
+            }
             job.round = status.round;
             // The evidence of a job that is over cannot be exported during an outage.
             if matches!(status.state, State::Done | State::Failed) && !federation.has_outage() {
@@ -102,8 +110,12 @@ pub fn disturbed(
                 open.push(job);
             }
         }
-        if let Some(job) = open.first().filter(|_| !is_calm && Instant::now() >= next) {
+        let is_due = !is_calm
+            && Instant::now() >= next
+            && open.iter().all(|job| job.disturbances < MAX_DISTURBANCES_PER_ROUND);
+        if let Some(job) = open.first().filter(|_| is_due) {
             disturb(federation, &job.id, draw, summary)?;
+            open.iter_mut().for_each(|job| job.disturbances += 1);
             next = Instant::now() + draw.millis(CALM);
         }
         interrupt::sleep(POLL)?;

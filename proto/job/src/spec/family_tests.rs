@@ -60,7 +60,8 @@ fn no_family_takes_a_setting_that_it_does_not_know() {
 /// What people call networks elsewhere is no slip of a family's name.
 #[test]
 fn a_word_that_is_no_family_shows_all_of_them() {
-    let words = "nn dnn rnn gnn ann neural logreg logistic linear lstm gru bert gpt autoencoder svm cph";
+    let words =
+        "nn dnn rnn gnn ann neural logreg logistic linear lstm gru bert gpt autoencoder svm cph";
     for word in words.split(' ') {
         let error = refused(crate::plan::tests::JOB, "\"mlp\"", &format!("\"{word}\""));
         for (text, ..) in SLIPS {
