@@ -13,7 +13,7 @@ use std::time::Duration;
 use tributary_federation::trainers::program_is_built;
 use tributary_tests::Federation;
 use tributary_tests::binaries::{Program, path};
-use tributary_tests::call::call;
+use tributary_tests::call::{call, call_within};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
@@ -226,7 +226,8 @@ fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
     for (node, expected) in
         federation.nodes.iter().zip(["libtorch on the CPU", "in 32-bit floats", "of 2 processes"])
     {
-        let trial = node.call(&["model", "try", &hash, "--records", "2"]).ok();
+        let mut command = node.command(&["model", "try", &hash, "--records", "2"]);
+        let trial = call_within(&mut command, Duration::from_secs(600)).ok();
         println!("{trial}");
         for part in [expected, "seconds per round", "peak memory", "relative L2 norm"] {
             assert!(trial.contains(part), "{trial}");
