@@ -50,7 +50,7 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trainer_processes: Option<NonZeroUsize>,
     /// Whether the transformers trainer recomputes each block in the backward pass, which saves most memory for activations
-    /// and takes about half as long again. If it is left out, it does so where activations would exceed 4 GiB.
+    /// and takes longer. If it is left out, it does so where activations would exceed 4 GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gradient_checkpointing: Option<bool>,
     /// Longest time in seconds that a trainer program may stay silent; then it is ended, and the attempt with it. The

@@ -108,7 +108,7 @@ fn wishes(cookie: &Secret) -> (Option<Role>, String) {
     (role, own_page(parts.next().unwrap_or_default()).to_owned())
 }
 
-/// What the provider says about whoever has come back, and their ID token.
+/// The provider's claims about the person who returns from signing in, and their ID token.
 async fn vouched(
     organisation: &Organisation,
     cookie: Secret,

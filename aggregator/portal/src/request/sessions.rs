@@ -110,7 +110,7 @@ impl Sessions {
         Ok(self.cookie.set(secret.reveal(), seconds, answer))
     }
 
-    /// Signs out whoever sends these headers, with this answer.
+    /// Signs out the session that these headers identify, with this response.
     pub async fn leave(&self, headers: &HeaderMap, answer: Response) -> Result<Response, Problem> {
         self.close(headers).await?;
         Ok(self.cookie.forget(answer))

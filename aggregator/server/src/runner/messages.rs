@@ -66,7 +66,7 @@ pub(crate) enum Command {
     Tick {
         is_open: bool,
     },
-    /// Whoever was busy may be free, and does not say so. While another job goes first at one of its agencies, being busy is
+    /// A node that was busy does not report that it is free again. While another job goes first at one of its agencies, being busy is
     /// no reason to end: the node may lack memory or budget for both.
     AskBusy {
         is_behind: bool,

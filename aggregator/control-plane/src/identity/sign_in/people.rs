@@ -31,7 +31,7 @@ pub struct Entered {
     pub held_back: Option<Refusal>,
 }
 
-/// Lets somebody in, in the role that they want or else the one that may do most. Their sessions and certificates in a
+/// Signs a person in, in the requested role or else in their most privileged one. Their sessions and certificates in a
 /// role that they have lost end, also if they stay out. The caller ends their work, with `membership::end_lost_work`.
 ///
 /// The record, from which nothing is ever taken, gets a refusal only of somebody who has been in, and each once a day.
