@@ -1,0 +1,192 @@
+//! The output folder. It lists the files that the command has written, so that no other file is overwritten by accident.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+
+/// The file that maps each written path to the checksum of its content.
+const INDEX: &str = ".synthetic-files.json";
+
+const README: &str = "README.md";
+
+/// The offset basis of 64-bit FNV-1a. The checksum guards against accidents, not against forgery.
+const EMPTY_CHECKSUM: u64 = 0xcbf2_9ce4_8422_2325;
+
+/// A folder in which one table's files may be written.
+pub(super) struct Folder {
+    root: PathBuf,
+    table: String,
+    /// Keys are relative paths with `/`.
+    written: BTreeMap<String, u64>,
+}
+
+impl Folder {
+    /// Checks, without changing anything, that the table's files can be written and replace nothing foreign.
+    pub(super) fn open(
+        root: &Path,
+        table: &str,
+        agencies: &[(String, u64)],
+        has_measurement: bool,
+        force: bool,
+    ) -> anyhow::Result<Self> {
+        for name in agencies.iter().map(|(name, _)| name.as_str()).chain([table]) {
+            ensure!(
+                is_file_name(name),
+                "{name:?} cannot be the name of a file or folder, so the table cannot be written"
+            );
+        }
+        if let Some(existing) = root.ancestors().find(|path| path.exists()) {
+            ensure!(
+                existing.is_dir(),
+                "--out {}: {} is not a folder",
+                root.display(),
+                existing.display()
+            );
+        }
+        // Without a readable index every existing file counts as foreign.
+        let written = fs::read(root.join(INDEX))
+            .ok()
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .unwrap_or_default();
+        let folder = Self { root: root.to_owned(), table: table.to_owned(), written };
+        let mut paths = Vec::new();
+        for (agency, _) in agencies {
+            folder.check_agency(agency)?;
+            paths.push(folder.table_path(agency));
+        }
+        paths.push(README.to_owned());
+        paths.extend(has_measurement.then(|| folder.measurement_path()));
+        for relative in paths {
+            let path = root.join(&relative);
+            let Ok(metadata) = path.symlink_metadata() else { continue };
+            ensure!(!metadata.is_dir(), "{} is a folder: choose another --out", path.display());
+            ensure!(
+                force || folder.is_unchanged(&relative),
+                "{} was not written by this command, or was changed since: choose another --out, or overwrite it with --force",
+                path.display()
+            );
+        }
+        Ok(folder)
+    }
+
+    pub(super) fn write_readme(&mut self, text: &str) -> anyhow::Result<PathBuf> {
+        self.write(README.to_owned(), text.as_bytes())
+    }
+
+    pub(super) fn write_measurement(&mut self, content: &[u8]) -> anyhow::Result<PathBuf> {
+        self.write(self.measurement_path(), content)
+    }
+
+    pub(super) fn write_table(&mut self, agency: &str, content: &[u8]) -> anyhow::Result<PathBuf> {
+        self.write(self.table_path(agency), content)
+    }
+
+    /// Removes the unchanged files that an earlier run wrote for other agencies, which would mix two synthetic tables.
+    pub(super) fn remove_stale_tables(&mut self, agencies: &[(String, u64)]) -> anyhow::Result<()> {
+        let earlier: Vec<String> = self
+            .written
+            .keys()
+            .filter_map(|path| Some(path.split_once('/')?.0.to_owned()))
+            .collect();
+        for agency in earlier.iter().filter(|earlier| {
+            is_file_name(earlier) && agencies.iter().all(|(name, _)| name != *earlier)
+        }) {
+            let relative = self.table_path(agency);
+            if self.check_agency(agency).is_ok() && self.is_unchanged(&relative) {
+                let path = self.root.join(&relative);
+                fs::remove_file(&path)
+                    .with_context(|| format!("cannot remove {}", path.display()))?;
+                self.written.remove(&relative);
+                // This fails, as intended, if the folder has other files.
+                let _ = fs::remove_dir(self.root.join(agency));
+            }
+        }
+        self.save_index()
+    }
+
+    fn table_path(&self, agency: &str) -> String {
+        format!("{agency}/{}.csv", self.table)
+    }
+
+    fn measurement_path(&self) -> String {
+        format!("{}.measurement.json", self.table)
+    }
+
+    /// Refuses a link, which could lead out of the folder, and a folder that has the table in another format.
+    fn check_agency(&self, agency: &str) -> anyhow::Result<()> {
+        let path = self.root.join(agency);
+        let Ok(metadata) = path.symlink_metadata() else { return Ok(()) };
+        ensure!(
+            metadata.is_dir(),
+            "{} is a file or a link, not a folder: choose another --out",
+            path.display()
+        );
+        for entry in
+            fs::read_dir(&path).with_context(|| format!("cannot read {}", path.display()))?
+        {
+            let entry = entry?;
+            let name = entry.file_name();
+            let extension =
+                name.to_str().and_then(|name| name.strip_prefix(&self.table)?.strip_prefix('.'));
+            if extension.is_some_and(|extension| !extension.ends_with("csv")) {
+                bail!(
+                    "{} may hold the real table, and synthetic rows must not lie beside it: choose another --out",
+                    entry.path().display()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn is_unchanged(&self, relative: &str) -> bool {
+        let path = self.root.join(relative);
+        let is_file = path.symlink_metadata().is_ok_and(|metadata| metadata.is_file());
+        is_file
+            && self
+                .written
+                .get(relative)
+                .is_some_and(|known| file_checksum(&path).is_ok_and(|found| found == *known))
+    }
+
+    fn write(&mut self, relative: String, content: &[u8]) -> anyhow::Result<PathBuf> {
+        let path = self.root.join(&relative);
+        fs::create_dir_all(path.parent().unwrap_or(&self.root))
+            .and_then(|()| tributary_files::replace(&path, content, None))
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        self.written.insert(relative, extend_checksum(EMPTY_CHECKSUM, content));
+        self.save_index()?;
+        Ok(path)
+    }
+
+    fn save_index(&self) -> anyhow::Result<()> {
+        let path = self.root.join(INDEX);
+        tributary_files::replace(&path, &serde_json::to_vec(&self.written)?, None)
+            .with_context(|| format!("cannot write {}", path.display()))
+    }
+}
+
+/// Whether a name is one visible path component on every platform.
+fn is_file_name(name: &str) -> bool {
+    let is_special = |letter: char| letter.is_control() || matches!(letter, '/' | '\\' | ':');
+    (1..=200).contains(&name.len()) && !name.starts_with('.') && !name.contains(is_special)
+}
+
+fn extend_checksum(checksum: u64, bytes: &[u8]) -> u64 {
+    bytes.iter().fold(checksum, |checksum, &byte| {
+        (checksum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}
+
+fn file_checksum(path: &Path) -> io::Result<u64> {
+    let (mut file, mut buffer, mut checksum) =
+        (fs::File::open(path)?, vec![0; 1 << 16], EMPTY_CHECKSUM);
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(checksum),
+            length => checksum = extend_checksum(checksum, &buffer[..length]),
+        }
+    }
+}

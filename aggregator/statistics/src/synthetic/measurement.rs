@@ -1,0 +1,213 @@
+//! Everything that rows are made from: the noisy counts, and how to write each column. It is saved as `TABLE.measurement.json`.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use serde::{Deserialize, Serialize};
+use tributary_analyses::marginals::{BinnedColumn, CellValue, Counts, MAX_DECIMALS, WeightedCell};
+use tributary_analyses::{Context, VariableKind};
+
+use crate::{ColumnInfo, ColumnKind, Schema};
+
+/// The version of the saved file.
+const FORMAT: u32 = 1;
+
+/// Limits on a saved file, which may come from anywhere. A real measurement stays below them.
+const MAX_FILE_BYTES: u64 = 64 << 20;
+const MAX_TOTAL_BINS: usize = 10_000;
+const MAX_TOTAL_CELLS: usize = 200_000;
+
+/// Days from 1970 within which a date can be written.
+const MAX_DAYS: f64 = 4e6;
+
+/// The estimated number of rows is used only if it is at least this many standard deviations.
+const MIN_ROWS_TO_NOISE: f64 = 5.0;
+
+/// The number of rows for each agency if nothing better is known.
+const FALLBACK_ROWS: f64 = 1000.0;
+
+/// The input of the fit.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Measurement {
+    format: u32,
+    pub(super) table: String,
+    /// Each agency with its declared rows.
+    pub(super) agencies: Vec<(String, u64)>,
+    pub(super) person_column: Option<String>,
+    /// Whether bounds and values were read from local files.
+    pub(super) is_local: bool,
+    /// Whether the counts have no noise.
+    pub(super) is_exact: bool,
+    pub(super) columns: Vec<Column>,
+    /// It has no tables if it was made from the cards.
+    pub(super) counts: Counts,
+}
+
+/// How a column is written.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Column {
+    pub(super) name: String,
+    /// Whether its numbers are days since 1970-01-01.
+    pub(super) is_date: bool,
+    /// The texts of its categories.
+    pub(super) categories: Vec<String>,
+}
+
+impl Measurement {
+    /// Describes independent columns that are uniform over what the cards allow.
+    pub(super) fn from_cards(schema: &Schema, columns: &[&ColumnInfo]) -> Self {
+        let counts = Counts {
+            rows: 0.0,
+            rows_noise: 0.0,
+            columns: columns.iter().map(|column| uniform(&column.kind)).collect(),
+            tables: Vec::new(),
+            // Persons with one to three rows let code for repeated records be tried.
+            person_sizes: vec![1.0; 3],
+        };
+        let describe = |column: &&ColumnInfo| {
+            let categories = if let ColumnKind::Category { values } = &column.kind {
+                values.clone()
+            } else {
+                Vec::new()
+            };
+            Column {
+                name: column.name.clone(),
+                is_date: matches!(column.kind, ColumnKind::Date { .. }),
+                categories,
+            }
+        };
+        Self::new(schema, columns.iter().map(describe).collect(), counts, false)
+    }
+
+    /// Combines decoded counts with the context in which they were measured.
+    pub(super) fn from_counts(schema: &Schema, context: &Context, counts: Counts) -> Self {
+        let columns = context.variables.iter().map(|variable| Column {
+            name: variable.name.clone(),
+            is_date: schema
+                .column(&variable.name)
+                .is_ok_and(|column| matches!(column.kind, ColumnKind::Date { .. })),
+            categories: if let VariableKind::Category { values } = &variable.kind {
+                values.clone()
+            } else {
+                Vec::new()
+            },
+        });
+        Self::new(schema, columns.collect(), counts, context.is_exact)
+    }
+
+    fn new(schema: &Schema, columns: Vec<Column>, counts: Counts, is_exact: bool) -> Self {
+        Self {
+            format: FORMAT,
+            table: schema.dataset.clone(),
+            agencies: schema.agencies.clone(),
+            person_column: schema.person_column.clone(),
+            is_local: schema.is_local,
+            is_exact,
+            columns,
+            counts,
+        }
+    }
+
+    /// Reads a saved measurement. The caller checks it with [`Self::check`].
+    pub(super) fn load(path: &Path) -> anyhow::Result<Self> {
+        let mut bytes = Vec::new();
+        std::fs::File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+        let measurement: Self = serde_json::from_slice(&bytes)
+            .context("this is not a TABLE.measurement.json that `synthesize` has written")?;
+        ensure!(
+            measurement.format == FORMAT,
+            "the file has format {}, which needs a newer version of Tributary",
+            measurement.format
+        );
+        Ok(measurement)
+    }
+
+    /// Checks everything that the fit and the sampler index by.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        let Counts { rows, rows_noise, columns, tables, person_sizes } = &self.counts;
+        let is_size = |number: f64| (0.0..1e100).contains(&number);
+        let is_cell = |cell: &WeightedCell, column: &Column| {
+            let is_value = match cell.value {
+                CellValue::Missing => true,
+                CellValue::Category(index) => index < column.categories.len(),
+                CellValue::Range(low, high) => {
+                    low <= high && (!column.is_date || (-MAX_DAYS < low && high < MAX_DAYS))
+                }
+            };
+            is_value && is_size(cell.weight) && cell.weight > 0.0
+        };
+        let are_columns_valid = !columns.is_empty()
+            && columns.len() == self.columns.len()
+            && columns.iter().map(|column| column.bins.len()).sum::<usize>() <= MAX_TOTAL_BINS
+            && columns.iter().zip(&self.columns).all(|(binned, column)| {
+                binned.decimals.is_none_or(|places| places <= MAX_DECIMALS)
+                    && !binned.bins.is_empty()
+                    && binned.bins.iter().all(|cells| {
+                        !cells.is_empty() && cells.iter().all(|cell| is_cell(cell, column))
+                    })
+            });
+        let are_tables_valid = tables.iter().map(|table| table.counts.len()).sum::<usize>()
+            <= MAX_TOTAL_CELLS
+            && tables.iter().all(|table| {
+                let cells = table.columns.iter().try_fold(1_usize, |cells, &column| {
+                    cells.checked_mul(columns.get(column)?.bins.len())
+                });
+                (1..=3).contains(&table.columns.len())
+                    && table.columns.is_sorted_by(|a, b| a < b)
+                    && cells == Some(table.counts.len())
+                    && table.noise > 0.0
+            });
+        let are_totals_valid = is_size(rows.abs())
+            && is_size(*rows_noise)
+            && person_sizes.iter().all(|size| is_size(*size));
+        ensure!(
+            are_columns_valid && are_tables_valid && are_totals_valid && !self.agencies.is_empty(),
+            "the measurement is damaged: its columns, counts and agencies do not fit together. Run the command that made it again"
+        );
+        Ok(())
+    }
+
+    /// Whether it has counts, as opposed to the cards' bounds alone.
+    pub(super) fn is_measured(&self) -> bool {
+        !self.counts.tables.is_empty()
+    }
+
+    /// Returns the measured number of rows, or else the declared one.
+    pub(super) fn usual_rows(&self) -> f64 {
+        if self.counts.rows > MIN_ROWS_TO_NOISE * self.counts.rows_noise {
+            return self.counts.rows;
+        }
+        self.agencies
+            .iter()
+            .map(|&(_, rows)| if rows == 0 { FALLBACK_ROWS } else { rows as f64 })
+            .sum()
+    }
+}
+
+/// Returns a single bin with everything that a card allows.
+fn uniform(kind: &ColumnKind) -> BinnedColumn {
+    let (decimals, values) = match kind {
+        ColumnKind::Category { values } => {
+            (None, (0..values.len()).map(CellValue::Category).collect())
+        }
+        ColumnKind::Date { min, max } => {
+            (Some(0), vec![CellValue::Range(min.floor(), max.floor())])
+        }
+        ColumnKind::Number { values: Some(values), .. } => {
+            (None, values.iter().map(|&value| CellValue::Range(value, value)).collect())
+        }
+        ColumnKind::Number { min, max, is_whole, .. } => {
+            // A card does not say whether numbers are whole. Whole ones are valid both as amounts and as codes or labels.
+            let is_whole = is_whole.unwrap_or(true) && min.fract() == 0.0 && max.fract() == 0.0;
+            (is_whole.then_some(0), vec![CellValue::Range(*min, *max)])
+        }
+    };
+    let values = if values.is_empty() { vec![CellValue::Missing] } else { values };
+    BinnedColumn {
+        decimals,
+        bins: vec![values.into_iter().map(|value| WeightedCell { value, weight: 1.0 }).collect()],
+    }
+}

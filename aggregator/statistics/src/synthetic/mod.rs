@@ -1,0 +1,211 @@
+//! The `synthesize` command: artificial rows from the cards alone, or from noisy counts that are measured once.
+
+mod fit;
+mod folder;
+mod measurement;
+mod random;
+mod report;
+mod rows;
+mod sample;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+use std::time::Instant;
+
+use anyhow::{Context as _, bail, ensure};
+use tributary_analyses::Analysis;
+use tributary_analyses::marginals::{MAX_COLUMNS, MarginalColumn, Marginals};
+
+use self::fit::Mixture;
+use self::folder::Folder;
+use self::measurement::Measurement;
+use self::random::Random;
+pub(crate) use self::report::summary;
+use self::report::{Written, WrittenFile};
+use self::rows::{MAX_ROWS, RowWriter};
+use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
+
+/// Local columns with more distinct numbers are counted in ranges, which have less noise than so many single values.
+const MAX_LOCAL_LIST: usize = 100;
+
+/// The options of `synthesize`. Only `--columns` and `--target` affect what is measured.
+#[derive(Debug, Clone, clap::Args)]
+pub struct SynthesizeArgs {
+    /// The table to imitate.
+    #[arg(value_name = "TABLE", required_unless_present = "from_measurement")]
+    pub table: Option<String>,
+    /// The folder in which to write AGENCY/TABLE.csv, a README and the measurement.
+    #[arg(long, value_name = "DIR")]
+    pub out: PathBuf,
+    /// Draw independent values within the cards' bounds. This reads no record and costs nothing.
+    #[arg(long, conflicts_with_all = ["target", "from_measurement"])]
+    pub from_cards: bool,
+    /// Make rows from the TABLE.measurement.json of an earlier run. This needs no agency and costs nothing.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["target", "columns"])]
+    pub from_measurement: Option<PathBuf>,
+    /// The columns to include [default: all]. Fewer columns have less noise.
+    #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
+    pub columns: Vec<String>,
+    /// The column that models will predict. Its relations to the other columns are measured more closely.
+    #[arg(long, value_name = "COLUMN")]
+    pub target: Option<String>,
+    /// The number of rows of all agencies together [default: about as many as the real table has].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_ROWS)))]
+    pub rows: Option<u32>,
+    /// The seed for drawing the rows. Another seed gives other rows from the same measurement [default: --seed, or 0].
+    #[arg(long, value_name = "N")]
+    pub row_seed: Option<u64>,
+    /// Overwrite files that this command did not write, or that were changed since.
+    #[arg(long)]
+    pub force: bool,
+}
+
+impl Request for SynthesizeArgs {
+    fn dataset(&self) -> &str {
+        self.table.as_deref().unwrap_or_default()
+    }
+
+    fn columns(&self) -> anyhow::Result<Option<Vec<String>>> {
+        ensure!(
+            self.columns.iter().all(|name| !name.trim().is_empty()),
+            "--columns has an empty name: write it as a,b,c"
+        );
+        let mut names: Vec<String> =
+            self.columns.iter().chain(&self.target).map(|name| name.trim().to_owned()).collect();
+        names.sort();
+        names.dedup();
+        Ok((!self.columns.is_empty()).then_some(names))
+    }
+
+    fn compile(&self, schema: &Schema) -> anyhow::Result<Analysis> {
+        let columns = self.chosen_columns(schema)?;
+        ensure!(
+            columns.len() <= MAX_COLUMNS,
+            "{} columns are too many to measure, because the noise grows with their number: choose at most {MAX_COLUMNS} with \
+             --columns, or use --from-cards",
+            columns.len()
+        );
+        // Everything that would prevent writing is checked before the agencies pay.
+        rows::row_count(self.rows, 0.0, columns.len(), schema.agencies.len())?;
+        Folder::open(&self.out, &schema.dataset, &schema.agencies, true, self.force)?;
+        let is_kept = |values: &Vec<f64>| !schema.is_local || values.len() <= MAX_LOCAL_LIST;
+        let describe = |column: &ColumnInfo| {
+            let (is_whole, values) = match &column.kind {
+                ColumnKind::Number { is_whole, values, .. } => {
+                    (*is_whole == Some(true), values.clone().filter(is_kept).unwrap_or_default())
+                }
+                ColumnKind::Date { .. } => (true, Vec::new()),
+                ColumnKind::Category { .. } => (false, Vec::new()),
+            };
+            MarginalColumn { name: column.name.clone(), is_whole, values }
+        };
+        let target = self.target.as_deref().map(|name| schema.column(name.trim())).transpose()?;
+        let columns = columns.into_iter().map(describe).collect();
+        Ok(Analysis::Marginals(Marginals {
+            columns,
+            target: target.map(|column| column.name.clone()),
+        }))
+    }
+
+    /// A code that a card does not list must not be written.
+    fn needs_long_lists(&self) -> bool {
+        true
+    }
+
+    fn needs_rounds(&self) -> bool {
+        !self.from_cards && self.from_measurement.is_none()
+    }
+
+    fn answer_without_data(&self) -> anyhow::Result<Option<Report>> {
+        let Some(path) = &self.from_measurement else { return Ok(None) };
+        let measurement = Measurement::load(path)
+            .with_context(|| format!("--from-measurement {}", path.display()))?;
+        if let Some(table) = self.table.as_ref().filter(|table| **table != measurement.table) {
+            bail!("{} measures the table {:?}, not {table:?}", path.display(), measurement.table);
+        }
+        self.write(&measurement, None).map(Some)
+    }
+
+    fn answer_without_rounds(&self, schema: &Schema) -> anyhow::Result<Option<Report>> {
+        if !self.from_cards {
+            return Ok(None);
+        }
+        self.write(&Measurement::from_cards(schema, &self.chosen_columns(schema)?), schema.seed)
+            .map(Some)
+    }
+
+    fn forecast(&self, _schema: &Schema, forecast: &Forecast) -> anyhow::Result<Report> {
+        Ok(report::plan(marginals(&forecast.analysis)?, forecast))
+    }
+
+    fn finish(&self, schema: &Schema, outcome: &Outcome) -> anyhow::Result<Report> {
+        let counts = marginals(&outcome.analysis)?.counts(&outcome.context, &outcome.sums)?;
+        self.write(&Measurement::from_counts(schema, &outcome.context, counts), schema.seed)
+    }
+}
+
+impl SynthesizeArgs {
+    /// Returns the columns in the schema's order, so that the order in `--columns` does not make a new analysis.
+    fn chosen_columns<'a>(&self, schema: &'a Schema) -> anyhow::Result<Vec<&'a ColumnInfo>> {
+        let names = Request::columns(self)?;
+        for name in
+            names.iter().flatten().filter(|name| Some(*name) != schema.person_column.as_ref())
+        {
+            schema.column(name)?;
+        }
+        let is_chosen =
+            |column: &&ColumnInfo| names.as_ref().is_none_or(|names| names.contains(&column.name));
+        let columns: Vec<&ColumnInfo> = schema.columns.iter().filter(is_chosen).collect();
+        ensure!(
+            !columns.is_empty(),
+            "{} has no column with bounds or a list of values to draw from",
+            schema.dataset
+        );
+        Ok(columns)
+    }
+
+    /// Saves the measurement, fits the model and writes each agency's rows.
+    fn write(
+        &self,
+        measurement: &Measurement,
+        default_seed: Option<u64>,
+    ) -> anyhow::Result<Report> {
+        measurement.check()?;
+        let Measurement { table, agencies, columns, counts, .. } = measurement;
+        let rows =
+            rows::row_count(self.rows, measurement.usual_rows(), columns.len(), agencies.len())?;
+        let is_measured = measurement.is_measured();
+        let mut folder = Folder::open(&self.out, table, agencies, is_measured, self.force)?;
+        // The measurement is saved first, because it is what was paid for.
+        let saved = is_measured
+            .then(|| folder.write_measurement(&serde_json::to_vec(measurement)?))
+            .transpose()?;
+        folder.write_readme(report::README)?;
+
+        let row_seed = self.row_seed.or(default_seed).unwrap_or(0);
+        let mut random = Random::new(row_seed);
+        let start = Instant::now();
+        let mixture = Mixture::fit(counts, &mut random);
+        let fit_seconds = start.elapsed().as_secs_f64();
+
+        let mut writer = RowWriter::new(measurement, &mixture, rows, random);
+        let mut files = Vec::new();
+        for ((agency, _), rows) in agencies.iter().zip(rows::deal(rows, agencies)) {
+            let path = folder.write_table(agency, &writer.next_file(rows)?)?;
+            files.push(WrittenFile { agency: agency.clone(), path, rows });
+        }
+        folder.remove_stale_tables(agencies)?;
+        let is_shortened =
+            self.rows.is_none() && f64::from(rows) < measurement.usual_rows().round();
+        Ok(Written { out: self.out.clone(), files, saved, row_seed, fit_seconds, is_shortened }
+            .report(measurement))
+    }
+}
+
+fn marginals(analysis: &Analysis) -> anyhow::Result<&Marginals> {
+    match analysis {
+        Analysis::Marginals(marginals) => Ok(marginals),
+        _ => bail!("this analysis is not the measurement for a synthetic table"),
+    }
+}

@@ -1,0 +1,111 @@
+//! Decides how many rows each agency gets, and writes them as CSV.
+
+use std::fmt::Write as _;
+
+use anyhow::ensure;
+use tributary_value::calendar::Moment;
+
+use super::fit::Mixture;
+use super::measurement::Measurement;
+use super::random::{Discrete, Random};
+use super::sample::{Sampler, Value};
+
+/// The most rows of all agencies together.
+pub(super) const MAX_ROWS: u32 = 10_000_000;
+
+/// The most rows times columns. An agency's file is built in memory.
+const MAX_CELLS: usize = 200_000_000;
+
+/// Returns the number of rows to write: the requested one, or else the usual one within the limits.
+pub(super) fn row_count(
+    requested: Option<u32>,
+    usual: f64,
+    columns: usize,
+    agencies: usize,
+) -> anyhow::Result<u32> {
+    let limit = MAX_ROWS.min((MAX_CELLS / columns.max(1)) as u32);
+    let rows = requested.unwrap_or_else(|| (usual.round() as u32).max(agencies as u32).min(limit));
+    ensure!(rows <= limit, "--rows can be at most {limit} for {columns} columns");
+    ensure!(
+        rows as usize >= agencies,
+        "--rows must be at least {agencies}, so that every agency has a row"
+    );
+    Ok(rows)
+}
+
+/// Gives each agency one row, and the others in proportion to the declared rows.
+pub(super) fn deal(rows: u32, agencies: &[(String, u64)]) -> Vec<u32> {
+    let weights = || agencies.iter().map(|(_, declared)| u128::from(*declared).max(1));
+    let (total, spare) =
+        (weights().sum::<u128>(), u128::from(rows).saturating_sub(agencies.len() as u128));
+    let mut before = 0;
+    let shares = weights().map(|weight| {
+        let share = (before + weight) * spare / total - before * spare / total;
+        before += weight;
+        1 + share as u32
+    });
+    shares.collect()
+}
+
+/// Writes the rows of one table, agency by agency.
+pub(super) struct RowWriter<'a> {
+    measurement: &'a Measurement,
+    sampler: Sampler<'a>,
+    /// The numbers of the rows that are still to be written, in random order.
+    remaining: std::vec::IntoIter<u32>,
+    person_sizes: Discrete,
+    last_person: u32,
+    random: Random,
+}
+
+impl<'a> RowWriter<'a> {
+    pub(super) fn new(
+        measurement: &'a Measurement,
+        mixture: &Mixture,
+        rows: u32,
+        mut random: Random,
+    ) -> Self {
+        Self {
+            measurement,
+            sampler: Sampler::new(&measurement.counts, mixture, &mut random),
+            remaining: random.permutation(rows).into_iter(),
+            person_sizes: Discrete::new(measurement.counts.person_sizes.iter().copied()),
+            last_person: 0,
+            random,
+        }
+    }
+
+    /// Returns a CSV file with the next rows. Persons are numbered through all files, and none is in two.
+    pub(super) fn next_file(&mut self, rows: u32) -> anyhow::Result<Vec<u8>> {
+        let Measurement { person_column, columns, .. } = self.measurement;
+        let mut file = csv::Writer::from_writer(Vec::new());
+        file.write_record(person_column.iter().chain(columns.iter().map(|column| &column.name)))?;
+        let (mut text, mut rows_left_of_person) = (String::new(), 0);
+        for number in self.remaining.by_ref().take(rows as usize) {
+            if person_column.is_some() {
+                if rows_left_of_person == 0 {
+                    rows_left_of_person = self.person_sizes.locate(self.random.fraction()).0 + 1;
+                    self.last_person += 1;
+                }
+                rows_left_of_person -= 1;
+                file.write_field(self.last_person.to_string())?;
+            }
+            for (value, column) in self.sampler.row(number).zip(columns) {
+                text.clear();
+                match value {
+                    Value::Missing => {}
+                    Value::Category(index) => {
+                        text.push_str(column.categories.get(index).map_or("", String::as_str))
+                    }
+                    Value::Number(days) if column.is_date => {
+                        write!(text, "{}", Moment { days: days.floor() as i64, seconds: None })?
+                    }
+                    Value::Number(number) => write!(text, "{number}")?,
+                }
+                file.write_field(&text)?;
+            }
+            file.write_record(None::<&[u8]>)?;
+        }
+        Ok(file.into_inner().map_err(csv::IntoInnerError::into_error)?)
+    }
+}

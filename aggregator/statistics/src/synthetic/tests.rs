@@ -1,0 +1,233 @@
+//! Tests of the written files: their values, the relations that they keep, and what may be overwritten.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use tributary_analyses::{
+    Context, PublishedSum, Sensitivity, Table, Variable, VariableKind, sum_units,
+};
+
+use super::*;
+
+const WARDS: [&str; 3] = ["heart, lung", "say \"ah\"", "two\nlines"];
+
+fn schema() -> Schema {
+    let number = |min, max| ColumnKind::Number { min, max, is_whole: None, values: None };
+    let kinds = [
+        ("ward", ColumnKind::Category { values: WARDS.map(str::to_owned).to_vec() }),
+        ("age", number(0.0, 120.0)),
+        ("seen", ColumnKind::Date { min: 18_262.0, max: 18_264.0 }),
+        ("dose", number(0.5, 2.5)),
+    ];
+    Schema {
+        dataset: "visits".to_owned(),
+        columns: kinds.map(|(name, kind)| ColumnInfo { name: name.to_owned(), kind }).to_vec(),
+        agencies: vec![("north".to_owned(), 300), ("south".to_owned(), 100)],
+        person_column: None,
+        is_exact: false,
+        is_local: false,
+        seed: None,
+    }
+}
+
+fn args(out: &Path) -> SynthesizeArgs {
+    SynthesizeArgs {
+        table: Some("visits".to_owned()),
+        out: out.to_owned(),
+        from_cards: false,
+        from_measurement: None,
+        columns: Vec::new(),
+        target: None,
+        rows: None,
+        row_seed: None,
+        force: false,
+    }
+}
+
+fn from_cards(out: &Path, schema: &Schema) -> anyhow::Result<Report> {
+    Ok(SynthesizeArgs { from_cards: true, ..args(out) }.answer_without_rounds(schema)?.unwrap())
+}
+
+fn read(out: &Path, agency: &str) -> Vec<csv::StringRecord> {
+    csv::Reader::from_path(out.join(agency).join("visits.csv"))
+        .unwrap()
+        .records()
+        .map(Result::unwrap)
+        .collect()
+}
+
+/// Measures 6,000 rows in which the ward decides the age, and the dose is missing in the first ward.
+fn measure(args: &SynthesizeArgs) -> Report {
+    let schema = schema();
+    let analysis = args.compile(&schema).unwrap();
+    let variables = schema.columns.iter().map(|column| Variable {
+        name: column.name.clone(),
+        kind: match column.kind.clone() {
+            ColumnKind::Number { min, max, .. } | ColumnKind::Date { min, max } => {
+                VariableKind::Number { min, max }
+            }
+            ColumnKind::Category { values } => VariableKind::Category { values },
+        },
+    });
+    let context = Context {
+        variables: variables.collect(),
+        agencies: Vec::new(),
+        records_per_person: None,
+        is_exact: false,
+    };
+    let mut table = Table::new(0, 4);
+    for row in 0..6000 {
+        let (ward, dose) = (f64::from(row % 3), if row % 3 == 0 { f64::NAN } else { 1.25 });
+        table.push_unit(&[
+            ward,
+            20.0 + 30.0 * ward + f64::from(row % 4),
+            18_262.0 + f64::from(row % 2),
+            dose,
+        ]);
+    }
+    let (shape, mut sums) = (analysis.method().shape(&context).unwrap(), Vec::new());
+    for _ in 0..shape.rounds {
+        let values = sum_units(
+            &*analysis.method().round(&context, &sums),
+            &table,
+            shape.length,
+            Sensitivity::One,
+        );
+        sums.push(PublishedSum { values, noise: 4.0 });
+    }
+    let outcome = Outcome { analysis, context, sums };
+    assert_eq!(outcome.report().unwrap().json["rows"], 6000);
+    args.finish(&schema, &outcome).unwrap()
+}
+
+#[test]
+fn rows_from_cards_have_only_allowed_values_and_persons_stay_at_one_agency() {
+    let out = tempfile::tempdir().unwrap();
+    let report = from_cards(
+        out.path(),
+        &Schema { person_column: Some("patient".to_owned()), is_local: true, ..schema() },
+    )
+    .unwrap();
+    assert!(report.warnings[0].contains("not protected"));
+    let (north, south) = (read(out.path(), "north"), read(out.path(), "south"));
+    assert!(north.len() + south.len() == 400 && south.len().abs_diff(100) <= 1);
+    let distinct = |rows: &[csv::StringRecord], column: usize| {
+        rows.iter().map(|row| row[column].to_owned()).collect::<BTreeSet<_>>()
+    };
+    assert!(
+        distinct(&north, 0).is_disjoint(&distinct(&south, 0)) && distinct(&north, 0).len() < 200
+    );
+    assert!(distinct(&north, 1).iter().eq(WARDS));
+    assert!(distinct(&north, 3).iter().eq(["2020-01-01", "2020-01-02", "2020-01-03"]));
+    for row in north {
+        assert!(
+            row[2].parse::<u32>().unwrap() <= 120
+                && (0.5..=2.5).contains(&row[4].parse::<f64>().unwrap())
+        );
+    }
+    assert!(
+        fs::read_to_string(out.path().join("README.md")).unwrap().contains("not for conclusions")
+    );
+}
+
+#[test]
+fn measured_rows_keep_relations_and_can_be_made_again_from_the_saved_counts() {
+    let (out, again) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let report = measure(&SynthesizeArgs { target: Some("ward".to_owned()), ..args(out.path()) });
+    assert_eq!(report.json["rows"], 6000);
+    let rows = read(out.path(), "north");
+    let is_like_the_real_rows = |row: &&csv::StringRecord| {
+        let ward = WARDS.iter().position(|ward| *ward == &row[0]).unwrap();
+        assert!(
+            ["2020-01-01", "2020-01-02"].contains(&&row[2]) && ["", "1.25"].contains(&&row[3]),
+            "{row:?}"
+        );
+        row[1].parse::<usize>().unwrap() / 30 == ward && row[3].is_empty() == (ward == 0)
+    };
+    let share = rows.iter().filter(is_like_the_real_rows).count() as f64 / rows.len() as f64;
+    assert!(share > 0.93, "{share}");
+
+    let saved = out.path().join("visits.measurement.json");
+    let repeat =
+        SynthesizeArgs { from_measurement: Some(saved.clone()), table: None, ..args(again.path()) };
+    repeat.answer_without_data().unwrap();
+    assert_eq!(read(again.path(), "north"), rows);
+    SynthesizeArgs { row_seed: Some(1), rows: Some(40), ..repeat.clone() }
+        .answer_without_data()
+        .unwrap();
+    assert_eq!(read(again.path(), "north").len() + read(again.path(), "south").len(), 40);
+
+    let text = fs::read_to_string(&saved).unwrap();
+    for (old, new) in [
+        ("\"columns\":[0,1]", "\"columns\":[0,9]"),
+        ("\"category\":2", "\"category\":3"),
+        ("north", "../north"),
+        ("{", "["),
+    ] {
+        fs::write(&saved, text.replace(old, new)).unwrap();
+        assert!(repeat.answer_without_data().is_err(), "{new}");
+    }
+}
+
+#[test]
+fn settings_of_the_rows_are_not_part_of_the_analysis() {
+    let out = tempfile::tempdir().unwrap();
+    let with = |columns: &[&str]| SynthesizeArgs {
+        columns: columns.iter().map(|name| (*name).to_owned()).collect(),
+        ..args(out.path())
+    };
+    let other = SynthesizeArgs { rows: Some(50), row_seed: Some(3), ..with(&["age", "ward"]) };
+    assert_eq!(
+        with(&["ward", "age"]).compile(&schema()).unwrap(),
+        other.compile(&schema()).unwrap()
+    );
+    assert!(with(&["agee"]).compile(&schema()).unwrap_err().to_string().contains("agee"));
+    assert!(SynthesizeArgs { rows: Some(1), ..other }.compile(&schema()).is_err());
+}
+
+#[test]
+fn only_its_own_unchanged_files_are_replaced_without_force() {
+    let out = tempfile::tempdir().unwrap();
+    let out = out.path();
+    from_cards(out, &schema()).unwrap();
+    let mut fewer = schema();
+    fewer.agencies.pop();
+    from_cards(out, &fewer).unwrap();
+    assert!(!out.join("south").exists());
+
+    let file = out.join("north/visits.csv");
+    fs::write(&file, "real").unwrap();
+    assert!(from_cards(out, &schema()).unwrap_err().to_string().contains("--force"));
+    // A measurement is refused before it is paid for.
+    assert!(args(out).compile(&schema()).is_err());
+    assert_eq!(fs::read_to_string(&file).unwrap(), "real");
+    let forced = SynthesizeArgs { from_cards: true, force: true, ..args(out) };
+    forced.answer_without_rounds(&schema()).unwrap();
+    assert_eq!(read(out, "north").len() + read(out, "south").len(), 400);
+    fs::write(out.join("north/visits.parquet"), "real").unwrap();
+    assert!(forced.answer_without_rounds(&schema()).is_err());
+}
+
+#[test]
+fn names_and_links_cannot_lead_out_of_the_folder() {
+    let parent = tempfile::tempdir().unwrap();
+    let out = parent.path().join("out");
+    for name in ["..", "../x", "a\\b", "", "."] {
+        assert!(
+            from_cards(&out, &Schema { agencies: vec![(name.to_owned(), 5)], ..schema() }).is_err(),
+            "{name}"
+        );
+        assert!(
+            from_cards(&out, &Schema { dataset: name.to_owned(), ..schema() }).is_err(),
+            "{name}"
+        );
+    }
+    assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 0);
+    #[cfg(unix)]
+    {
+        fs::create_dir(&out).unwrap();
+        std::os::unix::fs::symlink(parent.path(), out.join("north")).unwrap();
+        assert!(from_cards(&out, &schema()).unwrap_err().to_string().contains("link"));
+    }
+}

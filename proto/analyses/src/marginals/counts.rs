@@ -1,0 +1,74 @@
+//! The decoded result of a measurement: each column's bins, and the noisy tables over them.
+
+use serde::{Deserialize, Serialize};
+
+/// Everything that the rounds have measured, in rows.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Counts {
+    /// The estimated number of rows that were counted.
+    pub rows: f64,
+    /// The standard deviation of the noise in `rows`.
+    pub rows_noise: f64,
+    /// The columns, in the order of the analysis.
+    pub columns: Vec<BinnedColumn>,
+    /// The tables of one, two and three columns.
+    pub tables: Vec<CountTable>,
+    /// The relative numbers of persons with one row, two rows and so on. Empty if each unit is one row.
+    pub person_sizes: Vec<f64>,
+}
+
+/// How one column's values are grouped.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BinnedColumn {
+    /// The decimal places of its numbers; `None` for categories and for more than [`MAX_DECIMALS`](super::MAX_DECIMALS).
+    pub decimals: Option<u8>,
+    /// The cells of each bin. Every bin has at least one.
+    pub bins: Vec<Vec<WeightedCell>>,
+}
+
+/// A part of a bin.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WeightedCell {
+    /// The values that it stands for.
+    pub value: CellValue,
+    /// Its positive weight within the bin.
+    pub weight: f64,
+}
+
+/// The values that a cell stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CellValue {
+    /// No value, or a text that the card does not list.
+    Missing,
+    /// The category with this index.
+    Category(usize),
+    /// The numbers from the first to the second, both included.
+    Range(f64, f64),
+}
+
+/// Noisy counts of the combinations of some columns' bins.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CountTable {
+    /// The indices of the columns, ascending.
+    pub columns: Vec<usize>,
+    /// The counts; the last column's bin varies fastest.
+    pub counts: Vec<f64>,
+    /// The standard deviation of the noise in each count. It is positive, also for exact sums.
+    pub noise: f64,
+}
+
+impl CountTable {
+    /// Averages another measurement of the same table into this one, weighted by inverse variance.
+    pub(super) fn absorb(&mut self, other: &Self) {
+        let (own, others) = (1.0 / (self.noise * self.noise), 1.0 / (other.noise * other.noise));
+        for (count, other) in self.counts.iter_mut().zip(&other.counts) {
+            *count = (own * *count + others * other) / (own + others);
+        }
+        self.noise = 1.0 / (own + others).sqrt();
+    }
+}

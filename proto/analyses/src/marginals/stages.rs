@@ -1,0 +1,338 @@
+//! The sequence of rounds: derives each round's tables from the earlier sums, and decodes all sums at the end.
+
+use super::binning::Binning;
+use super::counter::{Axis, Counter, MIN_NOISE, bounded, rows_per_unit};
+use super::grid::{Grid, MAX_DECIMALS, lattice_range};
+use super::histogram::{self, SIGNIFICANCE};
+use super::triples::{self, MAX_TRIPLE_CELLS, TRIPLES_PER_COLUMN};
+use super::{CountTable, Counts, Marginals};
+use crate::{Context, PublishedSum, Shape, VariableKind};
+
+/// The rounds that count single columns.
+const SINGLE_ROUNDS: usize = 2;
+
+/// The later rounds, which count pairs and triples.
+const JOINT_ROUNDS: usize = 8;
+
+/// How many of those count triples, if there is a target.
+const TRIPLE_ROUNDS: usize = 3;
+
+/// The most bins of a column. Tables with many columns get fewer, so that all pairs fit into [`MAX_PAIR_CELLS`].
+const MAX_BINS: usize = 64;
+
+/// The pairs of the widest table fit with this many bins in each column.
+const MIN_BINS: usize = 8;
+
+/// The most cells of all pairs together.
+const MAX_PAIR_CELLS: usize = 60_000;
+
+/// The most cells of all triples together.
+const MAX_TOTAL_TRIPLE_CELLS: usize = 30_000;
+
+/// Persons with more rows than this are counted as having this many.
+const MAX_PERSON_SIZE: u32 = 50;
+
+/// What is known before the first round.
+pub(super) struct Stages<'a> {
+    settings: &'a Marginals,
+    context: &'a Context,
+    grids: Vec<Grid>,
+    pair_rounds: usize,
+    triple_rounds: usize,
+}
+
+/// What the first round shows about one column.
+struct Refinement {
+    counts: CountTable,
+    decimals: Option<u8>,
+    grid: Grid,
+    /// The number of cells of `grid` in each cell of the first grid.
+    parts: Vec<usize>,
+}
+
+/// What the first two rounds show about one column.
+struct Column {
+    grid: Grid,
+    binning: Binning,
+    /// The standard deviation of one cell's count.
+    noise: f64,
+}
+
+impl<'a> Stages<'a> {
+    pub(super) fn new(settings: &'a Marginals, context: &'a Context) -> Self {
+        let columns = settings.columns.iter().zip(&context.variables);
+        let grids: Vec<Grid> =
+            columns.map(|(column, variable)| Grid::new(column, &variable.kind)).collect();
+        let has_triples = settings.target.is_some() && grids.len() > 2;
+        // Exact counts gain nothing from repetition.
+        let (pair_rounds, triple_rounds) = match (context.is_exact, has_triples) {
+            _ if grids.len() < 2 => (0, 0),
+            (true, _) => (1, usize::from(has_triples)),
+            (false, true) => (JOINT_ROUNDS - TRIPLE_ROUNDS, TRIPLE_ROUNDS),
+            (false, false) => (JOINT_ROUNDS, 0),
+        };
+        Self { settings, context, grids, pair_rounds, triple_rounds }
+    }
+
+    pub(super) fn shape(&self) -> Shape {
+        let bins = self.bin_limits();
+        let lengths = [
+            self.first_counter().length(),
+            self.cell_limits().sum(),
+            pair_cells(&bins).min(MAX_PAIR_CELLS),
+            self.triple_cells(&bins),
+        ];
+        let rounds = SINGLE_ROUNDS + self.pair_rounds + self.triple_rounds;
+        Shape { rounds: rounds as u32, length: lengths.into_iter().max().unwrap_or(1) }
+    }
+
+    /// Returns the program of the round after `earlier`.
+    pub(super) fn counter(&self, earlier: &[PublishedSum]) -> Counter {
+        match earlier {
+            [] => self.first_counter(),
+            [first] => self.second_counter(&self.refine(first)),
+            [first, second, joint @ ..] => {
+                let columns = self.bin(first, second);
+                match joint.get(..self.pair_rounds) {
+                    Some(pair_sums) => self.triple_counter(&columns, pair_sums),
+                    None => self.joint_counter(&columns, &all_pairs(columns.len())),
+                }
+            }
+        }
+    }
+
+    /// Decodes the sums of all rounds.
+    pub(super) fn decode(&self, sums: &[PublishedSum]) -> Counts {
+        let mut counts = Counts {
+            rows: 0.0,
+            rows_noise: 0.0,
+            columns: Vec::new(),
+            tables: Vec::new(),
+            person_sizes: Vec::new(),
+        };
+        let [first, second, joint @ ..] = sums else { return counts };
+        let columns = self.bin(first, second);
+        let (pair_sums, triple_sums) = joint.split_at(self.pair_rounds.min(joint.len()));
+        let mut tables = Vec::new();
+        read_into(&mut tables, &self.joint_counter(&columns, &all_pairs(columns.len())), pair_sums);
+        if !triple_sums.is_empty() {
+            read_into(&mut tables, &self.triple_counter(&columns, pair_sums), triple_sums);
+        }
+
+        // Every table counts every row, so each total estimates their number.
+        let singles = self.first_counter().read(first);
+        let precision =
+            |table: &CountTable| 1.0 / (table.noise * table.noise * table.counts.len() as f64);
+        let all = || singles.iter().chain(&tables);
+        let total_precision: f64 = all().map(precision).sum();
+        counts.rows =
+            all().map(|table| precision(table) * table.counts.iter().sum::<f64>()).sum::<f64>()
+                / total_precision;
+        counts.rows_noise = 1.0 / total_precision.sqrt();
+
+        if let Some(sizes) = singles.last().filter(|_| self.person_size_limit().is_some()) {
+            let persons = |(&rows, size): (&f64, u32)| {
+                if rows > SIGNIFICANCE * sizes.noise { rows / f64::from(size) } else { 0.0 }
+            };
+            counts.person_sizes = sizes.counts.iter().zip(1..).map(persons).collect();
+        }
+        for (index, Column { grid, binning, noise }) in columns.into_iter().enumerate() {
+            let totals =
+                binning.column.bins.iter().map(|cells| cells.iter().map(|cell| cell.weight).sum());
+            let noise = noise * (grid.cell_count() as f64 / binning.bin_count() as f64).sqrt();
+            counts.tables.push(CountTable {
+                columns: vec![index],
+                counts: totals.collect(),
+                noise,
+            });
+            counts.columns.push(binning.column);
+        }
+        counts.tables.extend(tables);
+        counts
+    }
+
+    /// Returns the typical noise of a pair's count after all its rounds, given the noise of one round's sum.
+    pub(super) fn pair_noise(&self, noise: f64) -> f64 {
+        self.table_noise(noise, all_pairs(self.grids.len()).len(), self.pair_rounds)
+    }
+
+    fn table_noise(&self, noise: f64, tables: usize, rounds: usize) -> f64 {
+        let dilution = (tables.max(1) as f64 / rounds.max(1) as f64).sqrt();
+        (bounded(noise) * rows_per_unit(self.context) * dilution).max(MIN_NOISE)
+    }
+
+    fn cell_limits(&self) -> impl Iterator<Item = usize> {
+        self.grids
+            .iter()
+            .zip(&self.settings.columns)
+            .map(|(grid, column)| grid.max_refined_cells(column.is_whole))
+    }
+
+    /// Returns the most bins that each column can have, whatever the data.
+    fn bin_limits(&self) -> Vec<usize> {
+        self.cell_limits().map(|cells| cells.min(MAX_BINS)).collect()
+    }
+
+    fn triple_cells(&self, bins: &[usize]) -> usize {
+        if self.triple_rounds == 0 {
+            return 0;
+        }
+        let cells = |triple: [usize; 3]| {
+            triple.iter().map(|&column| bins[column]).product::<usize>().min(MAX_TRIPLE_CELLS)
+        };
+        triples::all_triples(bins.len())
+            .into_iter()
+            .map(cells)
+            .sum::<usize>()
+            .min(MAX_TOTAL_TRIPLE_CELLS)
+    }
+
+    fn person_size_limit(&self) -> Option<usize> {
+        self.context
+            .records_per_person
+            .filter(|limit| *limit > 1)
+            .map(|limit| limit.min(MAX_PERSON_SIZE) as usize)
+    }
+
+    fn counts_decimals(&self, column: usize) -> bool {
+        matches!(self.grids[column], Grid::Ranges(_)) && !self.settings.columns[column].is_whole
+    }
+
+    /// The tables are each column's cells, then decimal places where they are unknown, then the rows per person.
+    fn first_counter(&self) -> Counter {
+        let cells = self
+            .grids
+            .iter()
+            .cloned()
+            .enumerate()
+            .map(|(column, grid)| Axis::Cells { column, grid });
+        let decimals = (0..self.grids.len())
+            .filter(|&column| self.counts_decimals(column))
+            .map(|column| Axis::Decimals { column });
+        let sizes = self.person_size_limit().map(|limit| Axis::PersonSize { limit });
+        Counter::for_each_axis(self.context, cells.chain(decimals).chain(sizes).collect())
+    }
+
+    fn refine(&self, first: &PublishedSum) -> Vec<Refinement> {
+        let mut tables = self.first_counter().read(first);
+        let mut decimal_tables = tables.split_off(self.grids.len()).into_iter();
+        let refine_column = |(column, (grid, counts)): (usize, (&Grid, CountTable))| {
+            let measured = if self.counts_decimals(column) { decimal_tables.next() } else { None };
+            let decimals = match (grid, &self.context.variables[column].kind) {
+                (Grid::Ranges(_), VariableKind::Number { min, max }) => {
+                    let least = measured.as_ref().map_or(0, significant_decimals);
+                    (least..=MAX_DECIMALS)
+                        .find(|&places| lattice_range(*min, *max, places).is_some())
+                }
+                _ => None,
+            };
+            // The vector's length allows for no finer cells in a column that is declared whole.
+            let finest = if self.settings.columns[column].is_whole { Some(0) } else { decimals };
+            let (grid, parts) = grid.refine(&counts.counts, counts.noise, finest);
+            Refinement { counts, decimals, grid, parts }
+        };
+        self.grids.iter().zip(tables).enumerate().map(refine_column).collect()
+    }
+
+    fn second_counter(&self, refinements: &[Refinement]) -> Counter {
+        let axes = refinements
+            .iter()
+            .enumerate()
+            .map(|(column, refined)| Axis::Cells { column, grid: refined.grid.clone() });
+        Counter::for_each_axis(self.context, axes.collect())
+    }
+
+    fn bin(&self, first: &PublishedSum, second: &PublishedSum) -> Vec<Column> {
+        let refinements = self.refine(first);
+        let tables = self.second_counter(&refinements).read(second);
+        let pair_noise = self.pair_noise(second.noise);
+        let estimates: Vec<Vec<f64>> = (self.grids.iter().zip(&refinements).zip(&tables))
+            .map(|((grid, refined), fine)| {
+                histogram::estimate(grid, &refined.parts, &refined.counts, fine)
+            })
+            .collect();
+        let bin_all = |max_bins: usize| -> Vec<Binning> {
+            let bin = |(refined, rows): (&Refinement, &Vec<f64>)| {
+                Binning::new(&refined.grid, refined.decimals, rows, pair_noise, max_bins)
+            };
+            refinements.iter().zip(&estimates).map(bin).collect()
+        };
+        let mut binnings = bin_all(MAX_BINS);
+        let fits = |max_bins: &usize| {
+            let bins: Vec<usize> =
+                binnings.iter().map(|binning| binning.bin_count().min(*max_bins)).collect();
+            pair_cells(&bins) <= MAX_PAIR_CELLS
+        };
+        let max_bins = (MIN_BINS..=MAX_BINS).rev().find(fits).unwrap_or(MIN_BINS);
+        if max_bins < MAX_BINS {
+            binnings = bin_all(max_bins);
+        }
+        let columns = refinements.into_iter().zip(binnings).zip(tables);
+        columns
+            .map(|((refined, binning), fine)| Column {
+                grid: refined.grid,
+                binning,
+                noise: fine.noise,
+            })
+            .collect()
+    }
+
+    fn joint_counter(&self, columns: &[Column], tables: &[Vec<usize>]) -> Counter {
+        let axes =
+            columns.iter().enumerate().map(|(column, Column { grid, binning, .. })| Axis::Bins {
+                column,
+                grid: grid.clone(),
+                bin_of_cell: binning.bin_of_cell.clone(),
+                bins: binning.bin_count(),
+            });
+        Counter::new(self.context, axes.collect(), tables)
+    }
+
+    /// Counts the chosen triples, or the pairs once more if no triple is worth its noise.
+    fn triple_counter(&self, columns: &[Column], pair_sums: &[PublishedSum]) -> Counter {
+        let pair_counter = self.joint_counter(columns, &all_pairs(columns.len()));
+        let mut pairs = Vec::new();
+        read_into(&mut pairs, &pair_counter, pair_sums);
+        let target = self
+            .settings
+            .columns
+            .iter()
+            .position(|column| Some(&column.name) == self.settings.target.as_ref());
+        let (Some(target), Some(last)) = (target, pair_sums.last()) else { return pair_counter };
+        let bins: Vec<usize> = columns.iter().map(|column| column.binning.bin_count()).collect();
+        let noise =
+            self.table_noise(last.noise, TRIPLES_PER_COLUMN * bins.len(), self.triple_rounds);
+        let chosen =
+            triples::choose(&pairs, &bins, target, noise, self.triple_cells(&self.bin_limits()));
+        if chosen.is_empty() { pair_counter } else { self.joint_counter(columns, &chosen) }
+    }
+}
+
+/// Reads the sums of rounds that ran `counter`, and averages repeated tables.
+fn read_into(tables: &mut Vec<CountTable>, counter: &Counter, sums: &[PublishedSum]) {
+    for table in sums.iter().flat_map(|sum| counter.read(sum)) {
+        match tables.iter_mut().find(|known| known.columns == table.columns) {
+            Some(known) => known.absorb(&table),
+            None => tables.push(table),
+        }
+    }
+}
+
+/// Returns the most decimal places that a significant number of rows has.
+fn significant_decimals(table: &CountTable) -> u8 {
+    let counts = (0..=MAX_DECIMALS + 1).zip(&table.counts);
+    counts
+        .filter(|(_, count)| **count > SIGNIFICANCE * table.noise)
+        .map(|(places, _)| places)
+        .max()
+        .unwrap_or(0)
+}
+
+fn all_pairs(width: usize) -> Vec<Vec<usize>> {
+    (0..width).flat_map(|a| (a + 1..width).map(move |b| vec![a, b])).collect()
+}
+
+fn pair_cells(bins: &[usize]) -> usize {
+    let sum: usize = bins.iter().sum();
+    (sum * sum - bins.iter().map(|bins| bins * bins).sum::<usize>()) / 2
+}

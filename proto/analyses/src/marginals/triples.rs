@@ -1,0 +1,83 @@
+//! Chooses the triples of columns to count, from the noisy tables of pairs alone.
+
+use super::CountTable;
+
+/// The most triples for each column of the table.
+pub(super) const TRIPLES_PER_COLUMN: usize = 2;
+
+/// The most cells in the table of one triple.
+pub(super) const MAX_TRIPLE_CELLS: usize = 4000;
+
+/// The mean of sqrt(max(z² - 1, 0)) for a standard normal z: what noise alone adds to a cell's dependence.
+const NOISE_DEPENDENCE: f64 = 0.34;
+
+/// The mean of |z|: the error that measuring one more cell brings, in standard deviations.
+const CELL_PRICE: f64 = 0.8;
+
+/// Greedily chooses triples whose columns depend on each other by more than the noise of their cells, and which have at most
+/// `max_cells` cells together. `bins` has each column's number of bins, and `noise` is that of a triple's count.
+pub(super) fn choose(
+    pairs: &[CountTable],
+    bins: &[usize],
+    target: usize,
+    noise: f64,
+    max_cells: usize,
+) -> Vec<Vec<usize>> {
+    let width = bins.len();
+    let mut strengths = vec![0.0; width * width];
+    for pair in pairs {
+        if let [a, b] = pair.columns[..] {
+            strengths[a * width + b] = dependence(pair, bins[b]);
+        }
+    }
+    let pairs_of = |[a, b, c]: [usize; 3]| [a * width + b, a * width + c, b * width + c];
+    let cells_of =
+        |triple: [usize; 3]| triple.iter().map(|&column| bins[column]).product::<usize>();
+    let mut candidates = all_triples(width);
+    let (mut chosen, mut free_cells) = (Vec::new(), max_cells);
+    while chosen.len() < TRIPLES_PER_COLUMN * width {
+        candidates.retain(|&triple| cells_of(triple) <= free_cells.min(MAX_TRIPLE_CELLS));
+        let worth = |triple: [usize; 3]| {
+            let gain: f64 = pairs_of(triple).iter().map(|&pair| strengths[pair]).sum();
+            let emphasis = if triple.contains(&target) { 2.0 } else { 1.0 };
+            emphasis * gain - CELL_PRICE * noise * cells_of(triple) as f64
+        };
+        let best = candidates
+            .iter()
+            .map(|&triple| worth(triple))
+            .enumerate()
+            .max_by(|a, b| a.1.total_cmp(&b.1));
+        let Some((index, _)) = best.filter(|(_, worth)| *worth > 0.0) else { break };
+        let triple = candidates.remove(index);
+        // Halving spreads the later choices over other pairs.
+        pairs_of(triple).into_iter().for_each(|pair| strengths[pair] /= 2.0);
+        free_cells -= cells_of(triple);
+        chosen.push(triple.to_vec());
+    }
+    chosen
+}
+
+/// Lists all ascending triples of indices below `width`.
+pub(super) fn all_triples(width: usize) -> Vec<[usize; 3]> {
+    (0..width)
+        .flat_map(|a| (a + 1..width).flat_map(move |b| (b + 1..width).map(move |c| [a, b, c])))
+        .collect()
+}
+
+/// Returns a pair's L1 distance from independence, in rows, less what noise explains.
+fn dependence(pair: &CountTable, row_length: usize) -> f64 {
+    let mut column_sums = vec![0.0; row_length];
+    for row in pair.counts.chunks(row_length) {
+        column_sums.iter_mut().zip(row).for_each(|(sum, count)| *sum += count);
+    }
+    let total = column_sums.iter().sum::<f64>().max(1.0);
+    let mut distance = 0.0;
+    for row in pair.counts.chunks(row_length) {
+        let share = row.iter().sum::<f64>() / total;
+        for (count, column_sum) in row.iter().zip(&column_sums) {
+            let excess = count - share * column_sum;
+            distance += (excess * excess - pair.noise * pair.noise).max(0.0).sqrt();
+        }
+    }
+    distance - NOISE_DEPENDENCE * pair.noise * pair.counts.len() as f64
+}
