@@ -1,0 +1,129 @@
+//! Turns the cells that records add to into a unit's contribution, with survey weights and persons.
+//!
+//! The vector is a block of cells; with a weight column, the same block again with squared weights, from which the
+//! sampling variance follows; and last the number of units without a usable record.
+//!
+//! Each of a person's `m` usable records counts `1 / m`. The person's contribution is thus an average of vectors with a
+//! norm of at most 1. It equals the expectation of drawing one record of each person, so variances that assume
+//! independent records are upper bounds.
+
+use super::{find_number, read_cell};
+use crate::{AnalysisError, Context, Contribution, RoundProgram, Shape, Unit};
+
+/// The share of the squared norm that goes to the squared weights, which only intervals need.
+const SQUARES_SHARE: f64 = 0.15;
+
+/// Exact sums are multiplied by this, so that rounding them for secure aggregation loses less.
+const EXACT_SCALE: f64 = 256.0;
+
+/// The most values in a vector.
+const MAX_LENGTH: usize = 1 << 19;
+
+/// How a block of cells is scaled in the vector.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Encoding {
+    /// The number of cells in a block.
+    pub block_length: usize,
+    /// The first block holds this times the weight times each cell's amount.
+    pub scale: f64,
+    /// The second block holds this times the squared weight times each amount. `None` without a weight column.
+    pub squares_scale: Option<f64>,
+    weight_position: Option<usize>,
+}
+
+/// The cells that one record adds to.
+pub(super) trait RecordCells {
+    /// Whether the record has all that the analysis needs.
+    fn is_usable(&self, row: &[f64]) -> bool;
+
+    /// Calls `add` with the index and the amount of each cell of a usable record.
+    fn visit(&self, row: &[f64], add: impl FnMut(usize, f64));
+}
+
+impl Encoding {
+    /// `squared_norm` bounds the sum of the squared amounts of one record.
+    pub(super) fn new(
+        block_length: usize,
+        squared_norm: f64,
+        weight: Option<&str>,
+        context: &Context,
+    ) -> Result<Self, AnalysisError> {
+        let scale = if context.is_exact { EXACT_SCALE } else { 1.0 / squared_norm.sqrt() };
+        let mut encoding = Self { block_length, scale, squares_scale: None, weight_position: None };
+        if let Some(name) = weight {
+            let (position, max) = find_number(context, name)?;
+            if !(1e-100..=1e100).contains(&max) {
+                return Err(AnalysisError(format!(
+                    "the weight column {name:?} needs a positive upper bound"
+                )));
+            }
+            encoding.scale = scale * (1.0 - SQUARES_SHARE).sqrt() / max;
+            encoding.squares_scale = Some(scale * SQUARES_SHARE.sqrt() / (max * max));
+            encoding.weight_position = Some(position);
+        }
+        let length = encoding.shape().length;
+        if length > MAX_LENGTH {
+            return Err(AnalysisError(format!(
+                "the analysis needs {length} sums, and the limit is {MAX_LENGTH}; ask for fewer groups, intervals or columns"
+            )));
+        }
+        Ok(encoding)
+    }
+
+    /// Returns the size of the analysis.
+    pub fn shape(&self) -> Shape {
+        let blocks = if self.squares_scale.is_some() { 2 } else { 1 };
+        Shape { rounds: 1, length: blocks * self.block_length + 1 }
+    }
+
+    /// Returns a row's weight, or `None` if it is missing or negative.
+    fn weight(&self, row: &[f64]) -> Option<f64> {
+        match self.weight_position {
+            Some(position) => read_cell(row, position).filter(|weight| *weight >= 0.0),
+            None => Some(1.0),
+        }
+    }
+}
+
+/// The round of a descriptive analysis. It adds nothing if the settings were invalid.
+pub(super) struct Program<C>(pub(super) Option<(C, Encoding)>);
+
+impl<C: RecordCells> RoundProgram for Program<C> {
+    fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
+        let Some((cells, encoding)) = &self.0 else { return };
+        let usable = || {
+            let rows = unit.rows().filter(|row| cells.is_usable(row));
+            rows.filter_map(|row| Some((row, encoding.weight(row)?)))
+        };
+        let records = usable().count();
+        if records == 0 {
+            out.add(encoding.shape().length - 1, 1.0);
+        }
+        for (row, weight) in usable() {
+            let share = weight / records as f64;
+            cells.visit(row, |index, amount| {
+                out.add(index, encoding.scale * share * amount);
+                if let Some(scale) = encoding.squares_scale {
+                    out.add(encoding.block_length + index, scale * share * weight * amount);
+                }
+            });
+        }
+    }
+}
+
+/// Describes weights, persons and unusable records for a data steward.
+pub(super) fn describe_units(weight: Option<&str>, context: &Context) -> Vec<String> {
+    let mut sentences =
+        vec!["The number of records that lack a needed value is released too.".to_owned()];
+    if let Some(name) = weight {
+        sentences.push(format!(
+            "Each sum is released twice: weighted by {name}, and weighted by its square."
+        ));
+    }
+    if context.records_per_person.is_some() {
+        sentences.push(
+            "Each person counts once: several records of one person are averaged.".to_owned(),
+        );
+    }
+    sentences
+}

@@ -1,0 +1,107 @@
+//! Columns whose values are told apart, and the groups that their combinations form.
+
+use serde::{Deserialize, Serialize};
+
+use super::{find_variable, read_cell};
+use crate::{AnalysisError, Context, VariableKind};
+
+/// The most groups that an analysis compares.
+pub const MAX_GROUPS: usize = 60;
+
+/// The most levels of one factor.
+pub const MAX_LEVELS: usize = 1000;
+
+/// A column with a public list of levels.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Factor {
+    /// The column's name.
+    pub column: String,
+    /// The levels of a numeric column, ascending. It is empty for a column of texts, whose levels are its listed values.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub numbers: Vec<f64>,
+}
+
+/// A factor with its position in a row.
+pub(super) struct FactorReader<'a> {
+    pub(super) position: usize,
+    pub(super) levels: usize,
+    numbers: &'a [f64],
+}
+
+impl Factor {
+    pub(super) fn reader(&self, context: &Context) -> Result<FactorReader<'_>, AnalysisError> {
+        let (position, kind) = find_variable(context, &self.column)?;
+        let is_ascending = self.numbers.is_sorted_by(|a, b| a < b)
+            && self.numbers.iter().all(|number| number.is_finite());
+        let levels = match kind {
+            VariableKind::Category { values } if self.numbers.is_empty() => values.len(),
+            VariableKind::Number { .. } if is_ascending => self.numbers.len(),
+            _ => 0,
+        };
+        if !(1..=MAX_LEVELS).contains(&levels) {
+            return Err(AnalysisError(format!(
+                "{:?} needs 1 to {MAX_LEVELS} levels: listed texts, or numbers in ascending order",
+                self.column
+            )));
+        }
+        Ok(FactorReader { position, levels, numbers: &self.numbers })
+    }
+}
+
+impl FactorReader<'_> {
+    /// Returns the row's level, or `None` if its cell is missing or not listed.
+    pub(super) fn level(&self, row: &[f64]) -> Option<usize> {
+        let cell = read_cell(row, self.position)?;
+        if self.numbers.is_empty() {
+            return Some(cell as usize).filter(|level| *level < self.levels);
+        }
+        let level = self.numbers.partition_point(|number| *number < cell);
+        (self.numbers.get(level) == Some(&cell)).then_some(level)
+    }
+}
+
+/// Assigns rows to the combinations of some factors' levels. The last factor varies fastest.
+pub(super) struct GroupReader<'a> {
+    factors: Vec<FactorReader<'a>>,
+    pub(super) count: usize,
+}
+
+impl<'a> GroupReader<'a> {
+    pub(super) fn new(factors: &'a [Factor], context: &Context) -> Result<Self, AnalysisError> {
+        let factors =
+            factors.iter().map(|factor| factor.reader(context)).collect::<Result<Vec<_>, _>>()?;
+        let count = factors.iter().map(|factor| factor.levels).fold(1, usize::saturating_mul);
+        if count > MAX_GROUPS {
+            return Err(AnalysisError(format!(
+                "there would be {count} groups, and the limit is {MAX_GROUPS}; group by fewer columns or levels"
+            )));
+        }
+        Ok(Self { factors, count })
+    }
+
+    /// Returns the row's group, or `None` if one of its cells is missing or not listed.
+    pub(super) fn group(&self, row: &[f64]) -> Option<usize> {
+        self.factors
+            .iter()
+            .try_fold(0, |group, factor| Some(group * factor.levels + factor.level(row)?))
+    }
+}
+
+/// Returns the number of combinations of the factors' levels; 1 without factors.
+///
+/// # Errors
+/// If a factor does not suit its column, or there are more than [`MAX_GROUPS`].
+pub fn count_groups(factors: &[Factor], context: &Context) -> Result<usize, AnalysisError> {
+    Ok(GroupReader::new(factors, context)?.count)
+}
+
+/// Returns " for each value of a and b", or nothing without factors.
+pub(super) fn describe_groups(factors: &[Factor]) -> String {
+    let names: Vec<&str> = factors.iter().map(|factor| factor.column.as_str()).collect();
+    if names.is_empty() {
+        String::new()
+    } else {
+        format!(" for each value of {}", names.join(" and "))
+    }
+}

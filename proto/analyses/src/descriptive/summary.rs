@@ -1,0 +1,209 @@
+//! The sums behind a Table 1: counts, means and standard deviations of some columns, by group.
+
+use std::f64::consts::SQRT_2;
+
+use serde::{Deserialize, Serialize};
+
+use super::encoding::{Encoding, Program, RecordCells, describe_units};
+use super::factor::{Factor, FactorReader, GroupReader, describe_groups};
+use super::{distinct_names, find_number, read_cell};
+use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape};
+
+/// The most characteristics in one table.
+pub const MAX_CHARACTERISTICS: usize = 200;
+
+/// The sums of a Table 1. The block has one part for each group and, if there are factors, one more for the records
+/// whose group is missing or not listed. A part is the number of records, followed by each characteristic's cells.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Summary {
+    /// The columns whose combinations are compared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Factor>,
+    /// What is summarised.
+    pub characteristics: Vec<Characteristic>,
+    /// The column of survey weights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weight: Option<String>,
+}
+
+/// One summarised column.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Characteristic {
+    /// Three cells. A value, clamped and mapped to `x` in [-1, 1], adds `x` to the first and `2x² - 1` to the second, which
+    /// has half the noise of `x²` at the same norm. A missing value adds `√2` to the third.
+    Number {
+        /// The column's name.
+        column: String,
+        /// The lower bound.
+        min: f64,
+        /// The upper bound.
+        max: f64,
+    },
+    /// One cell for each level, one for values that are not listed, and one for missing values. A record adds 1 to one.
+    Category(Factor),
+}
+
+impl Characteristic {
+    /// Returns the column's name.
+    pub fn column(&self) -> &String {
+        match self {
+            Self::Number { column, .. } | Self::Category(Factor { column, .. }) => column,
+        }
+    }
+
+    fn reader(&self, context: &Context) -> Result<Reader<'_>, AnalysisError> {
+        match self {
+            Self::Category(factor) => Ok(Reader::Category(factor.reader(context)?)),
+            Self::Number { column, min, max } if min < max && (max - min).is_finite() => {
+                Ok(Reader::Number {
+                    position: find_number(context, column)?.0,
+                    min: *min,
+                    max: *max,
+                })
+            }
+            Self::Number { column, .. } => Err(AnalysisError(format!(
+                "the lower bound of {column:?} must be below its upper bound, and both finite"
+            ))),
+        }
+    }
+}
+
+impl Summary {
+    /// Returns how the block is scaled in the vector.
+    ///
+    /// # Errors
+    /// As [`Method::shape`].
+    pub fn encoding(&self, context: &Context) -> Result<Encoding, AnalysisError> {
+        Ok(self.prepare(context)?.1)
+    }
+
+    fn prepare(&self, context: &Context) -> Result<(SummaryCells<'_>, Encoding), AnalysisError> {
+        let count = self.characteristics.len();
+        if !(1..=MAX_CHARACTERISTICS).contains(&count) {
+            return Err(AnalysisError(format!(
+                "the table would summarise {count} columns; choose 1 to {MAX_CHARACTERISTICS}"
+            )));
+        }
+        let readers =
+            self.characteristics.iter().map(|characteristic| characteristic.reader(context));
+        let readers = readers.collect::<Result<Vec<_>, _>>()?;
+        let groups = GroupReader::new(&self.groups, context)?;
+        let part_length = 1 + readers.iter().map(Reader::cell_count).sum::<usize>();
+        let parts = groups.count + usize::from(!self.groups.is_empty());
+        let squared_norm = 1.0 + readers.iter().map(Reader::squared_norm).sum::<f64>();
+        let encoding =
+            Encoding::new(parts * part_length, squared_norm, self.weight.as_deref(), context)?;
+        Ok((SummaryCells { groups, readers, part_length }, encoding))
+    }
+
+    fn column_list(&self) -> String {
+        let names: Vec<&str> =
+            self.characteristics.iter().map(|item| item.column().as_str()).collect();
+        names.join(", ")
+    }
+}
+
+impl Method for Summary {
+    fn columns(&self) -> Vec<String> {
+        let groups = self.groups.iter().map(|factor| &factor.column);
+        distinct_names(
+            groups
+                .chain(self.characteristics.iter().map(Characteristic::column))
+                .chain(&self.weight),
+        )
+    }
+
+    fn shape(&self, context: &Context) -> Result<Shape, AnalysisError> {
+        Ok(self.encoding(context)?.shape())
+    }
+
+    fn round<'a>(
+        &'a self,
+        context: &'a Context,
+        _earlier: &[PublishedSum],
+    ) -> Box<dyn RoundProgram + 'a> {
+        Box::new(Program(self.prepare(context).ok()))
+    }
+
+    fn title(&self) -> String {
+        format!("Table 1: {}{}", self.column_list(), describe_groups(&self.groups))
+    }
+
+    fn describe(&self, context: &Context) -> Vec<String> {
+        let mut sentences = vec![
+            format!("The analysis summarises {}{}.", self.column_list(), describe_groups(&self.groups)),
+            "For each group it releases, summed over all agencies, the number of records, how often each category occurs, \
+             the sum and the sum of squares of each numeric column, and how many values are missing."
+                .to_owned(),
+        ];
+        if context.is_exact {
+            sentences.push(
+                "Without noise, a small group can show the values of a single record.".to_owned(),
+            );
+        }
+        sentences.extend(describe_units(self.weight.as_deref(), context));
+        sentences
+    }
+}
+
+enum Reader<'a> {
+    Number { position: usize, min: f64, max: f64 },
+    Category(FactorReader<'a>),
+}
+
+impl Reader<'_> {
+    fn cell_count(&self) -> usize {
+        match self {
+            Self::Number { .. } => 3,
+            Self::Category(factor) => factor.levels + 2,
+        }
+    }
+
+    fn squared_norm(&self) -> f64 {
+        match self {
+            Self::Number { .. } => 2.0,
+            Self::Category(_) => 1.0,
+        }
+    }
+}
+
+struct SummaryCells<'a> {
+    groups: GroupReader<'a>,
+    readers: Vec<Reader<'a>>,
+    part_length: usize,
+}
+
+impl RecordCells for SummaryCells<'_> {
+    fn is_usable(&self, _row: &[f64]) -> bool {
+        true
+    }
+
+    fn visit(&self, row: &[f64], mut add: impl FnMut(usize, f64)) {
+        let mut first_cell = self.groups.group(row).unwrap_or(self.groups.count) * self.part_length;
+        add(first_cell, 1.0);
+        first_cell += 1;
+        for reader in &self.readers {
+            match reader {
+                Reader::Number { position, min, max } => match read_cell(row, *position) {
+                    Some(value) => {
+                        let x = (2.0 * (value - min) / (max - min) - 1.0).clamp(-1.0, 1.0);
+                        add(first_cell, x);
+                        add(first_cell + 1, 2.0 * x * x - 1.0);
+                    }
+                    None => add(first_cell + 2, SQRT_2),
+                },
+                Reader::Category(factor) => {
+                    let is_missing = read_cell(row, factor.position).is_none();
+                    add(
+                        first_cell
+                            + factor.level(row).unwrap_or(factor.levels + usize::from(is_missing)),
+                        1.0,
+                    );
+                }
+            }
+            first_cell += reader.cell_count();
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The counts behind Kaplan-Meier curves: events and censored records by group and interval of time.
+
+use serde::{Deserialize, Serialize};
+
+use super::encoding::{Encoding, Program, RecordCells, describe_units};
+use super::factor::{Factor, GroupReader, describe_groups};
+use super::{distinct_names, find_number, find_variable, read_cell};
+use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape};
+
+/// The most intervals with noise, which every interval adds to.
+pub const MAX_NOISY_INTERVALS: usize = 200;
+
+/// The most intervals without noise.
+pub const MAX_EXACT_INTERVALS: usize = 40_000;
+
+/// An interval has three cells. An event adds 1 to the first. A record that is censored after the fraction `f` of the
+/// interval adds `f` to the second and `1 - f` to the third, so that it is at risk only for as long as it was observed.
+pub const CELLS_PER_INTERVAL: usize = 3;
+
+/// A time this close to an interval's end, relatively, lies on it: 3 * 0.1 is not 0.3 in floating point.
+const GRID_TOLERANCE: f64 = 1e-12;
+
+/// Kaplan-Meier counts. The block is ordered by group, then interval, then cell.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Survival {
+    /// The column with the time from the start of observation to the event or to censoring.
+    pub time: String,
+    /// The column that says whether the event occurred.
+    pub event: String,
+    /// The cell of `event` that means an event: a number, or the index of a listed text. Other cells mean censoring.
+    pub event_value: f64,
+    /// The columns whose combinations each get a curve.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Factor>,
+    /// The intervals. A record with a later time is censored at the end of the last.
+    pub intervals: Intervals,
+    /// The column of survey weights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weight: Option<String>,
+}
+
+/// Intervals of time that start at 0. Each includes its end.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Intervals {
+    /// Intervals of equal width.
+    Regular {
+        /// The width.
+        width: f64,
+        /// Their number.
+        count: u32,
+    },
+    /// The positive ends, ascending.
+    Ends(Vec<f64>),
+}
+
+impl Survival {
+    /// Returns the ends of the intervals. Without noise, the first interval is the single time 0.
+    ///
+    /// # Errors
+    /// If the intervals are too many, or their ends are not positive and ascending.
+    pub fn interval_ends(&self, context: &Context) -> Result<Vec<f64>, AnalysisError> {
+        let limit = if context.is_exact { MAX_EXACT_INTERVALS } else { MAX_NOISY_INTERVALS };
+        let count = match &self.intervals {
+            Intervals::Regular { count, .. } => *count as usize,
+            Intervals::Ends(ends) => ends.len(),
+        };
+        if !(1..=limit).contains(&count) {
+            return Err(AnalysisError(format!(
+                "there would be {count} intervals of time; choose 1 to {limit}"
+            )));
+        }
+        let mut ends = vec![0.0];
+        match &self.intervals {
+            Intervals::Regular { width, .. } => ends.extend((1..=count).map(|k| k as f64 * width)),
+            Intervals::Ends(listed) => ends.extend(listed),
+        }
+        if !ends.is_sorted_by(|a, b| a < b) || ends.iter().any(|end| !end.is_finite()) {
+            return Err(AnalysisError(
+                "the ends of the intervals must be positive and ascending".to_owned(),
+            ));
+        }
+        Ok(ends.split_off(usize::from(!context.is_exact)))
+    }
+
+    /// Returns how the block is scaled in the vector.
+    ///
+    /// # Errors
+    /// As [`Method::shape`].
+    pub fn encoding(&self, context: &Context) -> Result<Encoding, AnalysisError> {
+        Ok(self.prepare(context)?.1)
+    }
+
+    fn prepare(&self, context: &Context) -> Result<(SurvivalCells<'_>, Encoding), AnalysisError> {
+        if !self.event_value.is_finite() {
+            return Err(AnalysisError("the value that means an event must be finite".to_owned()));
+        }
+        let cells = SurvivalCells {
+            time_position: find_number(context, &self.time)?.0,
+            event_position: find_variable(context, &self.event)?.0,
+            event_value: self.event_value,
+            groups: GroupReader::new(&self.groups, context)?,
+            ends: self.interval_ends(context)?,
+        };
+        let block_length = cells.groups.count * cells.ends.len() * CELLS_PER_INTERVAL;
+        Ok((cells, Encoding::new(block_length, 1.0, self.weight.as_deref(), context)?))
+    }
+}
+
+impl Method for Survival {
+    fn columns(&self) -> Vec<String> {
+        let groups = self.groups.iter().map(|factor| &factor.column);
+        distinct_names([&self.time, &self.event].into_iter().chain(groups).chain(&self.weight))
+    }
+
+    fn shape(&self, context: &Context) -> Result<Shape, AnalysisError> {
+        Ok(self.encoding(context)?.shape())
+    }
+
+    fn round<'a>(
+        &'a self,
+        context: &'a Context,
+        _earlier: &[PublishedSum],
+    ) -> Box<dyn RoundProgram + 'a> {
+        Box::new(Program(self.prepare(context).ok()))
+    }
+
+    fn title(&self) -> String {
+        let names: Vec<&str> = self.groups.iter().map(|factor| factor.column.as_str()).collect();
+        let groups = if names.is_empty() { "1".to_owned() } else { names.join(" + ") };
+        format!("Kaplan-Meier: Surv({}, {}) ~ {groups}", self.time, self.event)
+    }
+
+    fn describe(&self, context: &Context) -> Vec<String> {
+        let intervals = self.interval_ends(context).map_or(0, |ends| ends.len());
+        let mut sentences = vec![
+            format!(
+                "The analysis estimates survival curves{}: the share of records still without the event in {} as {} passes.",
+                describe_groups(&self.groups),
+                self.event,
+                self.time
+            ),
+            format!(
+                "For each curve and each of {intervals} intervals of time it releases, summed over all agencies, how many \
+                 records had the event, how many left observation without it, and for how much of the interval these were observed."
+            ),
+        ];
+        if context.is_exact {
+            sentences.push("Without noise, a short interval can show the time and the group of a single record.".to_owned());
+        }
+        sentences.extend(describe_units(self.weight.as_deref(), context));
+        sentences
+    }
+}
+
+struct SurvivalCells<'a> {
+    time_position: usize,
+    event_position: usize,
+    event_value: f64,
+    groups: GroupReader<'a>,
+    ends: Vec<f64>,
+}
+
+impl SurvivalCells<'_> {
+    /// Returns the group, the time and whether the event occurred.
+    fn read(&self, row: &[f64]) -> Option<(usize, f64, bool)> {
+        let time = read_cell(row, self.time_position).filter(|time| *time >= 0.0)?;
+        let is_event = read_cell(row, self.event_position)? == self.event_value;
+        Some((self.groups.group(row)?, time, is_event))
+    }
+}
+
+impl RecordCells for SurvivalCells<'_> {
+    fn is_usable(&self, row: &[f64]) -> bool {
+        self.read(row).is_some()
+    }
+
+    fn visit(&self, row: &[f64], mut add: impl FnMut(usize, f64)) {
+        let Some((group, time, is_event)) = self.read(row) else { return };
+        let first_cell =
+            |interval: usize| (group * self.ends.len() + interval) * CELLS_PER_INTERVAL;
+        let interval = self.ends.partition_point(|end| end * (1.0 + GRID_TOLERANCE) < time);
+        let Some(&end) = self.ends.get(interval) else {
+            return add(first_cell(self.ends.len() - 1) + 1, 1.0);
+        };
+        if is_event {
+            return add(first_cell(interval), 1.0);
+        }
+        let start = interval
+            .checked_sub(1)
+            .and_then(|before| self.ends.get(before))
+            .map_or(0.0, |end| *end);
+        let observed =
+            if time >= end * (1.0 - GRID_TOLERANCE) { 1.0 } else { (time - start) / (end - start) };
+        add(first_cell(interval) + 1, observed);
+        add(first_cell(interval) + 2, 1.0 - observed);
+    }
+}
