@@ -1,0 +1,149 @@
+//! Compiles grouping and weight columns, and names the groups of a result.
+
+use anyhow::{Result, bail, ensure};
+use tributary_analyses::descriptive::{Factor, MAX_GROUPS};
+use tributary_analyses::{Context, VariableKind};
+
+use crate::{ColumnKind, Schema};
+
+/// The most levels that are taken from the whole numbers between a card's bounds.
+const MAX_WHOLE_LEVELS: f64 = 30.0;
+
+/// A group's names.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct GroupName {
+    /// The levels alone, for programs: "1".
+    pub(super) levels: String,
+    /// A name that stands by itself, for people: "sex=1".
+    pub(super) label: String,
+}
+
+/// Returns a column as a factor, with its number of levels.
+pub(super) fn compile_factor(schema: &Schema, name: &str) -> Result<(Factor, usize)> {
+    let numbers = match &schema.column(name)?.kind {
+        ColumnKind::Category { values } => {
+            ensure!(!values.is_empty(), "no values are listed for {name}; choose another column");
+            return Ok((Factor { column: name.to_owned(), numbers: Vec::new() }, values.len()));
+        }
+        ColumnKind::Number { values: Some(values), .. } => values.clone(),
+        ColumnKind::Number { min, max, is_whole: None, .. }
+            if min.fract() == 0.0 && max.fract() == 0.0 && max - min < MAX_WHOLE_LEVELS =>
+        {
+            (0..=(max - min) as u32).map(|step| min + f64::from(step)).collect()
+        }
+        _ => bail!(
+            "{name} has too many values to be used as categories; choose a column with few values, or have a mapping band it"
+        ),
+    };
+    let levels = numbers.len();
+    Ok((Factor { column: name.to_owned(), numbers }, levels))
+}
+
+/// Returns the grouping columns as factors, with the number of groups.
+pub(super) fn compile_groups(schema: &Schema, names: &[String]) -> Result<(Vec<Factor>, usize)> {
+    let (mut factors, mut count) = (Vec::new(), 1_usize);
+    for name in names {
+        let (factor, levels) = compile_factor(schema, name)?;
+        count = count.saturating_mul(levels);
+        factors.push(factor);
+    }
+    ensure!(
+        count <= MAX_GROUPS,
+        "grouping by {} makes {count} groups, and the limit is {MAX_GROUPS}; group by fewer columns or values",
+        names.join(" and ")
+    );
+    Ok((factors, count.max(1)))
+}
+
+/// Refuses a column that is named twice in one list.
+pub(super) fn check_distinct(names: &[String], place: &str) -> Result<()> {
+    let mut seen = std::collections::BTreeSet::new();
+    match names.iter().find(|name| !seen.insert(*name)) {
+        Some(name) => bail!("{name} stands twice in {place}; name it once"),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a column can hold survey weights.
+pub(super) fn check_weight(schema: &Schema, weight: Option<&str>) -> Result<()> {
+    let Some(name) = weight else { return Ok(()) };
+    match schema.column(name)?.kind {
+        ColumnKind::Number { min, max, .. } if min >= 0.0 && max > 0.0 => Ok(()),
+        ColumnKind::Number { min, max, .. } => {
+            bail!(
+                "{name} lies between {min} and {max}, and weights must be positive or 0; choose another column for --weight"
+            )
+        }
+        _ => bail!("--weight needs a column of numbers, which {name} is not"),
+    }
+}
+
+/// Returns the names of a factor's levels.
+pub(super) fn level_names(factor: &Factor, context: &Context) -> Vec<String> {
+    match variable_kind(context, &factor.column) {
+        Some(VariableKind::Category { values }) => values.clone(),
+        _ => factor.numbers.iter().map(f64::to_string).collect(),
+    }
+}
+
+/// Returns the encoding of a column.
+pub(super) fn variable_kind<'a>(context: &'a Context, name: &str) -> Option<&'a VariableKind> {
+    context.variables.iter().find(|variable| variable.name == name).map(|variable| &variable.kind)
+}
+
+/// Returns the names of all groups in the order of the vector. Without factors there is one group, "Overall".
+pub(super) fn group_names(factors: &[Factor], context: &Context) -> Vec<GroupName> {
+    let mut groups: Vec<Vec<(&str, String)>> = vec![Vec::new()];
+    for factor in factors {
+        let levels = level_names(factor, context);
+        let extend = |group: &Vec<_>, level: &String| {
+            [group.clone(), vec![(factor.column.as_str(), level.clone())]].concat()
+        };
+        groups = groups
+            .iter()
+            .flat_map(|group| levels.iter().map(move |level| extend(group, level)))
+            .collect();
+    }
+    let name = |group: Vec<(&str, String)>| {
+        if group.is_empty() {
+            return GroupName::overall();
+        }
+        let levels: Vec<&str> = group.iter().map(|(_, level)| level.as_str()).collect();
+        let labels: Vec<String> =
+            group.iter().map(|(column, level)| format!("{column}={level}")).collect();
+        GroupName { levels: levels.join(", "), label: labels.join(", ") }
+    };
+    groups.into_iter().map(name).collect()
+}
+
+impl GroupName {
+    /// The name of all records together.
+    pub(super) fn overall() -> Self {
+        Self { levels: "Overall".to_owned(), label: "Overall".to_owned() }
+    }
+}
+
+/// Returns the sentences that say what a report's counts are counts of.
+pub(super) fn describe_counts(weight: Option<&str>, context: &Context) -> Vec<String> {
+    let persons = context
+        .records_per_person
+        .map(|_| "Counts are of persons; several records of one person are averaged.".to_owned());
+    let weights = weight.map(|name| {
+        format!("All figures are weighted by {name}. Intervals allow for the weights, but not for strata or clusters of the survey.")
+    });
+    persons.into_iter().chain(weights).collect()
+}
+
+/// Returns the weight that forecasts assume for every record, half the upper bound, with a sentence that says so.
+pub(super) fn assumed_weight(weight: Option<&str>, context: &Context) -> (f64, String) {
+    match weight.and_then(|name| variable_kind(context, name)) {
+        Some(VariableKind::Number { max, .. }) => (
+            max / 2.0,
+            format!(
+                "Every weight is taken to be {}; smaller weights give wider intervals.",
+                max / 2.0
+            ),
+        ),
+        _ => (1.0, String::new()),
+    }
+}

@@ -1,0 +1,213 @@
+//! One group's Kaplan-Meier curve, with a band that covers sampling error and noise.
+//!
+//! The cumulative hazard `H = -ln S` is a smooth function of the cells. Its sampling variance and the variance of its
+//! noise both follow from its derivatives by the cells; without weights the first is Greenwood's formula.
+
+use serde::Serialize;
+use tributary_analyses::descriptive::CELLS_PER_INTERVAL;
+use tributary_analyses::distributions::Z_95;
+
+use crate::descriptive::display::tidy;
+use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, score_interval};
+
+/// A curve ends where fewer records are at risk than this many standard deviations of the noise in their number.
+pub(super) const MIN_AT_RISK_DEVIATIONS: f64 = 4.0;
+
+/// One group's counts in one interval.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Interval {
+    pub(super) events: Cell,
+    /// Censored records, each by the fraction of the interval in which it was observed.
+    pub(super) observed: Cell,
+    /// The rest of the censored records.
+    pub(super) unobserved: Cell,
+    /// The records of all later intervals.
+    pub(super) later: Cell,
+    /// The number of cells that `later` is the sum of.
+    later_cells: usize,
+}
+
+/// The curve at the end of an interval.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub(super) struct Point {
+    pub(super) time: f64,
+    /// The number at risk at the start of the interval.
+    pub(super) at_risk: f64,
+    /// The events in the interval. With noise they can be negative, so that sums over intervals are unbiased.
+    pub(super) events: f64,
+    pub(super) censored: f64,
+    pub(super) survival: f64,
+    pub(super) std_error: f64,
+    pub(super) low: f64,
+    pub(super) high: f64,
+    /// The number still at risk after the interval.
+    #[serde(skip)]
+    pub(super) remaining: f64,
+}
+
+/// The median survival time with its 95 % interval. A time that the curve or its band does not reach is `None`.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub(super) struct Median {
+    pub(super) estimate: Option<f64>,
+    pub(super) low: Option<f64>,
+    pub(super) high: Option<f64>,
+}
+
+impl Interval {
+    /// Reads one group's cells.
+    pub(super) fn from_cells(cells: &[Cell]) -> Vec<Self> {
+        let (mut later, mut intervals) = (Cell::default(), Vec::new());
+        for &[events, observed, unobserved] in
+            cells.as_chunks::<CELLS_PER_INTERVAL>().0.iter().rev()
+        {
+            let interval = Self {
+                events,
+                observed,
+                unobserved,
+                later,
+                later_cells: intervals.len() * CELLS_PER_INTERVAL,
+            };
+            later = interval.entering();
+            intervals.push(interval);
+        }
+        intervals.reverse();
+        intervals
+    }
+
+    /// The records at risk at the interval's start.
+    pub(super) fn entering(&self) -> Cell {
+        self.later + self.observed + self.events + self.unobserved
+    }
+
+    /// The number at risk of an event in the interval, in which censored records count in part.
+    pub(super) fn at_risk(&self) -> f64 {
+        self.survivors() + self.events.sum
+    }
+
+    /// The standard deviation of the noise in [`Self::at_risk`].
+    pub(super) fn at_risk_noise(&self, noise: f64) -> f64 {
+        noise * ((self.later_cells + 2) as f64).sqrt()
+    }
+
+    fn survivors(&self) -> f64 {
+        self.later.sum + self.observed.sum
+    }
+
+    fn is_usable(&self, noise: f64) -> bool {
+        let deviation = self.at_risk_noise(noise);
+        self.at_risk() > MIN_AT_RISK_DEVIATIONS * deviation
+            && self.survivors() >= MIN_COUNT_DEVIATIONS * deviation
+    }
+}
+
+/// Estimates the curve at the intervals' ends, for as long as enough records are at risk. `noise` is that of one cell.
+pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -> Vec<Point> {
+    let mut points = Vec::new();
+    let (mut hazards, mut lows, mut highs) = (Vec::new(), Vec::new(), Vec::new());
+    let start = intervals.first().map(Interval::entering).unwrap_or_default();
+    // `by_later` is the derivative of the hazard by any cell of a later interval. The two variances are those that the
+    // cells up to this interval cause; the second is in units of the noise's variance.
+    let (mut hazard, mut by_later, mut past_sampling, mut past_noise) = (0.0, 0.0, 0.0, 0.0);
+    for (index, (interval, end)) in intervals.iter().zip(ends).enumerate() {
+        if !interval.is_usable(noise) {
+            break;
+        }
+        let (at_risk, survivors) = (interval.at_risk(), interval.survivors());
+        hazard += (at_risk / survivors).ln();
+        let (by_unobserved, by_event) = (by_later, by_later + 1.0 / at_risk);
+        by_later = by_event - 1.0 / survivors;
+        for (cell, derivative) in [
+            (interval.events, by_event),
+            (interval.observed, by_later),
+            (interval.unobserved, by_unobserved),
+        ] {
+            past_sampling += derivative * derivative * cell.squares;
+            past_noise += derivative * derivative;
+        }
+        let sampling = (past_sampling + by_later * by_later * interval.later.squares).max(0.0);
+        let noise_variance =
+            noise * noise * (past_noise + by_later * by_later * interval.later_cells as f64);
+        let (low, high, variance) = if noise > 0.0 {
+            // The sampling variance grows in proportion to the hazard. A hazard within its noise cannot give the factor.
+            let is_clear = hazard > 2.0 * noise_variance.sqrt();
+            let slope = if is_clear {
+                sampling / hazard
+            } else {
+                start.squares.max(0.0) / (start.sum.max(at_risk) * at_risk)
+            };
+            let (low, high) = score_interval(hazard, slope, noise_variance);
+            (low, high, sampling + noise_variance)
+        } else if hazard > 0.0 && hazard.is_finite() {
+            // The log-log interval, which lifelines gives too.
+            let factor = (Z_95 * sampling.sqrt() / hazard).exp();
+            (hazard / factor, hazard * factor, sampling)
+        } else {
+            (hazard, hazard, 0.0)
+        };
+        hazards.push(hazard);
+        lows.push(low);
+        highs.push(high);
+        let count =
+            |count: f64| if noise > 0.0 { tidy(count) } else { (count * 1e6).round() / 1e6 };
+        points.push(Point {
+            time: tidy(*end),
+            at_risk: count(interval.entering().sum),
+            events: count(interval.events.sum),
+            censored: count(interval.observed.sum + interval.unobserved.sum),
+            survival: 1.0,
+            std_error: variance.sqrt(),
+            low: 1.0,
+            high: 1.0,
+            remaining: if index + 1 == intervals.len() { survivors } else { interval.later.sum },
+        });
+    }
+    if noise > 0.0 {
+        // Noise can make a curve rise. The projection keeps the order of the three, and moves none away from the truth.
+        [hazards, lows, highs] = [hazards, lows, highs].map(|values| non_decreasing(&values));
+    }
+    let survival = |hazard: f64| (-hazard.max(0.0)).exp();
+    for (point, (hazard, (low, high))) in
+        points.iter_mut().zip(hazards.into_iter().zip(lows.into_iter().zip(highs)))
+    {
+        (point.survival, point.low, point.high) = (survival(hazard), survival(high), survival(low));
+        point.std_error *= point.survival;
+    }
+    points
+}
+
+/// Returns the median. On a step curve it is the first time with a survival of at most one half. Otherwise it is
+/// interpolated, and its interval is widened to whole intervals of time, within which nothing is known.
+pub(super) fn estimate_median(points: &[Point], is_step: bool) -> Median {
+    // Returns the start and the end of the interval in which a line reaches one half, and the interpolated time.
+    let crossing = |line: fn(&Point) -> f64| {
+        let index = points.iter().position(|point| line(point) <= 0.5 + 1e-12)?;
+        let previous = index.checked_sub(1).and_then(|index| points.get(index));
+        let ((start, before), point) =
+            (previous.map_or((0.0, 1.0), |point| (point.time, line(point))), points.get(index)?);
+        let within = start + (point.time - start) * (before - 0.5) / (before - line(point));
+        Some(if is_step { [point.time; 3] } else { [start, within, point.time] })
+    };
+    Median {
+        estimate: crossing(|point| point.survival).map(|[_, within, _]| within),
+        low: crossing(|point| point.low).map(|[start, _, _]| start),
+        high: crossing(|point| point.high).map(|[_, _, end]| end),
+    }
+}
+
+/// Returns the nearest non-decreasing sequence in least squares, by pooling adjacent violators.
+fn non_decreasing(values: &[f64]) -> Vec<f64> {
+    let mut pools: Vec<(f64, usize)> = Vec::new();
+    for value in values {
+        let (mut sum, mut count) = (*value, 1);
+        while let Some((other_sum, other_count)) = pools.pop_if(|(other_sum, other_count)| {
+            *other_sum / *other_count as f64 > sum / count as f64
+        }) {
+            (sum, count) = (sum + other_sum, count + other_count);
+        }
+        pools.push((sum, count));
+    }
+    pools
+        .into_iter()
+        .flat_map(|(sum, count)| std::iter::repeat_n(sum / count as f64, count))
+        .collect()
+}

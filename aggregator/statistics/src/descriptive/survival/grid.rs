@@ -1,0 +1,118 @@
+//! Chooses the intervals of time, from the options and the public description of the dataset.
+
+use anyhow::{Result, bail, ensure};
+use tributary_analyses::descriptive::{
+    CELLS_PER_INTERVAL, Intervals, MAX_EXACT_INTERVALS, MAX_NOISY_INTERVALS,
+};
+
+use crate::descriptive::display::tidy;
+use crate::{ColumnKind, Schema};
+
+/// The most sums that the default grid takes without noise.
+const MAX_DEFAULT_SUMS: usize = 250_000;
+
+/// The options that choose the intervals.
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct GridArgs {
+    /// The width of the intervals of time. [default: a round width for up to 40 intervals; without noise, a very fine one]
+    #[arg(long, value_name = "WIDTH", conflicts_with_all = ["intervals", "breaks"])]
+    every: Option<f64>,
+    /// The number of equal intervals of time. Each adds noise.
+    #[arg(long, value_name = "N", conflicts_with = "breaks", value_parser = clap::value_parser!(u32).range(1..))]
+    intervals: Option<u32>,
+    /// The ends of the intervals of time, ascending.
+    #[arg(long, value_name = "T1,T2,...", value_delimiter = ',', conflicts_with = "until")]
+    breaks: Vec<f64>,
+    /// The end of follow-up; later records are censored there. [default: the upper bound of the time column]
+    #[arg(long, value_name = "TIME")]
+    until: Option<f64>,
+}
+
+impl GridArgs {
+    /// Checks what needs no dataset.
+    pub(super) fn check(&self) -> Result<()> {
+        for (option, value) in [("--every", self.every), ("--until", self.until)] {
+            ensure!(
+                value.is_none_or(|value| value > 0.0 && value.is_finite()),
+                "{option} needs a positive number"
+            );
+        }
+        let is_valid = self.breaks.is_sorted_by(|a, b| a < b)
+            && self.breaks.iter().all(|end| *end >= 0.0 && end.is_finite());
+        ensure!(
+            is_valid && self.breaks != [0.0],
+            "--breaks needs positive times in ascending order, as in --breaks 30,90,365"
+        );
+        Ok(())
+    }
+
+    pub(super) fn compile(
+        &self,
+        schema: &Schema,
+        time: &str,
+        groups: usize,
+        is_weighted: bool,
+    ) -> Result<Intervals> {
+        self.check()?;
+        let ColumnKind::Number { max, is_whole, values, .. } = &schema.column(time)?.kind else {
+            bail!(
+                "{time} does not hold numbers; Surv needs the duration from the start of observation, which a mapping can compute"
+            )
+        };
+        ensure!(
+            *max > 0.0,
+            "{time} is never positive; Surv needs the duration from the start of observation"
+        );
+        if !self.breaks.is_empty() {
+            return Ok(Intervals::Ends(
+                self.breaks.iter().copied().filter(|end| *end > 0.0).collect(),
+            ));
+        }
+        let end = self.until.unwrap_or(*max);
+        let width = match (self.every, self.intervals, values) {
+            (Some(width), ..) => width,
+            (_, Some(count), _) => end / f64::from(count),
+            (.., Some(times)) if schema.is_exact => {
+                let earlier = times.iter().copied().filter(|time| *time > 0.0 && *time < end);
+                return Ok(Intervals::Ends(earlier.chain([end]).collect()));
+            }
+            _ => {
+                let width = round_width(end / default_count(schema, groups, is_weighted));
+                if *is_whole == Some(true) { width.max(1.0) } else { width }
+            }
+        };
+        let limit = if schema.is_exact { MAX_EXACT_INTERVALS } else { MAX_NOISY_INTERVALS };
+        let ratio = tidy(end / width);
+        ensure!(
+            ratio <= limit as f64,
+            "there would be too many intervals up to {time} = {end}: the limit is {limit}; choose wider ones, or an earlier --until"
+        );
+        let count = ratio.ceil() as u32;
+        if self.until.is_none() || ratio.fract() == 0.0 {
+            return Ok(Intervals::Regular { width, count });
+        }
+        // Follow-up must not go beyond --until. A long list of ends would not fit into a manifest.
+        if count as usize > MAX_NOISY_INTERVALS {
+            return Ok(Intervals::Regular { width, count: count - 1 });
+        }
+        Ok(Intervals::Ends((1..count).map(|k| tidy(f64::from(k) * width)).chain([end]).collect()))
+    }
+}
+
+/// Returns the most intervals of the default grid.
+fn default_count(schema: &Schema, groups: usize, is_weighted: bool) -> f64 {
+    if schema.is_exact {
+        let sums_per_interval = CELLS_PER_INTERVAL * groups * (1 + usize::from(is_weighted));
+        return (MAX_DEFAULT_SUMS / sums_per_interval).min(MAX_EXACT_INTERVALS) as f64;
+    }
+    // The variance of the noise grows with the number of intervals, so small groups get few.
+    let rows: f64 = schema.agencies.iter().map(|(_, rows)| *rows as f64).sum();
+    ((rows / groups as f64).sqrt() / 4.0).clamp(8.0, 40.0)
+}
+
+/// Returns the least of 1, 2 or 5 times a power of ten that is at least `width`.
+fn round_width(width: f64) -> f64 {
+    let power = 10_f64.powf(width.log10().floor());
+    let mut candidates = [1.0, 2.0, 5.0].into_iter().map(|mantissa| tidy(mantissa * power));
+    candidates.find(|candidate| *candidate >= tidy(width)).unwrap_or(tidy(10.0 * power))
+}

@@ -1,0 +1,101 @@
+//! The log-rank test, with the noise in its covariance.
+//!
+//! A group's score is its observed minus its expected events. The scores' covariance is the sum of a sampling part and
+//! a noise part. The sampling part is hypergeometric, or with weights the infinitesimal jackknife. The noise part follows
+//! from the scores' derivatives by every cell.
+
+use serde::Serialize;
+use tributary_analyses::distributions::chi_square_p_value;
+use tributary_analyses::linear_algebra::{Matrix, add_scaled, dot};
+
+use super::curve::{Interval, MIN_AT_RISK_DEVIATIONS};
+
+/// The result of the test.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub(super) struct LogRank {
+    pub(super) statistic: f64,
+    pub(super) degrees_of_freedom: usize,
+    pub(super) p_value: f64,
+}
+
+/// Tests whether the groups have the same hazard. Returns `None` unless two groups are at risk when an event occurs.
+pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) -> Option<LogRank> {
+    let size = groups.len();
+    let (mut scores, mut covariance) = (vec![0.0; size], Matrix::diagonal(size, 0.0));
+    // For each group, the scores' derivatives by any of its cells in a later interval.
+    let mut by_later = vec![vec![0.0; size]; size];
+    let mut has_ended = false;
+    for index in 0..groups.first()?.len() {
+        let intervals: Vec<&Interval> =
+            groups.iter().filter_map(|group| group.get(index)).collect();
+        let at_risk: f64 = intervals.iter().map(|interval| interval.at_risk()).sum();
+        let events: f64 = intervals.iter().map(|interval| interval.events.sum).sum();
+        // Beyond this point the shares are mostly noise. Later cells still add noise to the earlier numbers at risk.
+        has_ended |= at_risk
+            <= MIN_AT_RISK_DEVIATIONS
+                * intervals.first()?.at_risk_noise(noise)
+                * (size as f64).sqrt();
+        let shares: Vec<f64> =
+            intervals.iter().map(|interval| interval.at_risk() / at_risk).collect();
+        let ties = if at_risk > 1.0 {
+            ((at_risk - events) / (at_risk - 1.0)).clamp(0.0, 1.0)
+        } else {
+            1.0
+        };
+        for (group, (interval, by_later)) in intervals.iter().zip(&mut by_later).enumerate() {
+            let cell_variance =
+                |squares: f64| noise * noise + if is_weighted { squares } else { 0.0 };
+            add_outer_product(
+                &mut covariance,
+                cell_variance(interval.unobserved.squares),
+                by_later,
+            );
+            let mut by_event = by_later.clone();
+            if !has_ended && (events != 0.0 || noise > 0.0) {
+                let residual: Vec<f64> = shares
+                    .iter()
+                    .enumerate()
+                    .map(|(other, share)| f64::from(other == group) - share)
+                    .collect();
+                add_scaled(&mut scores, interval.events.sum, &residual);
+                add_scaled(by_later, -events / at_risk, &residual);
+                add_scaled(&mut by_event, 1.0 - events / at_risk, &residual);
+                if !is_weighted {
+                    add_outer_product(
+                        &mut covariance,
+                        events * ties * interval.at_risk().max(0.0) / at_risk,
+                        &residual,
+                    );
+                }
+            }
+            add_outer_product(&mut covariance, cell_variance(interval.observed.squares), by_later);
+            add_outer_product(&mut covariance, cell_variance(interval.events.squares), &by_event);
+        }
+    }
+    // The scores add up to 0, so one informative group is redundant.
+    let largest = (0..size).map(|group| covariance[(group, group)]).fold(0.0, f64::max);
+    let kept: Vec<usize> =
+        (0..size).filter(|group| covariance[(*group, *group)] > 1e-12 * largest).skip(1).collect();
+    let original = |index: usize| kept.get(index).copied().unwrap_or_default();
+    let inverse =
+        Matrix::from_fn(kept.len(), |row, column| covariance[(original(row), original(column))])
+            .inverse()?;
+    let scores: Vec<f64> = kept.iter().filter_map(|group| scores.get(*group).copied()).collect();
+    let (statistic, degrees_of_freedom) = (dot(&scores, &inverse.apply(&scores)), kept.len());
+    (degrees_of_freedom > 0 && statistic >= 0.0).then(|| LogRank {
+        statistic,
+        degrees_of_freedom,
+        p_value: chi_square_p_value(statistic, degrees_of_freedom),
+    })
+}
+
+fn add_outer_product(matrix: &mut Matrix, factor: f64, vector: &[f64]) {
+    if factor == 0.0 {
+        return;
+    }
+    for (row, left) in vector.iter().enumerate() {
+        for (column, right) in vector.iter().enumerate() {
+            matrix[(row, column)] += factor * left * right;
+        }
+    }
+}

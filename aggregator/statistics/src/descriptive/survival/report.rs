@@ -1,0 +1,312 @@
+//! The result of `survival` as tables, JSON, CSV and a figure.
+
+use anyhow::Result;
+use serde_json::json;
+use tributary_analyses::Method;
+use tributary_analyses::descriptive::{CELLS_PER_INTERVAL, MAX_NOISY_INTERVALS, Survival};
+use tributary_render::svg::Scale;
+use tributary_render::{Section, Table};
+
+use super::curve::{Interval, Median, Point, estimate_curve, estimate_median};
+use super::log_rank::{LogRank, log_rank};
+use crate::descriptive::display::{
+    decimals_for, format_count, format_fixed, format_interval, into_fields, tidy,
+};
+use crate::descriptive::groups::{GroupName, describe_counts, group_names};
+use crate::descriptive::totals::{MIN_COUNT_DEVIATIONS, Totals};
+use crate::plot::{SurvivalPlot, SurvivalSeries, survival_curves};
+use crate::{Figure, Outcome, Report};
+
+/// The table and the figure label about this many times.
+const LABELLED_TIMES: usize = 7;
+
+const TOO_FEW_RECORDS: &str = "too few records for this much noise";
+
+/// One group's result. It has no points if it is withheld.
+struct Curve {
+    name: GroupName,
+    intervals: Vec<Interval>,
+    points: Vec<Point>,
+    records: Option<f64>,
+    events: Option<f64>,
+    median: Median,
+}
+
+/// All groups' results.
+struct Estimates<'a> {
+    survival: &'a Survival,
+    curves: Vec<Curve>,
+    test: Option<LogRank>,
+    /// Whether the times lie on the grid, or the grid is so fine that they nearly do.
+    is_step: bool,
+    labelled_times: Vec<f64>,
+}
+
+/// Computes the curves and the test from the published sum.
+pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
+    let context = &outcome.context;
+    let totals = Totals::decode(&survival.encoding(context)?, &outcome.sums)?;
+    let estimates = Estimates::new(
+        survival,
+        &survival.interval_ends(context)?,
+        group_names(&survival.groups, context),
+        &totals,
+    );
+    let coverage =
+        if context.is_exact { "sampling error" } else { "sampling error and privacy noise" };
+    let section = Section::new("Survival")
+        .about(&survival.title())
+        .table(estimates.summary_table())
+        .say(estimates.test_sentence())
+        .say_all(describe_counts(survival.weight.as_deref(), context));
+    let over_time = Section::new("Survival over time")
+        .table(estimates.time_table())
+        .say(format!("Intervals are pointwise and cover {coverage}."))
+        .say(if context.is_exact {
+            ""
+        } else {
+            "Counts include noise. A curve ends where too few records are at risk for the noise."
+        });
+    let curves = estimates.curves.iter().map(|curve| {
+        json!({
+            "group": curve.name.levels, "n": curve.records, "events": curve.events, "median": curve.median,
+            "withheld": curve.points.is_empty().then_some(TOO_FEW_RECORDS), "points": curve.points,
+        })
+    });
+    let by: Vec<&String> = survival.groups.iter().map(|factor| &factor.column).collect();
+    let json = json!({
+        "analysis": "survival", "time": survival.time, "event": survival.event, "by": by, "weight": survival.weight,
+        "formula": survival.title().split_once(": ").map(|(_, formula)| formula),
+        "curves": curves.collect::<Vec<_>>(), "log_rank": estimates.test, "left_out": totals.left_out,
+    });
+    Ok(Report {
+        sections: vec![section, over_time],
+        json: into_fields(json),
+        csv: estimates.csv(),
+        figure: estimates.figure(),
+        warnings: estimates.warnings(&totals),
+    })
+}
+
+impl<'a> Estimates<'a> {
+    fn new(survival: &'a Survival, ends: &[f64], names: Vec<GroupName>, totals: &Totals) -> Self {
+        let (noise, is_exact) = (totals.noise, totals.noise == 0.0);
+        let groups: Vec<Vec<Interval>> = totals
+            .cells
+            .chunks(ends.len() * CELLS_PER_INTERVAL)
+            .map(Interval::from_cells)
+            .collect();
+        let is_on_grid = groups.iter().flatten().all(|interval| interval.unobserved.sum == 0.0);
+        let is_step = is_exact && (is_on_grid || ends.len() > MAX_NOISY_INTERVALS);
+        let curve = |(name, intervals): (GroupName, Vec<Interval>)| {
+            let mut points = estimate_curve(&intervals, ends, noise);
+            points.retain(|point| !is_step || point.events != 0.0 || point.censored != 0.0);
+            let records = intervals
+                .first()
+                .map(|interval| tidy(interval.entering().sum))
+                .filter(|_| !points.is_empty());
+            let events: f64 = intervals.iter().map(|interval| interval.events.sum).sum();
+            let is_clear = events >= MIN_COUNT_DEVIATIONS * noise * (ends.len() as f64).sqrt();
+            let (events, median) = (
+                records.filter(|_| is_clear).map(|_| tidy(events)),
+                estimate_median(&points, is_step),
+            );
+            Curve { name, intervals, points, records, events, median }
+        };
+        // Without noise, a group that has no curve has no records.
+        let curves: Vec<Curve> = names
+            .into_iter()
+            .zip(groups)
+            .map(curve)
+            .filter(|curve| !(is_exact && curve.points.is_empty()))
+            .collect();
+        let shown = curves.iter().filter(|curve| !curve.points.is_empty());
+        let test = log_rank(
+            &shown.map(|curve| curve.intervals.as_slice()).collect::<Vec<_>>(),
+            noise,
+            survival.weight.is_some(),
+        );
+        let last_time = curves
+            .iter()
+            .filter_map(|curve| curve.points.last())
+            .map(|point| point.time)
+            .fold(0.0, f64::max);
+        let times = if is_step {
+            Scale::new((0.0, last_time), (0.0, 1.0)).ticks(LABELLED_TIMES)
+        } else {
+            let later = ends.iter().copied().filter(|end| *end > 0.0 && tidy(*end) <= last_time);
+            let stride = later.clone().count().div_ceil(LABELLED_TIMES).max(1);
+            std::iter::once(0.0).chain(later).step_by(stride).collect()
+        };
+        let labelled_times =
+            times.into_iter().map(tidy).filter(|time| *time <= last_time).collect();
+        Self { survival, curves, test, is_step, labelled_times }
+    }
+
+    fn shown_curves(&self) -> impl Iterator<Item = &Curve> {
+        self.curves.iter().filter(|curve| !curve.points.is_empty())
+    }
+
+    /// Returns the number at risk at a time, and the survival with its band; `None` beyond the curve's end.
+    fn at_time(&self, curve: &Curve, time: f64) -> Option<(f64, [f64; 3])> {
+        let next = curve.points.iter().find(|point| point.time >= time)?;
+        let reached = curve.points.iter().take_while(|point| point.time <= time).last();
+        let at_risk = if self.is_step || time == 0.0 { next.at_risk } else { next.remaining };
+        Some((at_risk, reached.map_or([1.0; 3], |point| [point.survival, point.low, point.high])))
+    }
+
+    fn summary_table(&self) -> Table {
+        let count = |count: Option<f64>| count.map_or("withheld".to_owned(), format_count);
+        let rows = self.curves.iter().map(|curve| {
+            let median = if curve.points.is_empty() {
+                "withheld".to_owned()
+            } else {
+                format_median(curve.median, self.is_step)
+            };
+            [curve.name.label.clone(), count(curve.records), count(curve.events), median]
+        });
+        Table::of_numbers(
+            "Records, events and median survival",
+            ["group", "n", "events", "median (95 % interval)"],
+        )
+        .rows(rows)
+    }
+
+    fn time_table(&self) -> Table {
+        let mut rows = Vec::new();
+        for curve in self.shown_curves() {
+            for time in &self.labelled_times {
+                rows.extend(self.at_time(curve, *time).map(|(at_risk, survival)| {
+                    [
+                        curve.name.label.clone(),
+                        format_time(*time),
+                        format_count(at_risk),
+                        format_interval(survival, 3),
+                    ]
+                }));
+            }
+        }
+        Table::of_numbers(
+            "Survival over time",
+            ["group", &self.survival.time, "at risk", "survival (95 % interval)"],
+        )
+        .rows(rows)
+    }
+
+    fn test_sentence(&self) -> String {
+        self.test.map_or_else(String::new, |LogRank { statistic, degrees_of_freedom, p_value }| {
+            let p_value =
+                if p_value < 0.001 { "p < 0.001".to_owned() } else { format!("p = {p_value:.3}") };
+            format!(
+                "Log-rank test: chi-square {statistic:.2} on {degrees_of_freedom} df, {p_value}."
+            )
+        })
+    }
+
+    fn csv(&self) -> Vec<Vec<String>> {
+        let header = [
+            "group",
+            "time",
+            "at_risk",
+            "events",
+            "censored",
+            "survival",
+            "std_error",
+            "low",
+            "high",
+        ];
+        let mut rows = vec![header.map(str::to_owned).to_vec()];
+        for curve in &self.curves {
+            for Point { time, at_risk, events, censored, survival, std_error, low, high, .. } in
+                &curve.points
+            {
+                let numbers = [time, at_risk, events, censored, survival, std_error, low, high]
+                    .map(f64::to_string);
+                rows.push(std::iter::once(curve.name.levels.clone()).chain(numbers).collect());
+            }
+        }
+        rows
+    }
+
+    fn figure(&self) -> Option<Figure> {
+        let series = self.shown_curves().map(|curve| {
+            let at_risk = |time: &f64| {
+                self.at_time(curve, *time)
+                    .map_or("–".to_owned(), |(count, _)| format_count(count))
+            };
+            SurvivalSeries {
+                label: curve.name.label.clone(),
+                points: curve
+                    .points
+                    .iter()
+                    .map(|point| (point.time, [point.survival, point.low, point.high]))
+                    .collect(),
+                at_risk: self.labelled_times.iter().map(at_risk).collect(),
+            }
+        });
+        let plot = SurvivalPlot {
+            title: self.survival.title(),
+            note: self.test_sentence(),
+            time_label: self.survival.time.clone(),
+            ticks: self.labelled_times.iter().map(|time| (*time, format_time(*time))).collect(),
+            is_step: self.is_step,
+            series: series.collect(),
+        };
+        (!plot.series.is_empty()).then(|| survival_curves(&plot))
+    }
+
+    fn warnings(&self, totals: &Totals) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let names = |is_named: fn(&Curve) -> bool| {
+            let labels: Vec<&str> = self
+                .curves
+                .iter()
+                .filter(|curve| is_named(curve))
+                .map(|curve| curve.name.label.as_str())
+                .collect();
+            (!labels.is_empty()).then(|| labels.join("; "))
+        };
+        let remedy = "Fewer intervals, an earlier --until or a larger epsilon reduce the noise.";
+        if let Some(names) = names(|curve| curve.points.is_empty()) {
+            warnings.push(format!(
+                "No curve is shown or tested for {names}: {TOO_FEW_RECORDS}. {remedy}"
+            ));
+        }
+        if let Some(names) = names(|curve| curve.records.is_some() && curve.events.is_none()) {
+            warnings.push(format!(
+                "The number of events is withheld for {names}: noise could account for it. {remedy}"
+            ));
+        }
+        if self.curves.is_empty() {
+            warnings.push("There is no curve, because no record passes the filter and has all the needed values.".to_owned());
+        }
+        if self.test.is_none() && self.shown_curves().count() > 1 {
+            warnings.push("There is no log-rank test, because too few events occurred while two groups were at risk.".to_owned());
+        }
+        if let Some(count) = totals.left_out.filter(|count| *count > 0.0) {
+            warnings.push(format!(
+                "Left out for a missing value, a negative time or a group that is not listed: {}{}.",
+                if totals.noise > 0.0 { "about " } else { "" },
+                format_count(count)
+            ));
+        }
+        warnings
+    }
+}
+
+/// Writes a time with at most five significant digits.
+fn format_time(time: f64) -> String {
+    format_fixed(time, decimals_for(time, 5)).parse().unwrap_or(time).to_string()
+}
+
+fn format_median(median: Median, is_step: bool) -> String {
+    // An interpolated median has more digits than its interval supports.
+    let width = median.low.zip(median.high.or(median.estimate)).map(|(low, high)| high - low);
+    let round = |time: f64| match width.filter(|_| !is_step) {
+        Some(width) => format_fixed(time, decimals_for(width, 3)).parse().unwrap_or(time),
+        None => time,
+    };
+    let [estimate, low, high] = [median.estimate.map(round), median.low, median.high]
+        .map(|time| time.map_or("not reached".to_owned(), format_time));
+    if median.low.is_none() { estimate } else { format!("{estimate} ({low} to {high})") }
+}

@@ -1,0 +1,147 @@
+//! Tests of survival curves against lifelines' figures, and of their coverage by simulation.
+
+use super::*;
+use crate::descriptive::testing::{Random, Row, assert_close, covers, parse, run, schema};
+
+/// The leukaemia remission times of Freireich and others (1963). Censored times are negative.
+fn remissions() -> Vec<Row> {
+    let treated =
+        [6, 6, 6, -6, 7, -9, 10, -10, -11, 13, 16, -17, -19, -20, 22, 23, -25, -32, -32, -34, -35];
+    let control = [1, 1, 2, 2, 3, 4, 4, 5, 5, 8, 8, 8, 8, 11, 11, 12, 12, 15, 17, 22, 23];
+    let row =
+        |arm: f64| move |time: i32| [f64::from(time.abs()), f64::from(time > 0), arm, 0.0, 1.0];
+    [treated.map(row(0.0)), control.map(row(1.0))].concat()
+}
+
+fn analyse(options: &[&str], rows: &[Row], noise: f64, random: &mut Random) -> Result<Report> {
+    run(&parse::<SurvivalArgs>(options)?, rows, noise, random)?.report()
+}
+
+#[test]
+fn exact_curves_equal_those_of_lifelines() {
+    for grid in [&[][..], &["--every", "1"], &["--every", "0.1"]] {
+        let options = [&["Surv(time, event) ~ arm"], grid].concat();
+        let report = analyse(&options, &remissions(), 0.0, &mut Random(0)).unwrap();
+        let [treated, control] = [0, 1].map(|group| &report.json["curves"][group]);
+        let point = &treated["points"][0];
+        for (field, expected) in [
+            ("time", 6.0),
+            ("at_risk", 21.0),
+            ("survival", 18.0 / 21.0),
+            ("low", 0.619_718),
+            ("high", 0.951_552),
+        ] {
+            assert_close(&point[field], expected);
+        }
+        assert_eq!(
+            treated["median"].to_string(),
+            serde_json::json!({"estimate": 23.0, "low": 13.0, "high": null}).to_string()
+        );
+        assert_close(&control["median"]["estimate"], 8.0);
+        assert_close(&control["points"][11]["survival"], 0.0);
+        assert_close(&report.json["log_rank"]["statistic"], 16.792_941);
+        assert!(report.warnings.is_empty() && report.figure.unwrap().svg.contains(">arm=b<"));
+    }
+}
+
+/// Both arms have the hazard 0.04, but arm b is smaller and censored much earlier.
+fn cohort(random: &mut Random) -> Vec<Row> {
+    let row = |index: u32| {
+        let is_b = index.is_multiple_of(3);
+        let event_time = -random.uniform().ln() / 0.04;
+        let censoring = (-random.uniform().ln() / if is_b { 0.05 } else { 0.005 }).min(40.0);
+        [
+            event_time.min(censoring),
+            f64::from(event_time < censoring),
+            f64::from(is_b),
+            0.0,
+            4.0 * random.uniform(),
+        ]
+    };
+    (0..1500).map(row).collect()
+}
+
+#[test]
+fn bands_cover_and_the_log_rank_test_keeps_its_level_under_noise() {
+    const REPEATS: u32 = 300;
+    for (weight, noise) in
+        [(&[][..], 8.0), (&["--weight", "weight"], 3.0), (&["--weight", "weight"], 0.0)]
+    {
+        let (mut random, mut covered, mut rejected) = (Random(1), 0, 0);
+        let options = [&["Surv(time, event) ~ arm", "--every", "4"], weight].concat();
+        for _ in 0..REPEATS {
+            let json = analyse(&options, &cohort(&mut random), noise, &mut random).unwrap().json;
+            for (group, time) in [(0, 4.0), (0, 28.0), (1, 4.0), (1, 8.0)] {
+                let points = json["curves"][group]["points"].as_array().unwrap();
+                assert!(
+                    points.is_sorted_by(|a, b| a["survival"].as_f64() >= b["survival"].as_f64())
+                );
+                let point = points.iter().find(|point| point["time"] == time);
+                covered +=
+                    u32::from(point.is_some_and(|point| covers(point, (-0.04_f64 * time).exp())));
+            }
+            rejected += u32::from(json["log_rank"]["p_value"].as_f64().unwrap() < 0.05);
+        }
+        let (coverage, level) =
+            (f64::from(covered) / f64::from(4 * REPEATS), f64::from(rejected) / f64::from(REPEATS));
+        assert!(
+            (0.92..0.98).contains(&coverage) && (0.02..0.085).contains(&level),
+            "{options:?}: {coverage}, {level}"
+        );
+    }
+}
+
+#[test]
+fn a_group_that_noise_dominates_is_withheld() {
+    let mut rows = cohort(&mut Random(2));
+    rows.retain(|row| row[2] == 0.0 || row[4] < 0.1);
+    let report = analyse(&["Surv(time, event) ~ arm"], &rows, 5.0, &mut Random(3)).unwrap();
+    let small = &report.json["curves"][1];
+    assert!(
+        small["n"].is_null() && small["withheld"].is_string() && report.json["log_rank"].is_null()
+    );
+    assert!(report.warnings[0].contains("arm=b: too few records"), "{:?}", report.warnings);
+}
+
+#[test]
+fn formulas_take_event_values_and_unusual_names() {
+    let formula =
+        Formula::parse(" Surv (`days, total`, state=='a ~ b')~factor(arm) + `x+y`").unwrap();
+    assert_eq!(
+        (formula.time.as_str(), formula.event_level.as_deref()),
+        ("days, total", Some("a ~ b"))
+    );
+    assert_eq!(formula.groups, ["arm", "x+y"]);
+    let request =
+        parse::<SurvivalArgs>(&["Surv(time, stage == III) ~ 1", "--every", "15", "--until", "35"])
+            .unwrap();
+    let Analysis::Survival(survival) = request.compile(&schema(false)).unwrap() else { panic!() };
+    let ends = tributary_analyses::descriptive::Intervals::Ends(vec![15.0, 30.0, 35.0]);
+    assert_eq!((survival.event_value, survival.intervals), (2.0, ends));
+}
+
+#[test]
+fn mistakes_are_refused_with_a_remedy() {
+    let plain = "Surv(time, event) ~ 1";
+    for (options, expected) in [
+        (&["Surv(time, event)"][..], "exactly one ~"),
+        (&["time ~ arm"], "not Surv"),
+        (&["Surv(a, time, event) ~ 1"], "entry times"),
+        (&["Surv(time, event) ~ arm * stage"], "join groups with +"),
+        (&["Surv(time, event) ~ arm +"], "name is missing"),
+        (&["Surv(time, event) ~ arm + arm"], "twice"),
+        (&["Surv(time, event) ~ ward"], "its columns are"),
+        (&["Surv(time, weight) ~ 1"], "weight == VALUE"),
+        (&["Surv(time, event == 2) ~ 1"], "never 2"),
+        (&["Surv(time, stage) ~ 1"], "I, II, III"),
+        (&["Surv(arm, event) ~ 1"], "duration"),
+        (&["Surv(weight, event) ~ time"], "too many values"),
+        (&[plain, "--every", "1e-300"], "the limit is 200"),
+        (&[plain, "--every", "nan"], "positive number"),
+        (&[plain, "--breaks", "5,3"], "ascending"),
+        (&[plain, "--weight", "arm"], "column of numbers"),
+    ] {
+        let error = analyse(options, &[], 1.0, &mut Random(0)).unwrap_err().to_string();
+        assert!(error.contains(expected), "{options:?}: {error}");
+    }
+}

@@ -1,0 +1,140 @@
+//! Standardised differences between two groups, as the `tableone` packages of R and Python define them, with intervals
+//! that cover sampling error and noise.
+
+use tributary_analyses::distributions::Z_95;
+
+use super::estimate::{Moments, Shares, sum_squares};
+use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, score_interval};
+
+/// The pooled variance must exceed this many standard deviations of its noise.
+const MIN_VARIANCE_DEVIATIONS: f64 = 4.0;
+
+/// A difference whose noise has a larger standard deviation says nothing about balance.
+const MAX_NOISE: f64 = 0.25;
+
+pub(super) const TOO_FEW_RECORDS: &str = "too few records";
+const TOO_MUCH_NOISE: &str = "noise dominates it";
+const NO_VARIATION: &str = "the column does not vary within the groups";
+
+/// The estimate with the ends of its 95 % interval, or the reason why it is withheld.
+pub(super) type Difference = Result<[f64; 3], &'static str>;
+
+/// Returns the difference of the means, over the root of the mean of the two variances.
+pub(super) fn of_means(group: &Moments, reference: &Moments) -> Difference {
+    let pooled = f64::midpoint(group.variance, reference.variance);
+    let pooled_noise =
+        (sum_squares(group.variance_noise) + sum_squares(reference.variance_noise)).sqrt() / 2.0;
+    if pooled.is_nan() {
+        return Err(TOO_FEW_RECORDS);
+    }
+    if pooled <= MIN_VARIANCE_DEVIATIONS * pooled_noise {
+        return Err(if pooled_noise > 0.0 { TOO_MUCH_NOISE } else { NO_VARIATION });
+    }
+    let estimate = (group.mean - reference.mean) / pooled.sqrt();
+    let by_variance = -estimate / (4.0 * pooled);
+    let (mut sampling, mut noise) = (0.0, 0.0);
+    for (moments, sign) in [(group, 1.0), (reference, -1.0)] {
+        // Fourth moments are not released, so the sampling variance of a variance is that of normal values.
+        sampling += moments.mean_sampling / pooled
+            + 2.0 * (by_variance * moments.variance).powi(2) * moments.inverse_size;
+        let effects = moments.mean_noise.iter().zip(moments.variance_noise);
+        noise += effects
+            .map(|(mean, variance)| (sign * mean / pooled.sqrt() + by_variance * variance).powi(2))
+            .sum::<f64>();
+    }
+    normal_interval(estimate, sampling, noise)
+}
+
+/// Returns the standardised difference of a categorical column, from the cells of its levels and of its unlisted values.
+/// With two levels it has the sign of the second level's difference; with more it is not negative.
+pub(super) fn of_categories(group: &[Cell], reference: &[Cell], noise: f64) -> Difference {
+    // A level that noise dominates would divide by almost nothing. Such levels are merged, and dropped if still too rare.
+    let is_common = |(a, b, variance): &(Cell, Cell, f64)| {
+        a.sum + b.sum > MIN_COUNT_DEVIATIONS * (2.0 * variance).sqrt()
+    };
+    let levels = group.iter().zip(reference).map(|(a, b)| (*a, *b, noise * noise));
+    let is_binary =
+        group.len() == 3 && levels.clone().map(|level| is_common(&level)).eq([true, true, false]);
+    let (mut levels, rare): (Vec<_>, Vec<_>) = levels.partition(is_common);
+    levels.extend(
+        rare.into_iter()
+            .reduce(|all, (a, b, variance)| (all.0 + a, all.1 + b, all.2 + variance))
+            .filter(is_common),
+    );
+    let group = Shares::new(levels.iter().map(|(cell, _, variance)| (*cell, *variance)).collect());
+    let reference =
+        Shares::new(levels.iter().map(|(_, cell, variance)| (*cell, *variance)).collect());
+    let (group, reference) = group.zip(reference).ok_or(TOO_FEW_RECORDS)?;
+    match levels.len() {
+        0 | 1 => Err(if noise > 0.0 { TOO_MUCH_NOISE } else { NO_VARIATION }),
+        _ if is_binary => of_two_levels(&group, &reference),
+        _ => of_many_levels(&group, &reference),
+    }
+}
+
+fn of_two_levels(group: &Shares, reference: &Shares) -> Difference {
+    let sides = [(group.share(1), 1.0), (reference.share(1), -1.0)];
+    let pooled = sides.iter().map(|((share, _), _)| share * (1.0 - share) / 2.0).sum::<f64>();
+    if pooled <= 0.0 {
+        return Err(NO_VARIATION);
+    }
+    let estimate = sides.iter().map(|((share, _), sign)| sign * share).sum::<f64>() / pooled.sqrt();
+    let (mut sampling, mut noise) = (0.0, 0.0);
+    for ((share, variance), sign) in sides {
+        let derivative = sign / pooled.sqrt() - estimate * (1.0 - 2.0 * share) / (4.0 * pooled);
+        sampling += derivative * derivative * variance.sampling;
+        noise += derivative * derivative * variance.noise;
+    }
+    normal_interval(estimate, sampling, noise)
+}
+
+/// The Mahalanobis distance `D` of the two vectors of shares under their mean covariance. With `Q` as the sum over levels
+/// of the squared difference over the mean share, the Sherman-Morrison formula gives `D² = Q / (1 - Q / 4)`.
+///
+/// The estimate of `Q` is a non-central quadratic form. Errors raise its mean by the trace of their covariance: the
+/// estimate is corrected for the noise's part of that, and the interval for all of it.
+fn of_many_levels(group: &Shares, reference: &Shares) -> Difference {
+    let (mut quadratic, mut trace, mut noise_trace, mut diagonal_squares) = (0.0, 0.0, 0.0, 0.0);
+    let (mut by_group, mut by_reference) = (Vec::new(), Vec::new());
+    for level in 0..group.levels.len() {
+        let ((first, first_variance), (second, second_variance)) =
+            (group.share(level), reference.share(level));
+        let mean = f64::midpoint(first, second);
+        if mean <= 0.0 {
+            return Err(TOO_MUCH_NOISE);
+        }
+        let ratio = (first - second) / mean;
+        let variance = (first_variance.total() + second_variance.total()) / mean;
+        quadratic += ratio * (first - second);
+        trace += variance;
+        noise_trace += (first_variance.noise + second_variance.noise) / mean;
+        diagonal_squares += variance * variance;
+        by_group.push(2.0 * ratio - ratio * ratio / 2.0);
+        by_reference.push(-2.0 * ratio - ratio * ratio / 2.0);
+    }
+    if noise_trace.sqrt() > MAX_NOISE {
+        return Err(TOO_MUCH_NOISE);
+    }
+    if quadratic > 4.0 - 1e-9 {
+        return Err("the groups have no value in common");
+    }
+    let dimensions = (group.levels.len() - 1) as f64;
+    let linear_variance = group.variance_of(&by_group) + reference.variance_of(&by_reference);
+    let slope =
+        if quadratic > 0.0 { linear_variance / quadratic } else { 4.0 * trace / dimensions };
+    let (low, high) = score_interval(
+        quadratic - trace,
+        slope,
+        2.0 * diagonal_squares.max(trace * trace / dimensions),
+    );
+    let estimate = (quadratic - noise_trace).max(0.0);
+    Ok([estimate, low, high.max(estimate)].map(|q| (q / (1.0 - q / 4.0).max(1e-9)).sqrt()))
+}
+
+fn normal_interval(estimate: f64, sampling: f64, noise: f64) -> Difference {
+    if noise.sqrt() > MAX_NOISE * estimate.abs().max(1.0) {
+        return Err(TOO_MUCH_NOISE);
+    }
+    let half_width = Z_95 * (sampling + noise).sqrt();
+    Ok([estimate, estimate - half_width, estimate + half_width])
+}

@@ -1,0 +1,171 @@
+//! One group's means, standard deviations and shares, with their sampling variance and their noise.
+
+use std::f64::consts::SQRT_2;
+
+use tributary_analyses::distributions::Z_95;
+
+use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS};
+
+/// A mean or a share needs a denominator of this many standard deviations of its noise.
+pub(super) const MIN_DENOMINATOR_DEVIATIONS: f64 = 6.0;
+
+/// The first two moments of a numeric column, in its own units.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Moments {
+    /// The number of records with a value.
+    pub(super) count: f64,
+    pub(super) mean: f64,
+    /// The variance of the values. Noise can make it negative.
+    pub(super) variance: f64,
+    /// The sampling variance of the mean.
+    pub(super) mean_sampling: f64,
+    /// The inverse of Kish's effective sample size.
+    pub(super) inverse_size: f64,
+    /// How one standard deviation of each of the three independent noises (in the sum, the squares and the count) moves
+    /// the mean.
+    pub(super) mean_noise: [f64; 3],
+    /// How they move the variance.
+    pub(super) variance_noise: [f64; 3],
+}
+
+impl Moments {
+    /// Estimates them from the group's count and the column's three cells; `None` if there are too few records.
+    pub(super) fn new(
+        records: Cell,
+        [first, second, missing]: [Cell; 3],
+        (min, max): (f64, f64),
+        noise: f64,
+    ) -> Option<Self> {
+        let (count, squares) = (
+            records.sum - missing.sum / SQRT_2,
+            (records.squares - missing.squares / SQRT_2).max(0.0),
+        );
+        let count_noise = noise * 1.5_f64.sqrt();
+        // Without noise, the count of a column that is always missing is a rounding error.
+        if count <= (MIN_DENOMINATOR_DEVIATIONS * count_noise).max(1e-7 * records.sum.abs()) {
+            return None;
+        }
+        // The cells hold x in [-1, 1] and 2x² - 1.
+        let (mean, chebyshev, half) = (first.sum / count, second.sum / count, (max - min) / 2.0);
+        let inverse_size = squares / (count * count);
+        let bessel = if noise > 0.0 {
+            1.0
+        } else if inverse_size < 1.0 - 1e-6 {
+            1.0 / (1.0 - inverse_size)
+        } else {
+            f64::NAN
+        };
+        let variance = (chebyshev + 1.0) / 2.0 - mean * mean;
+        let residual_squares =
+            (second.squares + squares) / 2.0 - 2.0 * mean * first.squares + mean * mean * squares;
+        let variance_by_count = (2.0 * mean * mean - chebyshev / 2.0) * count_noise;
+        Some(Self {
+            count: if noise > 0.0 { count } else { (count * 1e4).round() / 1e4 },
+            mean: min + half * (1.0 + mean.clamp(-1.0, 1.0)),
+            variance: half * half * bessel * if noise > 0.0 { variance } else { variance.max(0.0) },
+            mean_sampling: half * half * bessel * residual_squares.max(0.0) / (count * count),
+            inverse_size,
+            mean_noise: [noise, 0.0, -mean * count_noise].map(|effect| effect * half / count),
+            variance_noise: [-2.0 * mean * noise, noise / 2.0, variance_by_count]
+                .map(|effect| effect * half * half / count),
+        })
+    }
+
+    /// Returns the standard deviation of the values, unless noise could account for it or there is only one value.
+    pub(super) fn standard_deviation(&self) -> Option<f64> {
+        (self.variance >= MIN_COUNT_DEVIATIONS * sum_squares(self.variance_noise).sqrt())
+            .then(|| self.variance.sqrt())
+    }
+
+    /// Returns the 95 % interval of the mean.
+    pub(super) fn interval(&self) -> (f64, f64) {
+        let half_width = Z_95 * (self.mean_sampling + sum_squares(self.mean_noise)).sqrt();
+        (self.mean - half_width, self.mean + half_width)
+    }
+}
+
+/// The counts of a column's levels, among the records that have a value.
+#[derive(Debug, Clone)]
+pub(super) struct Shares {
+    /// Each level's cell, with the variance of its noise.
+    pub(super) levels: Vec<(Cell, f64)>,
+    pub(super) total: f64,
+    total_squares: f64,
+    total_noise: f64,
+}
+
+/// The variance of an estimate, by its cause.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Variance {
+    pub(super) sampling: f64,
+    pub(super) noise: f64,
+}
+
+impl Variance {
+    pub(super) fn total(self) -> f64 {
+        self.sampling + self.noise
+    }
+}
+
+impl Shares {
+    /// Returns `None` if there are too few records.
+    pub(super) fn new(levels: Vec<(Cell, f64)>) -> Option<Self> {
+        let total: f64 = levels.iter().map(|(cell, _)| cell.sum).sum();
+        let total_squares = levels.iter().map(|(cell, _)| cell.squares).sum();
+        let total_noise: f64 = levels.iter().map(|(_, noise)| noise).sum();
+        (total > MIN_DENOMINATOR_DEVIATIONS * total_noise.sqrt()).then_some(Self {
+            levels,
+            total,
+            total_squares,
+            total_noise,
+        })
+    }
+
+    /// Returns a level's share, which noise can put outside [0, 1], with its variance.
+    pub(super) fn share(&self, level: usize) -> (f64, Variance) {
+        let (cell, noise) = self.levels.get(level).copied().unwrap_or_default();
+        let share = cell.sum / self.total;
+        let spread = |own: f64, all: f64| {
+            ((own * (1.0 - share).powi(2) + (all - own) * share * share) / self.total.powi(2))
+                .max(0.0)
+        };
+        (
+            share,
+            Variance {
+                sampling: spread(cell.squares, self.total_squares),
+                noise: spread(noise, self.total_noise),
+            },
+        )
+    }
+
+    /// Returns the 95 % interval of a level's share: Wilson's without noise, otherwise the normal one.
+    pub(super) fn interval(&self, level: usize) -> (f64, f64) {
+        let (share, variance) = self.share(level);
+        let inverse_size = if self.total_noise > 0.0 {
+            0.0
+        } else if variance.sampling > 0.0 {
+            variance.sampling / (share * (1.0 - share))
+        } else {
+            self.total_squares / self.total.powi(2)
+        };
+        let shift = Z_95 * Z_95 * inverse_size / 2.0;
+        let half_width = (Z_95 * Z_95 * variance.total() + shift * shift).sqrt();
+        let end = |offset: f64| ((share + shift + offset) / (1.0 + 2.0 * shift)).clamp(0.0, 1.0);
+        (end(-half_width), end(half_width))
+    }
+
+    /// Returns the variance of a function of the shares that has these derivatives.
+    pub(super) fn variance_of(&self, derivatives: &[f64]) -> f64 {
+        let terms = || self.levels.iter().zip(derivatives);
+        let mean =
+            terms().map(|((cell, _), derivative)| cell.sum * derivative).sum::<f64>() / self.total;
+        let variance: f64 = terms()
+            .map(|((cell, noise), derivative)| (derivative - mean).powi(2) * (cell.squares + noise))
+            .sum();
+        variance.max(0.0) / self.total.powi(2)
+    }
+}
+
+pub(super) fn sum_squares(values: [f64; 3]) -> f64 {
+    values.iter().map(|value| value * value).sum()
+}

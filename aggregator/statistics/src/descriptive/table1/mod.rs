@@ -1,0 +1,144 @@
+//! `tributary table1`: the characteristics of a study population by group, with standardised differences.
+
+mod difference;
+mod estimate;
+mod forecast;
+mod report;
+mod table;
+
+use anyhow::{Result, bail, ensure};
+use tributary_analyses::Analysis;
+use tributary_analyses::descriptive::{Characteristic, Summary};
+
+pub(crate) use self::report::report;
+use super::groups::{check_distinct, check_weight, compile_factor, compile_groups};
+use crate::{ColumnKind, Forecast, Outcome, Report, Request, Schema};
+
+/// The options of `tributary table1`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Table1Args {
+    /// The table, or the dataset's name in the catalogue.
+    #[arg(value_name = "TABLE")]
+    table: String,
+    /// The columns to summarise. Each adds noise to all. [default: all columns of numbers or listed texts]
+    #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
+    columns: Vec<String>,
+    /// The column, or columns, whose groups are compared.
+    #[arg(long, value_name = "GROUP", value_delimiter = ',')]
+    by: Vec<String>,
+    /// Numeric columns that hold codes, to be counted instead of averaged.
+    #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
+    categorical: Vec<String>,
+    /// Narrower bounds for a numeric column, which reduce its noise. A value beyond them counts as the nearer one.
+    #[arg(long, value_name = "COLUMN=LOW:HIGH", value_parser = parse_clip)]
+    clip: Vec<Clip>,
+    /// A column of survey weights.
+    #[arg(long, value_name = "COLUMN")]
+    weight: Option<String>,
+}
+
+#[derive(Debug, Clone)]
+struct Clip {
+    column: String,
+    low: f64,
+    high: f64,
+}
+
+fn parse_clip(text: &str) -> Result<Clip, String> {
+    let parse = || {
+        let (column, bounds) = text.rsplit_once('=')?;
+        let (low, high) = bounds.split_once(':')?;
+        Some(Clip {
+            column: column.to_owned(),
+            low: low.trim().parse().ok()?,
+            high: high.trim().parse().ok()?,
+        })
+    };
+    let clip = parse().filter(|clip| clip.low < clip.high);
+    clip.ok_or_else(|| "write a column and two ascending numbers, as in income=0:200000".to_owned())
+}
+
+impl Table1Args {
+    /// Returns the columns to summarise.
+    fn chosen_columns(&self, schema: &Schema) -> Vec<String> {
+        if !self.columns.is_empty() {
+            return self.columns.clone();
+        }
+        let usable = schema.columns.iter().filter(|column| match &column.kind {
+            ColumnKind::Number { .. } => true,
+            ColumnKind::Category { values } => !values.is_empty(),
+            ColumnKind::Date { .. } => false,
+        });
+        let names = usable.map(|column| column.name.clone());
+        names.filter(|name| !self.by.contains(name) && self.weight.as_ref() != Some(name)).collect()
+    }
+
+    fn characteristic(&self, schema: &Schema, name: &String) -> Result<Characteristic> {
+        let clip = self.clip.iter().rfind(|clip| clip.column == *name);
+        match schema.column(name)?.kind {
+            ColumnKind::Number { min, max, .. } if !self.categorical.contains(name) => {
+                // A constant column has equal bounds.
+                let max = if max > min { max } else { min + min.abs().max(1.0) };
+                let (low, high) =
+                    clip.map_or((min, max), |clip| (clip.low.max(min), clip.high.min(max)));
+                ensure!(
+                    low < high,
+                    "--clip leaves nothing of {name}, which lies between {min} and {max}"
+                );
+                Ok(Characteristic::Number { column: name.clone(), min: low, max: high })
+            }
+            ColumnKind::Date { .. } => bail!(
+                "{name} holds dates; leave it out, or have a mapping turn it into a year or an age"
+            ),
+            _ => {
+                ensure!(
+                    clip.is_none(),
+                    "--clip is for columns that are averaged, and {name} is counted by category"
+                );
+                Ok(Characteristic::Category(compile_factor(schema, name)?.0))
+            }
+        }
+    }
+}
+
+impl Request for Table1Args {
+    fn dataset(&self) -> &str {
+        &self.table
+    }
+
+    fn columns(&self) -> Result<Option<Vec<String>>> {
+        check_distinct(&[self.by.as_slice(), &self.columns].concat(), "--by and --columns")?;
+        let names: std::collections::BTreeSet<&String> =
+            self.by.iter().chain(&self.columns).chain(&self.weight).collect();
+        Ok((!self.columns.is_empty()).then(|| names.into_iter().cloned().collect()))
+    }
+
+    fn compile(&self, schema: &Schema) -> Result<Analysis> {
+        let (groups, _) = compile_groups(schema, &self.by)?;
+        check_weight(schema, self.weight.as_deref())?;
+        let names = self.chosen_columns(schema);
+        let characteristics =
+            names.iter().map(|name| self.characteristic(schema, name)).collect::<Result<_>>()?;
+        for name in self.categorical.iter().chain(self.clip.iter().map(|clip| &clip.column)) {
+            ensure!(
+                names.contains(name) || self.by.contains(name),
+                "--categorical or --clip names {name}; add it to --columns"
+            );
+        }
+        Ok(Analysis::Summary(Summary { groups, characteristics, weight: self.weight.clone() }))
+    }
+
+    fn forecast(&self, _schema: &Schema, forecast: &Forecast) -> Result<Report> {
+        let Analysis::Summary(summary) = &forecast.analysis else {
+            bail!("the analysis is not a Table 1")
+        };
+        forecast::report(summary, forecast)
+    }
+
+    fn finish(&self, _schema: &Schema, outcome: &Outcome) -> Result<Report> {
+        outcome.report()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,291 @@
+//! The result of `table1` as a formatted table, Markdown, CSV and JSON.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use serde_json::json;
+use tributary_analyses::descriptive::{Characteristic, Summary};
+use tributary_analyses::distributions::Z_95;
+use tributary_analyses::{Context, VariableKind};
+use tributary_render::{Section, Table, literal};
+
+use super::difference::Difference;
+use super::table::{Block, Entry, Figures, Group};
+use crate::descriptive::display::{
+    decimals_for, format_count, format_fixed, format_interval, into_fields,
+};
+use crate::descriptive::groups::{describe_counts, variable_kind};
+use crate::descriptive::totals::{MIN_COUNT_DEVIATIONS, Totals};
+use crate::{Outcome, Report};
+
+/// With more groups than this, only the differences from the first group are listed.
+const MAX_GROUPS_FOR_ALL_PAIRS: usize = 6;
+
+const WITHHELD: &str = "withheld";
+
+/// Computes the table from the published sum.
+pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
+    let context = &outcome.context;
+    let totals = Totals::decode(&summary.encoding(context)?, &outcome.sums)?;
+    let figures = Figures::new(summary, context, &totals);
+    let (rows, notes) = (formatted_rows(&figures), notes(summary, context, &figures));
+    let mut table = Table::of_words("Table 1", rows.first().cloned().unwrap_or_default())
+        .rows(rows.iter().skip(1));
+    table.numbers = 2..table.headings.len();
+    let markdown_notes: String =
+        notes.iter().map(|note| format!("\n{}\n", literal(note))).collect();
+    let mut markdown = table.markdown() + &markdown_notes;
+    let mut sections = vec![Section::new("Table 1").table(table).say_all(&notes)];
+
+    let differences = listed_differences(&figures);
+    if pair_count(&figures) > 1 {
+        let pairs = differences.iter().map(|(block, reference, group, difference)| {
+            [
+                block.column.clone(),
+                group.name.label.clone(),
+                reference.name.label.clone(),
+                format_difference(*difference),
+            ]
+        });
+        let headings = ["Characteristic", "Group", "Reference", "SMD (95 % CI)"];
+        let table = Table {
+            numbers: 3..4,
+            ..Table::of_words("Standardised differences", headings).rows(pairs)
+        };
+        markdown += &format!("\n{}", table.markdown());
+        sections.push(Section::new("Standardised differences").table(table));
+    }
+    let differences = differences.iter().map(|(block, reference, group, difference)| {
+        let [smd, low, high] = difference.map_or([None; 3], |values| values.map(Some));
+        json!({
+            "column": block.column, "group": group.name.levels, "reference": reference.name.levels,
+            "smd": smd, "low": low, "high": high, "withheld": difference.err(),
+        })
+    });
+    let groups =
+        figures.groups.iter().map(|group| json!({"group": group.name.levels, "n": group.size}));
+    let by: Vec<&String> = summary.groups.iter().map(|factor| &factor.column).collect();
+    let json = json!({
+        "analysis": "table1", "by": by, "weight": summary.weight, "groups": groups.collect::<Vec<_>>(),
+        "rows": figures.blocks.iter().flat_map(|block| block.lines.iter().flatten()).collect::<Vec<_>>(),
+        "differences": differences.collect::<Vec<_>>(), "table": rows, "markdown": markdown, "left_out": totals.left_out,
+    });
+    Ok(Report {
+        sections,
+        json: into_fields(json),
+        csv: rows,
+        figure: None,
+        warnings: warnings(&figures, &totals),
+    })
+}
+
+fn pair_count(figures: &Figures) -> usize {
+    figures.blocks.first().map_or(0, |block| block.differences.len())
+}
+
+/// Returns the differences that are listed singly, each with its reference and its group.
+fn listed_differences(figures: &Figures) -> Vec<(&Block, &Group, &Group, Difference)> {
+    let lists_all = figures.groups.len() <= MAX_GROUPS_FOR_ALL_PAIRS + 1;
+    let mut listed = Vec::new();
+    for block in &figures.blocks {
+        let first = block.differences.first().map(|(reference, ..)| *reference);
+        for (reference, group, difference) in block
+            .differences
+            .iter()
+            .filter(|(reference, ..)| lists_all || Some(*reference) == first)
+        {
+            let pair = figures.groups.get(*reference).zip(figures.groups.get(*group));
+            listed.extend(pair.map(|(reference, group)| (block, reference, group, *difference)));
+        }
+    }
+    listed
+}
+
+/// Returns the table for a paper, beginning with its header.
+fn formatted_rows(figures: &Figures) -> Vec<Vec<String>> {
+    let groups = &figures.groups;
+    let (pairs, count_noise) =
+        (pair_count(figures), groups.first().map_or(0.0, |overall| overall.noise));
+    let row = |name: &str,
+               level: &str,
+               cells: Vec<String>,
+               difference: &str,
+               noise: &str|
+     -> Vec<String> {
+        let extra = [(pairs > 0, difference), (count_noise > 0.0, noise)]
+            .into_iter()
+            .filter(|(is_shown, _)| *is_shown);
+        [name, level]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(cells)
+            .chain(extra.map(|(_, text)| text.to_owned()))
+            .collect()
+    };
+    let labels = groups.iter().map(|group| group.name.label.clone()).collect();
+    let sizes = groups.iter().map(|group| format_clear_count(group.size, group)).collect();
+    let count_noise_text = format!("±{}", format_count((Z_95 * count_noise).ceil()));
+    let mut rows = vec![
+        row(
+            "Characteristic",
+            "Level",
+            labels,
+            if pairs > 1 { "Mean absolute SMD" } else { "SMD (95 % CI)" },
+            "Noise",
+        ),
+        row("n", "", sizes, "", &count_noise_text),
+    ];
+    for block in &figures.blocks {
+        for (index, line) in block.lines.iter().enumerate() {
+            let Some(overall) = line.first() else { continue };
+            let (statistic, unit, decimals) = match overall.level {
+                Some(_) => ("n (%)", " %", 1),
+                None => (
+                    "mean (SD)",
+                    "",
+                    decimals_for(overall.sd.or(overall.mean).unwrap_or_default().abs(), 3),
+                ),
+            };
+            let cells = line
+                .iter()
+                .zip(groups)
+                .map(|(entry, group)| format_entry(entry, group, decimals))
+                .collect();
+            let noise = line.iter().filter_map(|entry| entry.noise).reduce(f64::max);
+            let noise = noise
+                .map(|noise| format!("±{}{unit}", format_fixed(noise, decimals_for(noise, 2))))
+                .unwrap_or_default();
+            let (name, difference) = if index == 0 {
+                (format!("{}, {statistic}", block.column), format_balance(block))
+            } else {
+                Default::default()
+            };
+            rows.push(row(
+                &name,
+                overall.level.as_deref().unwrap_or_default(),
+                cells,
+                &difference,
+                &noise,
+            ));
+        }
+        let has_missing = |line: &&Vec<Entry>| {
+            line.iter().any(|entry| entry.missing.is_some_and(|count| count > 0.0))
+        };
+        if let Some(line) = block.lines.first().filter(has_missing) {
+            let cells = line
+                .iter()
+                .zip(groups)
+                .map(|(entry, group)| format_clear_count(entry.missing, group))
+                .collect();
+            rows.push(row("", "(missing)", cells, "", &count_noise_text));
+        }
+    }
+    rows
+}
+
+/// Writes a count, or the bound below which a withheld count lies in 39 of 40 cases.
+fn format_clear_count(count: Option<f64>, group: &Group) -> String {
+    count.map_or_else(
+        || format!("<{}", format_count(((MIN_COUNT_DEVIATIONS + Z_95) * group.noise).ceil())),
+        format_count,
+    )
+}
+
+fn format_entry(entry: &Entry, group: &Group, decimals: usize) -> String {
+    let absent = if group.noise > 0.0 { WITHHELD } else { "-" };
+    let number =
+        |value: Option<f64>| value.map_or(absent.to_owned(), |value| format_fixed(value, decimals));
+    match (&entry.level, entry.count) {
+        (Some(_), Some(count)) => format!("{} ({})", format_count(count), number(entry.percent)),
+        (Some(_), None) => format_clear_count(None, group),
+        (None, Some(_)) => format!("{} ({})", number(entry.mean), number(entry.sd)),
+        (None, None) => absent.to_owned(),
+    }
+}
+
+fn format_difference(difference: Difference) -> String {
+    difference.map_or(WITHHELD.to_owned(), |values| format_interval(values, 3))
+}
+
+/// Writes the difference of two groups, or the mean absolute difference over all pairs of more.
+fn format_balance(block: &Block) -> String {
+    if let [(_, _, only)] = block.differences[..] {
+        return format_difference(only);
+    }
+    let sizes = block
+        .differences
+        .iter()
+        .map(|(_, _, difference)| difference.map(|[estimate, ..]| estimate.abs()));
+    sizes
+        .sum::<Result<f64, _>>()
+        .map_or(WITHHELD.to_owned(), |sum| format_fixed(sum / block.differences.len() as f64, 3))
+}
+
+/// Returns the footnotes.
+fn notes(summary: &Summary, context: &Context, figures: &Figures) -> Vec<String> {
+    let mut notes = Vec::new();
+    if summary
+        .characteristics
+        .iter()
+        .any(|characteristic| matches!(characteristic, Characteristic::Category(_)))
+    {
+        notes.push("Percentages are of the records that have a value.".to_owned());
+    }
+    if pair_count(figures) > 0 {
+        notes.push("SMD: standardised mean difference, the later group minus the earlier; it has no sign for more than two levels.".to_owned());
+    }
+    if !context.is_exact {
+        notes.push("Figures include privacy noise, so counts need not add up. Noise: its largest 95 % margin in the row.".to_owned());
+        notes.push("Intervals cover sampling error and noise. Counts that noise could account for are given as a bound.".to_owned());
+    }
+    if let Some(count) = figures.ungrouped {
+        notes.push(format!(
+            "Overall includes {} whose group is missing or not listed.",
+            format_count(count)
+        ));
+    }
+    for characteristic in &summary.characteristics {
+        if let Characteristic::Number { column, min, max } = characteristic
+            && let Some(VariableKind::Number { min: lowest, max: highest }) =
+                variable_kind(context, column)
+            && (min > lowest || max < highest)
+        {
+            notes.push(format!("Values of {column} were clipped to the range {min} to {max}."));
+        }
+    }
+    notes.extend(describe_counts(summary.weight.as_deref(), context));
+    notes
+}
+
+/// Says which figures are withheld, and why.
+fn warnings(figures: &Figures, totals: &Totals) -> Vec<String> {
+    let mut columns_by_reason: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    for block in &figures.blocks {
+        let entries =
+            block.lines.iter().flatten().filter_map(|entry| Some(("Figures", entry.withheld?)));
+        let differences = block
+            .differences
+            .iter()
+            .filter_map(|(_, _, difference)| Some(("Standardised differences", difference.err()?)));
+        for reason in entries.chain(differences) {
+            let columns = columns_by_reason.entry(reason).or_default();
+            if columns.last() != Some(&block.column.as_str()) {
+                columns.push(&block.column);
+            }
+        }
+    }
+    let sentences = columns_by_reason.iter().map(|((what, reason), columns)| {
+        format!("{what} of {} are withheld: {reason}.", columns.join(", "))
+    });
+    let mut warnings: Vec<String> = sentences.collect();
+    if !warnings.is_empty() && totals.noise > 0.0 {
+        warnings.push(
+            "Fewer columns, narrower bounds (--clip) or a larger epsilon reduce the noise."
+                .to_owned(),
+        );
+    }
+    if let Some(count) = totals.left_out.filter(|count| *count > 0.0) {
+        warnings.push(format!("Left out for a missing weight: {}.", format_count(count)));
+    }
+    warnings
+}

@@ -1,0 +1,251 @@
+//! All figures of a Table 1 in long form, read from the published sum.
+
+use std::f64::consts::SQRT_2;
+
+use serde::Serialize;
+use tributary_analyses::Context;
+use tributary_analyses::descriptive::{Characteristic, Summary};
+use tributary_analyses::distributions::Z_95;
+
+use super::difference::{self, Difference, TOO_FEW_RECORDS};
+use super::estimate::{Moments, Shares, sum_squares};
+use crate::descriptive::display::tidy;
+use crate::descriptive::groups::{GroupName, group_names, level_names};
+use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, Totals};
+
+/// The level of values that a column does not list.
+const OTHER_LEVEL: &str = "(other)";
+
+/// A column of the table: all records, or one group.
+pub(super) struct Group {
+    pub(super) name: GroupName,
+    /// The number of records; `None` if noise could account for it.
+    pub(super) size: Option<f64>,
+    /// The standard deviation of the noise in each cell.
+    pub(super) noise: f64,
+    cells: Vec<Cell>,
+}
+
+/// The figures of one group for a numeric column, or for one level of a categorical column.
+#[derive(Debug, Clone, Default, Serialize)]
+pub(super) struct Entry {
+    pub(super) column: String,
+    pub(super) level: Option<String>,
+    pub(super) group: String,
+    /// The number of records with the level, or with a value in a numeric column.
+    pub(super) count: Option<f64>,
+    pub(super) percent: Option<f64>,
+    pub(super) mean: Option<f64>,
+    pub(super) sd: Option<f64>,
+    /// The 95 % interval of the mean or the percentage, with sampling error and noise.
+    pub(super) low: Option<f64>,
+    pub(super) high: Option<f64>,
+    /// The half-width that noise alone would give that interval.
+    pub(super) noise: Option<f64>,
+    pub(super) missing: Option<f64>,
+    /// Why a figure is `None`.
+    pub(super) withheld: Option<&'static str>,
+}
+
+/// One characteristic's figures.
+pub(super) struct Block {
+    pub(super) column: String,
+    /// One line for a numeric column, or one for each level. A line has an entry for each of [`Figures::groups`].
+    pub(super) lines: Vec<Vec<Entry>>,
+    /// For each pair of groups their indices, the reference first, and their difference.
+    pub(super) differences: Vec<(usize, usize, Difference)>,
+}
+
+/// The whole table.
+pub(super) struct Figures {
+    /// All records, followed by the groups.
+    pub(super) groups: Vec<Group>,
+    pub(super) blocks: Vec<Block>,
+    /// The number of records whose group is missing or not listed, if it is clearly above 0.
+    pub(super) ungrouped: Option<f64>,
+}
+
+impl Figures {
+    pub(super) fn new(summary: &Summary, context: &Context, totals: &Totals) -> Self {
+        let names = if summary.groups.is_empty() {
+            Vec::new()
+        } else {
+            group_names(&summary.groups, context)
+        };
+        let parts: Vec<&[Cell]> =
+            totals.cells.chunks(totals.cells.len() / (names.len() + 1)).collect();
+        let add = |all: Vec<Cell>, part: Vec<Cell>| {
+            all.into_iter().zip(part).map(|(a, b)| a + b).collect()
+        };
+        let overall = parts.iter().map(|part| part.to_vec()).reduce(add).unwrap_or_default();
+        let mut groups = vec![Group::new(
+            GroupName::overall(),
+            overall,
+            totals.noise * (parts.len() as f64).sqrt(),
+        )];
+        let last_size = parts.last().and_then(|part| clear_count(part.first()?.sum, totals.noise));
+        let ungrouped = last_size.filter(|size| *size > 0.0 && !names.is_empty());
+        let listed = names
+            .into_iter()
+            .zip(&parts)
+            .map(|(name, part)| Group::new(name, part.to_vec(), totals.noise));
+        groups.extend(listed.filter(|group| group.size != Some(0.0)));
+
+        let mut offset = 1;
+        let block = |characteristic: &Characteristic| {
+            let (block, cells) = match characteristic {
+                Characteristic::Number { column, min, max } => {
+                    (numeric_block(column, (*min, *max), &groups, offset), 3)
+                }
+                Characteristic::Category(factor) => {
+                    let levels = level_names(factor, context);
+                    (category_block(&factor.column, &levels, &groups, offset), levels.len() + 2)
+                }
+            };
+            offset += cells;
+            block
+        };
+        let blocks = summary.characteristics.iter().map(block).collect();
+        Self { groups, blocks, ungrouped }
+    }
+}
+
+impl Group {
+    fn new(name: GroupName, cells: Vec<Cell>, noise: f64) -> Self {
+        Self {
+            name,
+            size: cells.first().and_then(|cell| clear_count(cell.sum, noise)),
+            noise,
+            cells,
+        }
+    }
+
+    fn cell(&self, index: usize) -> Cell {
+        self.cells.get(index).copied().unwrap_or_default()
+    }
+
+    fn entry(&self, column: &str, missing: Option<f64>) -> Entry {
+        Entry {
+            column: column.to_owned(),
+            group: self.name.levels.clone(),
+            missing,
+            ..Entry::default()
+        }
+    }
+}
+
+/// Returns a count, unless noise could account for it.
+fn clear_count(count: f64, noise: f64) -> Option<f64> {
+    (count >= MIN_COUNT_DEVIATIONS * noise)
+        .then(|| if noise > 0.0 { tidy(count) } else { (count * 1e4).round() / 1e4 })
+}
+
+/// Compares every pair of the groups that are shown.
+fn compare_pairs(
+    groups: &[Group],
+    compare: impl Fn(usize, usize) -> Difference,
+) -> Vec<(usize, usize, Difference)> {
+    let shown = || {
+        groups
+            .iter()
+            .enumerate()
+            .skip(1)
+            .filter(|(_, group)| group.size.is_some())
+            .map(|(index, _)| index)
+    };
+    let pairs = shown().flat_map(|reference| {
+        shown().filter(move |group| *group > reference).map(move |group| (reference, group))
+    });
+    pairs.map(|(reference, group)| (reference, group, compare(reference, group))).collect()
+}
+
+fn numeric_block(column: &str, bounds: (f64, f64), groups: &[Group], offset: usize) -> Block {
+    let estimate = |group: &Group| {
+        Moments::new(
+            group.cell(0),
+            [0, 1, 2].map(|index| group.cell(offset + index)),
+            bounds,
+            group.noise,
+        )
+    };
+    let moments: Vec<Option<Moments>> = groups.iter().map(estimate).collect();
+    let entries = groups.iter().zip(&moments).map(|(group, moments)| {
+        let entry = group
+            .entry(column, clear_count(group.cell(offset + 2).sum / SQRT_2, group.noise / SQRT_2));
+        let Some(moments) = moments else {
+            return Entry { withheld: Some(TOO_FEW_RECORDS), ..entry };
+        };
+        let (sd, (low, high)) = (moments.standard_deviation(), moments.interval());
+        let reason = if group.noise > 0.0 {
+            "noise dominates the standard deviation"
+        } else {
+            TOO_FEW_RECORDS
+        };
+        Entry {
+            count: Some(moments.count),
+            mean: Some(moments.mean),
+            sd,
+            low: Some(low),
+            high: Some(high),
+            noise: Some(Z_95 * sum_squares(moments.mean_noise).sqrt()),
+            withheld: sd.is_none().then_some(reason),
+            ..entry
+        }
+    });
+    let differences = compare_pairs(groups, |reference, group| {
+        match (moments.get(group), moments.get(reference)) {
+            (Some(Some(group)), Some(Some(reference))) => difference::of_means(group, reference),
+            _ => Err(TOO_FEW_RECORDS),
+        }
+    });
+    Block { column: column.to_owned(), lines: vec![entries.collect()], differences }
+}
+
+fn category_block(column: &str, levels: &[String], groups: &[Group], offset: usize) -> Block {
+    let cells = |group: &Group| -> Vec<Cell> {
+        (0..=levels.len()).map(|level| group.cell(offset + level)).collect()
+    };
+    let has_others = groups.iter().any(|group| {
+        clear_count(group.cell(offset + levels.len()).sum, group.noise)
+            .is_some_and(|count| count > 0.0)
+    });
+    let names: Vec<&str> =
+        levels.iter().map(String::as_str).chain(has_others.then_some(OTHER_LEVEL)).collect();
+    let shares = |group: &Group| {
+        Shares::new(
+            cells(group)
+                .into_iter()
+                .take(names.len())
+                .map(|cell| (cell, group.noise * group.noise))
+                .collect(),
+        )
+    };
+    let shares: Vec<Option<Shares>> = groups.iter().map(shares).collect();
+    let line = |(level, name): (usize, &&str)| {
+        let entries = groups.iter().zip(&shares).map(|(group, shares)| {
+            let missing = clear_count(group.cell(offset + levels.len() + 1).sum, group.noise);
+            let count = clear_count(group.cell(offset + level).sum, group.noise);
+            let entry =
+                Entry { level: Some((*name).to_owned()), count, ..group.entry(column, missing) };
+            let Some(shares) = shares.as_ref().filter(|_| count.is_some()) else {
+                return Entry { withheld: Some(TOO_FEW_RECORDS), ..entry };
+            };
+            let ((share, variance), (low, high)) = (shares.share(level), shares.interval(level));
+            let [percent, low, high, noise] =
+                [share.min(1.0), low, high, Z_95 * variance.noise.sqrt()]
+                    .map(|value| Some(100.0 * value));
+            Entry { percent, low, high, noise, ..entry }
+        });
+        entries.collect()
+    };
+    let differences = compare_pairs(groups, |reference, group| {
+        let (group, reference) =
+            groups.get(group).zip(groups.get(reference)).ok_or(TOO_FEW_RECORDS)?;
+        difference::of_categories(&cells(group), &cells(reference), group.noise)
+    });
+    Block {
+        column: column.to_owned(),
+        lines: names.iter().enumerate().map(line).collect(),
+        differences,
+    }
+}

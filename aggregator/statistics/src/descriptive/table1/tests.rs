@@ -1,0 +1,152 @@
+//! Tests of Table 1 against the figures of Python's `tableone`, and of its intervals by simulation.
+
+use super::*;
+use crate::descriptive::testing::{Random, Row, assert_close, covers, parse, run};
+
+fn analyse(options: &str, rows: &[Row], noise: f64, random: &mut Random) -> Result<Report> {
+    run(&parse::<Table1Args>(&options.split(' ').collect::<Vec<_>>())?, rows, noise, random)?
+        .report()
+}
+
+/// Thirty rows in a fixed pattern, of which one lacks its time.
+fn pattern() -> Vec<Row> {
+    let row =
+        |i: u32| [i * i % 37, u32::from(i % 5 < 1 + i % 2), i % 2, i * i % 7 % 3, 1].map(f64::from);
+    let mut rows: Vec<Row> = (0..30).map(row).collect();
+    rows[3][0] = f64::NAN;
+    rows
+}
+
+#[test]
+fn exact_figures_equal_those_of_tableone() {
+    let report = analyse(
+        "--by arm --columns time,event,stage --categorical event",
+        &pattern(),
+        0.0,
+        &mut Random(0),
+    )
+    .unwrap();
+    let lines: Vec<String> = report.csv.iter().map(|row| row[..5].join("|")).collect();
+    assert_eq!(
+        lines,
+        [
+            "Characteristic|Level|Overall|arm=a|arm=b",
+            "n||30|15|15",
+            "time, mean (SD)||19.1 (11.7)|19.1 (12.4)|19.1 (11.4)",
+            "|(missing)|1|0|1",
+            "event, n (%)|0|21 (70.0)|12 (80.0)|9 (60.0)",
+            "|1|9 (30.0)|3 (20.0)|6 (40.0)",
+            "stage, n (%)|I|5 (16.7)|3 (20.0)|2 (13.3)",
+            "|II|17 (56.7)|8 (53.3)|9 (60.0)",
+            "|III|8 (26.7)|4 (26.7)|4 (26.7)"
+        ]
+    );
+    for (index, expected) in [0.006_380_2, 0.447_213_6, 0.186_574_7].into_iter().enumerate() {
+        assert_close(&report.json["differences"][index]["smd"], expected);
+    }
+    assert!(report.warnings.is_empty());
+}
+
+#[test]
+fn a_weight_counts_like_copies_of_its_record() {
+    let weighted: Vec<Row> =
+        pattern().into_iter().map(|[a, b, c, d, _]| [a, b, c, d, d + 1.0]).collect();
+    let copies: Vec<Row> = weighted.iter().flat_map(|row| vec![*row; row[4] as usize]).collect();
+    let rows = |options, rows: &[Row]| {
+        analyse(options, rows, 0.0, &mut Random(0)).unwrap().json["rows"]
+            .as_array()
+            .unwrap()
+            .clone()
+    };
+    let (weighted, copies) = (
+        rows("--columns time,stage --weight weight", &weighted),
+        rows("--columns time,stage", &copies),
+    );
+    for (weighted, copies) in weighted.iter().zip(&copies) {
+        let field = if copies["level"].is_null() { "mean" } else { "percent" };
+        assert_close(&weighted[field], copies[field].as_f64().unwrap());
+        assert!(
+            weighted["high"].as_f64() > copies["high"].as_f64(),
+            "copies are not new information"
+        );
+    }
+}
+
+#[test]
+fn intervals_cover_sampling_error_and_noise() {
+    const REPEATS: u32 = 300;
+    // Times are uniform over a range of 30, shifted by 5 in arm b. Events have the chances 0.3 and 0.5, and the stages
+    // the shares (1/3, 1/3, 1/3) and (1/2, 1/4, 1/4), for which Q is 4/35.
+    let truths = [5.0 / 75_f64.sqrt(), 0.2 / 0.23_f64.sqrt(), (4.0_f64 / 34.0).sqrt()];
+    for (weight, noise) in [("", 0.0), ("", 5.0), (" --weight weight", 2.0)] {
+        let (mut random, mut covered) = (Random(4), [0_u32; 5]);
+        for _ in 0..REPEATS {
+            let row = |index: u32| {
+                let [arm, a, b, c, d] = [
+                    f64::from(index % 2),
+                    random.uniform(),
+                    random.uniform(),
+                    random.uniform(),
+                    random.uniform(),
+                ];
+                [
+                    30.0 * a + 5.0 * arm,
+                    f64::from(b < 0.3 + 0.2 * arm),
+                    arm,
+                    ((3.0 + arm) * c).floor() % 3.0,
+                    4.0 * d,
+                ]
+            };
+            let rows: Vec<Row> = (0..1600).map(row).collect();
+            let json = analyse(
+                &format!("--by arm --columns time,event,stage --categorical event{weight}"),
+                &rows,
+                noise,
+                &mut random,
+            )
+            .unwrap()
+            .json;
+            let differences =
+                (0..3).map(|index| covers(&json["differences"][index], truths[index]));
+            let hits =
+                differences.chain([covers(&json["rows"][1], 15.0), covers(&json["rows"][7], 30.0)]);
+            covered.iter_mut().zip(hits).for_each(|(count, is_hit)| *count += u32::from(is_hit));
+        }
+        assert!(
+            covered.iter().all(|count| (273..=296).contains(count)),
+            "noise {noise}{weight}: {covered:?} of {REPEATS}"
+        );
+    }
+}
+
+#[test]
+fn figures_that_noise_dominates_are_withheld() {
+    let report =
+        analyse("--by arm --columns time,stage", &pattern(), 20.0, &mut Random(5)).unwrap();
+    let rows = report.json["rows"].as_array().unwrap();
+    assert!(rows.iter().all(|row| row["mean"].is_null()
+        && row["percent"].is_null()
+        && row["withheld"].is_string()));
+    assert_eq!(report.csv[1][3], "<199");
+    assert!(
+        report.warnings[0].contains("time, stage are withheld: too few records"),
+        "{:?}",
+        report.warnings
+    );
+}
+
+#[test]
+fn mistakes_are_refused_with_a_remedy() {
+    for (options, expected) in [
+        ("--columns time,time", "twice"),
+        ("--columns age", "its columns are"),
+        ("--columns arm --by time", "too many values"),
+        ("--columns time --clip time=50:60", "leaves nothing"),
+        ("--columns time --clip time=9", "two ascending numbers"),
+        ("--columns arm --clip arm=0:1", "counted by category"),
+        ("--columns time --categorical event", "add it to --columns"),
+    ] {
+        let error = analyse(options, &[], 1.0, &mut Random(0)).unwrap_err().to_string();
+        assert!(error.contains(expected), "{options}: {error}");
+    }
+}

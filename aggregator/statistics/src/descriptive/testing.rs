@@ -1,0 +1,104 @@
+//! Runs descriptive analyses on rows in memory, for tests.
+
+use std::f64::consts::TAU;
+
+use clap::{Args, Command, FromArgMatches};
+use tributary_analyses::{
+    Context, PublishedSum, Sensitivity, Table, Variable, VariableKind, sum_units,
+};
+
+use crate::{ColumnInfo, ColumnKind, Outcome, Request, Schema};
+
+/// A row: `time`, `event`, `arm` (a, b), `stage` (I, II, III) and `weight`.
+pub(super) type Row = [f64; 5];
+
+pub(super) fn schema(is_exact: bool) -> Schema {
+    let number = |max| ColumnKind::Number { min: 0.0, max, is_whole: None, values: None };
+    let category = |values: &[&str]| ColumnKind::Category {
+        values: values.iter().map(|value| (*value).into()).collect(),
+    };
+    let columns = [
+        ("time", number(40.0)),
+        ("event", number(1.0)),
+        ("arm", category(&["a", "b"])),
+        ("stage", category(&["I", "II", "III"])),
+        ("weight", number(4.0)),
+    ];
+    Schema {
+        dataset: "trial".into(),
+        columns: columns.map(|(name, kind)| ColumnInfo { name: name.into(), kind }).into(),
+        agencies: vec![("north".into(), 2000)],
+        person_column: None,
+        is_exact,
+        is_local: false,
+        seed: None,
+    }
+}
+
+/// Parses options, and adds the table's name.
+pub(super) fn parse<R: Args + FromArgMatches>(options: &[&str]) -> anyhow::Result<R> {
+    let words = ["test"].iter().chain(options).chain(&["trial"]);
+    Ok(R::from_arg_matches(&R::augment_args(Command::new("test")).try_get_matches_from(words)?)?)
+}
+
+/// Runs a request. The sums are exact if `noise` is 0.
+pub(super) fn run(
+    request: &dyn Request,
+    rows: &[Row],
+    noise: f64,
+    random: &mut Random,
+) -> anyhow::Result<Outcome> {
+    let schema = schema(noise == 0.0);
+    request.columns()?;
+    let analysis = request.compile(&schema)?;
+    let variable = |ColumnInfo { name, kind }| match kind {
+        ColumnKind::Number { min, max, .. } | ColumnKind::Date { min, max } => {
+            Variable { name, kind: VariableKind::Number { min, max } }
+        }
+        ColumnKind::Category { values } => {
+            Variable { name, kind: VariableKind::Category { values } }
+        }
+    };
+    let variables = schema.columns.into_iter().map(variable).collect();
+    let context = Context {
+        variables,
+        agencies: vec!["north".into()],
+        records_per_person: None,
+        is_exact: schema.is_exact,
+    };
+    let mut table = Table::new(0, 5);
+    rows.iter().for_each(|row| table.push_unit(row));
+    let length = analysis.method().shape(&context)?.length;
+    let sensitivity = if schema.is_exact { Sensitivity::Unbounded } else { Sensitivity::One };
+    let mut values =
+        sum_units(&*analysis.method().round(&context, &[]), &table, length, sensitivity);
+    values.iter_mut().for_each(|value| *value += noise * random.normal());
+    Ok(Outcome { analysis, context, sums: vec![PublishedSum { values, noise }] })
+}
+
+/// A linear congruential generator, which makes the simulations repeatable.
+pub(super) struct Random(pub(super) u64);
+
+impl Random {
+    /// Returns a number between 0 and 1, exclusive.
+    pub(super) fn uniform(&mut self) -> f64 {
+        self.0 =
+            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        ((self.0 >> 12) as f64 + 0.5) / (1_u64 << 52) as f64
+    }
+
+    pub(super) fn normal(&mut self) -> f64 {
+        (-2.0 * self.uniform().ln()).sqrt() * (TAU * self.uniform()).cos()
+    }
+}
+
+/// Asserts that a JSON number is close to the expected one.
+#[track_caller]
+pub(super) fn assert_close(found: &serde_json::Value, expected: f64) {
+    assert!((found.as_f64().unwrap() - expected).abs() < 1e-6, "{found} is not {expected}");
+}
+
+/// Whether the interval `low` to `high` of a JSON object contains a value.
+pub(super) fn covers(object: &serde_json::Value, truth: f64) -> bool {
+    (object["low"].as_f64().unwrap()..=object["high"].as_f64().unwrap()).contains(&truth)
+}

@@ -1,0 +1,75 @@
+//! The published sum of a descriptive analysis, scaled back to (weighted) numbers of records.
+
+use anyhow::{Result, bail, ensure};
+use tributary_analyses::PublishedSum;
+use tributary_analyses::descriptive::Encoding;
+use tributary_analyses::distributions::Z_95;
+
+/// A count below this many standard deviations of its noise is not shown.
+pub(super) const MIN_COUNT_DEVIATIONS: f64 = 3.0;
+
+/// One cell of the block.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) struct Cell {
+    /// The sum over records of weight times amount.
+    pub(super) sum: f64,
+    /// The same with squared weights. A statistic with the derivative `g` by a count has the sampling variance
+    /// `g² * squares` from it (the infinitesimal jackknife).
+    pub(super) squares: f64,
+}
+
+/// All cells, with their noise.
+#[derive(Debug, Clone)]
+pub(super) struct Totals {
+    pub(super) cells: Vec<Cell>,
+    /// The standard deviation of the noise in each cell's `sum`.
+    pub(super) noise: f64,
+    /// The number of units without a usable record; `None` if noise could account for it.
+    pub(super) left_out: Option<f64>,
+}
+
+impl Totals {
+    pub(super) fn decode(encoding: &Encoding, sums: &[PublishedSum]) -> Result<Self> {
+        let [PublishedSum { values, noise }] = sums else {
+            bail!("the analysis has one round, not {}", sums.len())
+        };
+        let is_finite = values.iter().chain([noise]).all(|value| value.is_finite());
+        ensure!(
+            values.len() == encoding.shape().length && is_finite,
+            "the published sum does not belong to this analysis"
+        );
+        let (block, rest) = values.split_at(encoding.block_length);
+        let cell = |(index, value): (usize, &f64)| {
+            let sum = value / encoding.scale;
+            let squares =
+                encoding.squares_scale.zip(rest.get(index)).map(|(scale, value)| value / scale);
+            Cell { sum, squares: squares.unwrap_or(sum) }
+        };
+        let left_out = rest
+            .last()
+            .filter(|count| **count >= MIN_COUNT_DEVIATIONS * noise)
+            .map(|count| count.round());
+        Ok(Self {
+            cells: block.iter().enumerate().map(cell).collect(),
+            noise: noise / encoding.scale,
+            left_out,
+        })
+    }
+}
+
+impl std::ops::Add for Cell {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { sum: self.sum + other.sum, squares: self.squares + other.squares }
+    }
+}
+
+/// Returns the 95 % score interval of a non-negative quantity `x` whose estimate has the variance `slope * x + floor`:
+/// all `x` with `(estimate - x)² <= z² (slope * x + floor)`.
+pub(super) fn score_interval(estimate: f64, slope: f64, floor: f64) -> (f64, f64) {
+    let (estimate, z_squared) = (estimate.max(0.0), Z_95 * Z_95);
+    let shift = z_squared * slope / 2.0;
+    let half_width = (shift * shift + z_squared * (slope * estimate + floor)).sqrt();
+    ((estimate + shift - half_width).max(0.0), estimate + shift + half_width)
+}

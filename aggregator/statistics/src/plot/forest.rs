@@ -1,0 +1,153 @@
+//! A forest plot: one estimate with its interval in each row.
+
+use tributary_render::svg::Scale;
+
+use super::canvas::{Anchor, Canvas, Rule, fit_text, shorten_label, widest};
+use crate::Figure;
+
+const MARGIN: f64 = 16.0;
+const ROW_HEIGHT: f64 = 26.0;
+const PLOT_WIDTH: f64 = 380.0;
+const PLOT_TOP: f64 = 62.0;
+
+/// The least distance between two ticks' labels.
+const TICK_GAP: f64 = 14.0;
+
+/// What a forest plot shows.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Forest {
+    /// The heading.
+    pub title: String,
+    /// What the estimates are, such as "odds ratio".
+    pub axis_label: String,
+    /// Whether the estimates are ratios: the axis is then logarithmic, with a line at 1 instead of 0.
+    pub is_ratio: bool,
+    /// The rows, from the top.
+    pub rows: Vec<ForestRow>,
+}
+
+/// One row of a forest plot.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ForestRow {
+    /// The term's name.
+    pub label: String,
+    /// The estimate, and the lower and upper end of its 95 % interval.
+    pub interval: Option<[f64; 3]>,
+    /// What stands in place of a missing interval, such as "reference".
+    pub note: String,
+}
+
+/// Draws a forest plot.
+pub fn forest(plot: &Forest) -> Figure {
+    let labels: Vec<String> = plot.rows.iter().map(|row| shorten_label(&row.label)).collect();
+    let figures: Vec<String> = plot.rows.iter().map(format_row).collect();
+    let figures_heading = format!("{} (95 % CI)", plot.axis_label);
+    let left = 2.0 * MARGIN + widest(&labels);
+    let right = left + PLOT_WIDTH;
+    let width = right + 2.0 * MARGIN + widest(figures.iter().chain([&figures_heading]));
+    let bottom = PLOT_TOP + ROW_HEIGHT * plot.rows.len() as f64;
+
+    let transform = |value: f64| if plot.is_ratio { value.ln() } else { value };
+    let ends = plot.rows.iter().filter_map(|row| row.interval).flatten().map(transform);
+    let (low, high) = ends
+        .filter(|end| end.is_finite())
+        .fold((0.0_f64, 0.0_f64), |(low, high), end| (low.min(end), high.max(end)));
+    let padding = if high > low { 0.06 * (high - low) } else { 1.0 };
+    let range = (low - padding, high + padding);
+    let scale = Scale::new(range, (left, right));
+
+    let mut canvas = Canvas::default();
+    canvas.heading((MARGIN, 26.0), Anchor::Start, &fit_text(&plot.title, width - 2.0 * MARGIN));
+    canvas.heading((width - MARGIN, PLOT_TOP - 8.0), Anchor::End, &figures_heading);
+    let mut taken: Vec<(f64, f64)> = Vec::new();
+    for tick in candidate_ticks(range, plot.is_ratio) {
+        let (x, label) = (scale.at(transform(tick)), format_tick(tick));
+        let half_width = widest([&label]) / 2.0;
+        if taken
+            .iter()
+            .all(|(other, other_half)| (x - other).abs() >= half_width + other_half + TICK_GAP)
+        {
+            taken.push((x, half_width));
+            canvas.rule(Rule::Grid, (x, PLOT_TOP), (x, bottom));
+            canvas.rule(Rule::Axis, (x, bottom), (x, bottom + 5.0));
+            canvas.text((x, bottom + 19.0), Anchor::Middle, &label);
+        }
+    }
+    canvas.rule(Rule::Reference, (scale.at(0.0), PLOT_TOP), (scale.at(0.0), bottom));
+    canvas.rule(Rule::Axis, (left, bottom), (right, bottom));
+    let axis_label =
+        format!("{}{}", plot.axis_label, if plot.is_ratio { " (log scale)" } else { "" });
+    canvas.heading((left + PLOT_WIDTH / 2.0, bottom + 40.0), Anchor::Middle, &axis_label);
+
+    for (index, ((row, label), figure)) in plot.rows.iter().zip(&labels).zip(&figures).enumerate() {
+        let y = PLOT_TOP + ROW_HEIGHT * (index as f64 + 0.5);
+        canvas.text((MARGIN, y + 4.5), Anchor::Start, label);
+        canvas.text((width - MARGIN, y + 4.5), Anchor::End, figure);
+        let positions = row.interval.map(|values| values.map(|value| scale.at(transform(value))));
+        if let Some([x, low, high]) =
+            positions.filter(|positions| positions.iter().all(|x| x.is_finite()))
+        {
+            canvas.series_line(0, &[(low, y), (high, y)]);
+            canvas.series_area(
+                0,
+                1.0,
+                &[(x - 3.5, y - 3.5), (x + 3.5, y - 3.5), (x + 3.5, y + 3.5), (x - 3.5, y + 3.5)],
+            );
+        }
+    }
+    let rows: Vec<String> = plot
+        .rows
+        .iter()
+        .zip(&figures)
+        .map(|(row, figure)| format!("{}: {figure}", row.label))
+        .collect();
+    let description = format!(
+        "Forest plot of each term's {} with its 95 % interval. {}.",
+        plot.axis_label,
+        rows.join("; ")
+    );
+    canvas.finish((width, bottom + 56.0), &plot.title, description)
+}
+
+/// Returns round values on the axis, the most wanted first. `range` is logarithmic for ratios.
+fn candidate_ticks(range: (f64, f64), is_ratio: bool) -> Vec<f64> {
+    let (low, high) = if is_ratio { (range.0.exp(), range.1.exp()) } else { range };
+    let mut ticks = vec![f64::from(is_ratio)];
+    if is_ratio && high / low > 4.0 {
+        let mut powers: Vec<i32> = (-300..=300).collect();
+        powers.sort_by_key(|power| power.abs());
+        for mantissa in [1.0, 2.0, 5.0] {
+            ticks.extend(powers.iter().map(|power| mantissa * 10_f64.powi(*power)));
+        }
+    } else if (high - low).is_finite() {
+        ticks.extend(Scale::new((low, high), (0.0, 1.0)).ticks(7));
+    }
+    ticks.retain(|tick| (low..=high).contains(tick));
+    ticks
+}
+
+fn format_tick(tick: f64) -> String {
+    // Rounding to 12 digits removes floating-point error such as 0.30000000000000004.
+    let tick: f64 = format!("{tick:.11e}").parse().unwrap_or(tick);
+    if tick == 0.0 || (1e-4..1e7).contains(&tick.abs()) {
+        tick.to_string()
+    } else {
+        format!("{tick:e}")
+    }
+}
+
+/// Writes an estimate with enough decimals to show two digits of its interval's width.
+fn format_row(row: &ForestRow) -> String {
+    let Some([estimate, low, high]) = row.interval else { return shorten_label(&row.note) };
+    let resolution = (high - low).min(10.0 * estimate.abs().max(low.abs()));
+    let decimals =
+        (1.0 - resolution.log10().floor()).max(if estimate.abs() < 100.0 { 2.0 } else { 0.0 });
+    let format = |value: f64| {
+        if value.abs() < 1e9 && decimals <= 8.0 {
+            format!("{value:.*}", decimals as usize)
+        } else {
+            format!("{value:.2e}")
+        }
+    };
+    format!("{} ({} to {})", format(estimate), format(low), format(high))
+}

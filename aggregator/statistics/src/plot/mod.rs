@@ -1,0 +1,14 @@
+//! Figures for publication, as standalone SVG: forest plots and survival curves.
+//!
+//! A figure is dark on its own white sheet and has no style sheet, so that word processors and converters draw it as
+//! browsers do. The portal's style sheet recolours it by its classes for dark mode.
+
+mod canvas;
+mod forest;
+mod survival;
+
+pub use forest::{Forest, ForestRow, forest};
+pub use survival::{SurvivalPlot, SurvivalSeries, survival_curves};
+
+#[cfg(test)]
+mod tests;

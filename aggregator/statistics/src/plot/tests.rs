@@ -1,0 +1,69 @@
+//! Tests of the figures' geometry and escaping.
+
+use super::*;
+
+fn row(label: &str, interval: Option<[f64; 3]>) -> ForestRow {
+    ForestRow { label: label.into(), interval, note: "withheld".into() }
+}
+
+fn ratios(rows: Vec<ForestRow>) -> String {
+    forest(&Forest { title: "y ~ x".into(), axis_label: "odds ratio".into(), is_ratio: true, rows })
+        .svg
+}
+
+/// Returns the coordinates of the first path whose element contains `marker`.
+fn coordinates(svg: &str, marker: &str) -> Vec<f64> {
+    let element = svg.lines().find(|line| line.contains(marker)).unwrap();
+    let data = element.split(" d=\"").nth(1).unwrap().trim_end_matches("\"/>");
+    data.split(['M', 'L', ' ']).filter_map(|number| number.parse().ok()).collect()
+}
+
+#[test]
+fn reciprocal_ratios_lie_equally_far_from_one() {
+    let svg = ratios(vec![row("age", Some([1.0, 0.25, 4.0])), row("rare", None)]);
+    let (interval, one) =
+        (coordinates(&svg, "stroke-width=\"2\""), coordinates(&svg, "\"4 3\"")[0]);
+    assert!(interval[2] - one > 100.0 && (interval[0] + interval[2] - 2.0 * one).abs() < 0.3);
+    assert!(
+        svg.contains(">1.00 (0.25 to 4.00)<")
+            && svg.contains(">withheld<")
+            && svg.contains(">0.5<")
+    );
+}
+
+#[test]
+fn hostile_labels_and_extreme_numbers_give_valid_markup() {
+    let extremes = [[1e300, 0.0, f64::INFINITY], [f64::NAN; 3], [1e-300, 1e-305, 1.0], [1.0; 3]];
+    let svg = ratios(extremes.map(|values| row("<script>\u{1}&", Some(values))).into());
+    assert!(!svg.contains("<script") && !svg.contains('\u{1}') && svg.contains("&lt;script&gt;"));
+    assert!(
+        svg.lines()
+            .filter(|line| line.starts_with("<path"))
+            .all(|line| !line.contains("NaN") && !line.contains("inf"))
+    );
+    assert!(ratios(Vec::new()).ends_with("</svg>\n"));
+}
+
+#[test]
+fn a_step_curve_stays_level_until_its_next_time() {
+    let points = vec![(5.0, [0.5, 0.4, 0.6]), (10.0, [0.0; 3])];
+    let series = vec![SurvivalSeries { label: "all".into(), points, at_risk: vec!["12".into()] }];
+    let (title, note, time_label) = ("t".into(), String::new(), "days".into());
+    let plot = SurvivalPlot {
+        title,
+        note,
+        time_label,
+        ticks: vec![(0.0, "0".into())],
+        is_step: true,
+        series,
+    };
+    let heights = |plot: &SurvivalPlot| -> Vec<f64> {
+        coordinates(&survival_curves(plot).svg, "stroke-width=\"2\"")
+            .into_iter()
+            .skip(1)
+            .step_by(2)
+            .collect()
+    };
+    assert_eq!(heights(&plot), [62.0, 62.0, 222.0, 222.0, 382.0]);
+    assert_eq!(heights(&SurvivalPlot { is_step: false, ..plot }), [62.0, 222.0, 382.0]);
+}
