@@ -13,6 +13,9 @@ use crate::schema::{Kind, Schema};
 /// Bands of a quantile's column between its bounds.
 const BANDS: f64 = 128.0;
 
+/// The sums behind a weighted sum or mean: of each column, and of their product.
+const WEIGHTED_PRODUCTS: [[u8; 2]; 3] = [[1, 0], [0, 1], [1, 1]];
+
 /// How a question is asked.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Options {
@@ -129,6 +132,7 @@ impl<'a> Builder<'a> {
             answer,
             person: self.options.person.clone(),
             noise_multiplier: self.options.noise_multiplier,
+            analysis: None,
         }
     }
 
@@ -368,6 +372,24 @@ impl<'a> Builder<'a> {
                 let square = if x < y { [2, 0] } else { [0, 2] };
                 let table = self.sums(filter, ordered(&x, &y), &[[1, 0], [0, 1], square, [1, 1]]);
                 Formula::Slope { table, y, x }
+            }
+            Aggregate::WeightedSum(column, weight) => {
+                let (column, weight) = (self.numbers(column)?, self.numbers(weight)?);
+                let table = self.sums(filter, ordered(&column, &weight), &WEIGHTED_PRODUCTS);
+                Formula::WeightedSum { table, column, weight }
+            }
+            Aggregate::WeightedMean(column, name) => {
+                let (column, weight) = (self.numbers(column)?, self.numbers(name)?);
+                let bounds = self.columns.read.get(&weight).and_then(query::Column::bounds);
+                if bounds.is_some_and(|(min, _)| min < 0.0) {
+                    let problem = format!(
+                        "the bounds of {weight} allow negative weights: the weight is the second argument, or \
+                         write SUM({weight} * {column}) / SUM({weight})"
+                    );
+                    return refuse(name.at, problem);
+                }
+                let table = self.sums(filter, ordered(&column, &weight), &WEIGHTED_PRODUCTS);
+                Formula::WeightedMean { table, column, weight }
             }
             Aggregate::Quantile(name, share) => {
                 let column = self.numbers(name)?;

@@ -3,6 +3,8 @@
 use sqlparser::tokenizer::Location;
 use tributary_job::query::{Comparison, MAX_DEPTH, Operator, TimePart};
 
+use crate::refusal::{Refusal, refuse};
+
 /// A `SELECT` that can be asked, as far as its text says.
 #[derive(Debug, Clone)]
 pub struct Question {
@@ -86,6 +88,10 @@ pub(crate) enum Aggregate {
     Correlation(Name, Name),
     /// Of y by x.
     Slope(Name, Name),
+    /// `SUM(weight * column)`, as the column and the weight.
+    WeightedSum(Name, Name),
+    /// `WEIGHTED_AVG(column, weight)`.
+    WeightedMean(Name, Name),
     Quantile(Name, f64),
 }
 
@@ -108,6 +114,19 @@ pub(crate) struct Order {
 }
 
 impl Question {
+    /// Parses the condition of a `--where` option, as a question that counts the matching rows.
+    ///
+    /// # Errors
+    /// If the text is anything but one condition. Positions are those in `SELECT COUNT(*) FROM t WHERE condition`.
+    pub fn from_condition(condition: &str) -> Result<Self, Refusal> {
+        let question = Self::parse(&format!("SELECT COUNT(*) FROM t WHERE {condition}"))?;
+        let Self { groups, having, order, limit, offset, .. } = &question;
+        if groups.is_empty() && having.is_none() && order.is_empty() && limit.is_none() && *offset == 0 {
+            return Ok(question);
+        }
+        refuse(Location::empty(), "only a condition is allowed here, without GROUP BY, HAVING, ORDER BY or LIMIT")
+    }
+
     /// The table that it is about.
     pub fn table(&self) -> &str {
         &self.table
@@ -243,7 +262,10 @@ impl Aggregate {
             | Self::Mean(x)
             | Self::Variance(x, _)
             | Self::Quantile(x, _) => vec![x],
-            Self::Correlation(x, y) | Self::Slope(y, x) => vec![x, y],
+            Self::Correlation(x, y)
+            | Self::Slope(y, x)
+            | Self::WeightedSum(x, y)
+            | Self::WeightedMean(x, y) => vec![x, y],
         }
     }
 }

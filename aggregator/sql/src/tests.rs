@@ -65,6 +65,8 @@ fn a_question_pays_for_what_it_needs_and_no_more() {
         ("AVG(dep_delay), AVG(distance)", 3, 5),
         ("VARIANCE(dep_delay), STDDEV(dep_delay), VAR_POP(dep_delay)", 3, 4),
         ("CORR(dep_delay, distance)", 6, 7),
+        ("SUM(distance * dep_delay), WEIGHTED_AVG(dep_delay, distance)", 4, 5),
+        ("SUM(distance), WEIGHTED_AVG(dep_delay, distance)", 5, 7),
         ("REGR_SLOPE(dep_delay, distance)", 5, 6),
         ("COUNT(*), COUNT(*) FILTER (WHERE distance > 500)", 2, 2),
     ] {
@@ -77,6 +79,18 @@ fn a_question_pays_for_what_it_needs_and_no_more() {
         price("SELECT MEDIAN(month), PERCENTILE_CONT(0.9) WITHIN GROUP (ORDER BY month) FROM f"),
         (1, 5)
     );
+}
+
+#[test]
+fn weighted_figures_are_found_in_every_clause() {
+    for (rest, is_weighted) in [
+        ("CORR(month, distance) FROM f", false),
+        ("1 + SUM(month * distance) FROM f", true),
+        ("origin FROM f GROUP BY 1 HAVING WAVG(month, distance) > 2", true),
+        ("origin FROM f GROUP BY 1 ORDER BY SUM(month * distance)", true),
+    ] {
+        assert_eq!(asked(&format!("SELECT {rest}")).has_weighted_figures(), is_weighted, "{rest}");
+    }
 }
 
 #[test]
@@ -325,6 +339,8 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
         ("SELECT COUNT(*) FROM f WHERE tail LIKE 'N%'", "patterns of text: name the values"),
         ("SELECT SUM(CASE WHEN cancelled THEN 1 END) FROM f", "FILTER (WHERE x > 5)"),
         ("SELECT AVG(dep_delay * 2) FROM f", "AVG takes a column alone"),
+        ("SELECT SUM(distance * distance) FROM f", "two different columns"),
+        ("SELECT WEIGHTED_AVG(distance, dep_delay) FROM f", "negative weights"),
         ("SELECT AVG(origin) FROM f", "origin holds texts"),
         ("SELECT AVG(cancelled) FROM f", "COUNT(*) FILTER (WHERE Cancelled)"),
         (

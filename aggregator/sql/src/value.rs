@@ -251,7 +251,7 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
     };
     let expected = match name.as_str() {
         "COUNT" => arguments.len().min(1),
-        "CORR" | "REGR_SLOPE" | "QUANTILE_CONT" => 2,
+        "CORR" | "REGR_SLOPE" | "QUANTILE_CONT" | "WEIGHTED_AVG" | "WAVG" => 2,
         _ => 1,
     };
     let found = match name.as_str() {
@@ -267,7 +267,11 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
             Some(expr) if number(expr).is_some() => Aggregate::Rows,
             Some(_) => Aggregate::Present(argument(0)?),
         },
-        "SUM" => Aggregate::Sum(argument(0)?),
+        "SUM" => match arguments.first().and_then(|expr| factors(expr, scope)) {
+            Some((weight, column)) => Aggregate::WeightedSum(column, weight),
+            None => Aggregate::Sum(argument(0)?),
+        },
+        "WEIGHTED_AVG" | "WAVG" => Aggregate::WeightedMean(argument(0)?, argument(1)?),
         "AVG" | "MEAN" => Aggregate::Mean(argument(0)?),
         "VAR_SAMP" | "VARIANCE" | "STDDEV_SAMP" | "STDDEV" => {
             Aggregate::Variance(argument(0)?, true)
@@ -292,7 +296,10 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
         let word = if expected == 1 { "argument" } else { "arguments" };
         return refuse(at, format!("{name} has {expected} {word} and no WITHIN GROUP"));
     }
-    if let Aggregate::Correlation(x, y) | Aggregate::Slope(x, y) = &found
+    if let Aggregate::Correlation(x, y)
+    | Aggregate::Slope(x, y)
+    | Aggregate::WeightedSum(x, y)
+    | Aggregate::WeightedMean(x, y) = &found
         && same(&x.text, &y.text)
     {
         return refuse(y.at, format!("{name} needs two different columns"));
@@ -300,6 +307,14 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
     let filter = function.filter.as_ref().map(|filter| condition::condition(filter, scope));
     let value = Value::Aggregate(found, filter.transpose()?, at);
     Ok(if name.starts_with("STDDEV") { Value::Root(Box::new(value)) } else { value })
+}
+
+/// Returns the two columns of a product, if the expression is one.
+fn factors(expr: &Expr, scope: &Scope) -> Option<(Name, Name)> {
+    let Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } = unnested(expr) else {
+        return None;
+    };
+    column(left, scope).zip(column(right, scope))
 }
 
 /// Why something that is not a column cannot be in an aggregate.
@@ -357,8 +372,8 @@ fn unknown(name: &str, argument: Option<&Expr>, scope: &Scope) -> String {
             format!("{name}: leave it out. Figures are as exact as the intervals beside them")
         }
         _ => format!(
-            "there is no function {name}: COUNT, SUM, AVG, VARIANCE, STDDEV, CORR, REGR_SLOPE, MEDIAN and \
-             PERCENTILE_CONT are supported"
+            "there is no function {name}: COUNT, SUM, AVG, WEIGHTED_AVG, VARIANCE, STDDEV, CORR, REGR_SLOPE, \
+             MEDIAN and PERCENTILE_CONT are supported"
         ),
     }
 }

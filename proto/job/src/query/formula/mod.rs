@@ -67,6 +67,24 @@ pub enum Formula {
         /// The column that explains.
         x: String,
     },
+    /// Sum of a column times a weight, over rows in which both are present. Needs manifest version 13.
+    WeightedSum {
+        /// The table.
+        table: u32,
+        /// The column.
+        column: String,
+        /// The column of weights.
+        weight: String,
+    },
+    /// A weighted sum divided by the sum of the weights of the same rows. Needs manifest version 13.
+    WeightedMean {
+        /// The table.
+        table: u32,
+        /// The column.
+        column: String,
+        /// The column of weights.
+        weight: String,
+    },
     /// The value below which a share of the rows lies, from a table with bands.
     Quantile {
         /// The table.
@@ -112,6 +130,7 @@ pub(super) enum Compiled<'a> {
     Variance { n: Count, x: Axis, sample: bool },
     Correlation { n: Count, x: Axis, y: Axis, product: usize },
     Slope { n: Count, x: Axis, y: Axis, product: usize },
+    Weighted { n: Count, x: Axis, weight: Axis, product: usize, is_mean: bool },
     Quantile { counts: Count, of: &'a Key, at: f64, shift: usize, bounds: (f64, f64) },
     Root(Box<Compiled<'a>>),
     Combined(Box<Compiled<'a>>, Operator, Box<Compiled<'a>>),
@@ -203,6 +222,18 @@ impl Compiled<'_> {
                 let shared = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
                 Some(shared / varying(x.variance(sums, n))? * y.half / x.half)
             }
+            Self::Weighted { n, x, weight, product, is_mean } => {
+                // Both columns were scaled to [-1, 1], so each is `middle + half * scaled`.
+                let n = positive(n.of(sums))?;
+                let weights = weight.middle * n + weight.half * get(sums, weight.sum);
+                let scaled = weight.middle * get(sums, x.sum) + weight.half * get(sums, *product);
+                if !is_mean {
+                    return Some(x.middle * weights + x.half * scaled);
+                }
+                // Weights that are all 0 leave a rounding error as their sum.
+                let has_weight = weights > 1e-12 * weight.half * n;
+                has_weight.then(|| x.middle + x.half * (scaled / weights).clamp(-1.0, 1.0))
+            }
             Self::Quantile { counts, of, at, shift, bounds } => {
                 let cells = sums.get(counts.from..counts.from + counts.cells)?;
                 let value = quantile(cells, of, *at, get(sums, *shift))?;
@@ -230,6 +261,7 @@ impl Compiled<'_> {
             Self::Variance { n, .. } | Self::Correlation { n, .. } | Self::Slope { n, .. } => {
                 vec![*n]
             }
+            Self::Weighted { n, .. } => vec![*n],
             Self::Quantile { counts, .. } => vec![*counts],
             Self::Root(of) => of.counts(),
             Self::Combined(left, _, right) => {
@@ -316,6 +348,12 @@ impl Formula {
                 let (n, x, y, product) = sums_of(*table)?.two(x, y, false)?;
                 Compiled::Slope { n, x, y, product }
             }
+            Self::WeightedSum { table, column, weight } => {
+                sums_of(*table)?.weighted(column, weight, false)?
+            }
+            Self::WeightedMean { table, column, weight } => {
+                sums_of(*table)?.weighted(column, weight, true)?
+            }
             Self::Quantile { table, at } => sums_of(*table)?.quantile(*table as usize, *at)?,
             Self::Root(inner) => Compiled::Root(Box::new(inner.compile(spec, layout)?)),
             Self::Combined { left, by, right } => {
@@ -332,6 +370,12 @@ impl Formula {
             Self::Quantile { at, .. } => (0.0..=1.0).contains(at),
             _ => self.parts().into_iter().all(Self::is_finite),
         }
+    }
+
+    /// Whether it, or a part of it, is a weighted sum or mean.
+    pub(super) fn is_weighted(&self) -> bool {
+        matches!(self, Self::WeightedSum { .. } | Self::WeightedMean { .. })
+            || self.parts().into_iter().any(Self::is_weighted)
     }
 
     /// Number of formulas, this one included.
@@ -427,6 +471,15 @@ impl<'a> Sums<'a> {
         let product = self.at(Measure::Product(&columns, [1, 1]))?;
         let (of_x, of_y) = (self.axis(&columns, x, true)?, self.axis(&columns, y, squares)?);
         Some((self.present(&columns)?, of_x, of_y, product))
+    }
+
+    fn weighted(&self, column: &str, weight: &str, is_mean: bool) -> Option<Compiled<'a>> {
+        let mut columns = [column.to_owned(), weight.to_owned()];
+        columns.sort();
+        let (n, product) = (self.present(&columns)?, self.at(Measure::Product(&columns, [1, 1]))?);
+        let (x, weight) =
+            (self.axis(&columns, column, false)?, self.axis(&columns, weight, false)?);
+        Some(Compiled::Weighted { n, x, weight, product, is_mean })
     }
 
     fn quantile(&self, table: usize, at: f64) -> Option<Compiled<'a>> {

@@ -57,6 +57,9 @@ fn sums_become_statistics() {
         (correlation(y(), x()), 8.5 / (38.0_f64 * 2.1875).sqrt()),
         (Formula::Slope { table: 0, y: y(), x: x() }, 8.5 / 38.0),
         (Formula::Slope { table: 0, y: x(), x: y() }, 8.5 / 2.1875),
+        (Formula::WeightedSum { table: 0, column: y(), weight: x() }, 11.0),
+        (Formula::WeightedSum { table: 0, column: x(), weight: y() }, 11.0),
+        (Formula::WeightedMean { table: 0, column: y(), weight: x() }, 11.0 / 20.0),
         // The lower half of the rows ends with the band that begins at 3.
         (quantile(1, 0.5), 4.0),
         (quantile(1, 1.0), 9.0),

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use tributary_data::query::pushdown::Counted;
 use tributary_dp::SecretRng;
 use tributary_job::query::{
-    Column, Comparison, Filter, Grid, Moments, Person, QuerySpec, Tally, TimePart, TimeUnit,
+    Accuracy, AnswerValue, Column, Comparison, Filter, Formula, Grid, Moments, Person, QuerySpec,
+    Tally, TimePart, TimeUnit,
 };
 
 use super::drawn::{Half, question};
@@ -105,6 +106,25 @@ fn on_a_coarse_grid_counts_are_exact_and_a_sum_is_one_of_the_steps_around_it() {
     assert_eq!(found, [vec![20_000, 0, -5713], vec![20_000, 0, -5712]].into());
     let hidden = records.count_at_source(&spec, &["Cost".into()], grid, &mut Half);
     assert!(hidden.unwrap_err().to_string().contains("cost"));
+}
+
+#[test]
+fn a_weighted_mean_from_the_sums_of_the_database_equals_its_own() {
+    let Some(server) = Server::start() else { return };
+    server.sql(None, STAYS);
+    let (mut spec, column, weight) = (cost(None), "cost".to_owned(), "dose".to_owned());
+    let products = vec![[1, 0], [0, 1], [1, 1]];
+    spec.tables[0].moments =
+        vec![Moments { columns: vec![column.clone(), weight.clone()], products }];
+    spec.answer.columns[0].formula = Formula::WeightedMean { table: 0, column, weight };
+    let own = server.records_with(None, QUERY, "", "").snapshot().unwrap();
+    let counted = count(&server.records_with(None, QUERY, "", SUMS), &own, &spec);
+    assert_eq!(counted.received, Some(1), "the database sums the products");
+    let answer = spec.answer(&counted.sums.sums, Accuracy::exact(Grid::finest(10_000))).unwrap();
+    let AnswerValue::Figure(figure) = answer.rows[0][0] else { panic!("{answer:?}") };
+    let error =
+        format!("(SELECT SUM(dose * cost) / SUM(dose) - {} FROM stays)", figure.value.unwrap());
+    server.sql(None, &format!("DO $$ BEGIN ASSERT abs({error}) < 1e-8; END $$"));
 }
 
 #[test]
