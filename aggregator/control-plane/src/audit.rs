@@ -97,6 +97,17 @@ pub enum Act {
         /// Role and name.
         member: String,
     },
+    /// An operator has entered what data stewards are told about a person.
+    PersonDescribed {
+        /// Role and name, or `local`.
+        member: String,
+        /// The full name.
+        full_name: String,
+        /// The organisation.
+        organisation: String,
+        /// The email address.
+        email: String,
+    },
     /// A token was used up.
     Enrolled {
         /// Who is in now.

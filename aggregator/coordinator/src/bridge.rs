@@ -51,7 +51,7 @@ impl Bridge {
     pub fn new(job: &Job, identity: &Arc<Identity>) -> Self {
         let manifest = job.text().as_bytes().to_vec();
         let signature = identity.sign(&offer_digest(&manifest).0);
-        let offer = JobOffer { manifest, signature, start: None, rank: None };
+        let offer = JobOffer { manifest, signature, start: None, rank: None, requester: None };
         Self { job: job.hash().0, offer, identity: identity.clone(), start: None }
     }
 
@@ -89,6 +89,11 @@ impl Bridge {
     /// Sets the rank that offers carry from now on: see [`crate::precedence`].
     pub fn set_rank(&mut self, rank: Option<u64>) {
         self.offer.rank = rank;
+    }
+
+    /// Sets the submitter that offers name from now on.
+    pub fn set_requester(&mut self, requester: Option<tributary_wire::session::Requester>) {
+        self.offer.requester = requester;
     }
 
     /// The job's hash.
@@ -129,6 +134,7 @@ impl Bridge {
             FromNode::Hello(_)
             | FromNode::Heartbeat
             | FromNode::Book(_)
+            | FromNode::Limits(_)
             | FromNode::Card(_)
             | FromNode::StudyReply(_) => None,
             FromNode::JobReply(reply) if reply.job == self.job => Some(match reply.answer {
@@ -230,6 +236,7 @@ pub fn job_of(frame: &FromNode) -> Option<[u8; 32]> {
         FromNode::Hello(_)
         | FromNode::Heartbeat
         | FromNode::Book(_)
+        | FromNode::Limits(_)
         | FromNode::Card(_)
         | FromNode::StudyReply(_) => None,
     }
@@ -256,7 +263,13 @@ mod tests {
     use tributary_wire::session::{JobReply, Report};
 
     fn bridge() -> Bridge {
-        let offer = JobOffer { manifest: Vec::new(), signature: [0; 64], start: None, rank: None };
+        let offer = JobOffer {
+            manifest: Vec::new(),
+            signature: [0; 64],
+            start: None,
+            rank: None,
+            requester: None,
+        };
         let identity = Arc::new(Identity::generate().unwrap());
         Bridge { job: [1; 32], offer, identity, start: None }
     }

@@ -36,6 +36,8 @@ pub struct StoredAnswer {
     pub until: i64,
     /// When the agency said so, Unix seconds.
     pub at: i64,
+    /// What a data steward has written for the requester with a refusal; empty without that.
+    pub message: String,
 }
 
 impl Store {
@@ -101,16 +103,17 @@ impl Store {
         study: &[u8; 32],
         answer: &StoredAnswer,
     ) -> Result<bool, StoreError> {
-        let insert = "INSERT INTO study_answer (study, agency, answer, until, at)
-             SELECT hash, $1, $2, $3, $4 FROM study WHERE hash = $5
+        let insert = "INSERT INTO study_answer (study, agency, answer, until, at, message)
+             SELECT hash, $1, $2, $3, $4, $6 FROM study WHERE hash = $5
              ON CONFLICT (study, agency) DO UPDATE SET answer = excluded.answer, until = excluded.until,
-                 at = excluded.at, noted = 0";
+                 at = excluded.at, message = excluded.message, noted = 0, notified = 0";
         let done = query(insert)
             .bind(&answer.agency)
             .bind(&answer.answer)
             .bind(answer.until)
             .bind(answer.at)
             .bind(study)
+            .bind(&answer.message)
             .execute(&self.pool)
             .await?;
         Ok(done.rows_affected() > 0)
@@ -118,10 +121,11 @@ impl Store {
 
     /// What agencies say to a study, by name.
     pub async fn answers(&self, study: &[u8; 32]) -> Result<Vec<StoredAnswer>, StoreError> {
-        let select =
-            "SELECT agency, answer, until, at FROM study_answer WHERE study = $1 ORDER BY agency";
+        let select = "SELECT agency, answer, until, at, message FROM study_answer WHERE study = $1 ORDER BY agency";
         let rows = query(select).bind(study).fetch_all(&self.pool).await?;
-        each(&rows, |(agency, answer, until, at)| Ok(StoredAnswer { agency, answer, until, at }))
+        each(&rows, |(agency, answer, until, at, message)| {
+            Ok(StoredAnswer { agency, answer, until, at, message })
+        })
     }
 
     /// What one agency has said, with the hashes of the studies.
@@ -129,10 +133,14 @@ impl Store {
         &self,
         agency: &str,
     ) -> Result<Vec<([u8; 32], StoredAnswer)>, StoreError> {
-        let select = "SELECT study, agency, answer, until, at FROM study_answer WHERE agency = $1";
+        let select =
+            "SELECT study, agency, answer, until, at, message FROM study_answer WHERE agency = $1";
         let rows = query(select).bind(agency).fetch_all(&self.pool).await?;
-        each(&rows, |(study, agency, answer, until, at)| {
-            Ok((array(study, "study_answer.study")?, StoredAnswer { agency, answer, until, at }))
+        each(&rows, |(study, agency, answer, until, at, message)| {
+            Ok((
+                array(study, "study_answer.study")?,
+                StoredAnswer { agency, answer, until, at, message },
+            ))
         })
     }
 }

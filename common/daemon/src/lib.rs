@@ -6,6 +6,7 @@
 pub mod apart;
 pub mod data_dir;
 pub mod database;
+pub mod doctor;
 pub mod fips;
 pub mod follow;
 pub mod https;
@@ -17,5 +18,6 @@ pub mod observe;
 pub mod own_record;
 pub mod process;
 pub mod settings;
+pub mod sign_in;
 pub mod tls_trust;
 pub mod web;

@@ -17,10 +17,14 @@ pub const MAX_WAITING_JOBS: usize = 128;
 pub const MAX_TRAINING_JOBS: u32 = 16;
 /// Largest card of a dataset, bytes of canonical JSON.
 pub const MAX_CARD_BYTES: usize = 128 * 1024;
+/// Largest statement of an agency's published limits for all of its datasets, bytes of JSON.
+pub const MAX_LIMITS_BYTES: usize = 128 * 1024;
 /// Datasets that a node may name as withdrawn.
 pub const MAX_WITHDRAWALS: usize = 1024;
 /// Largest statement of what an agency takes part with, bytes of canonical JSON.
 pub const MAX_SOURCE_BYTES: usize = 4 * 1024;
+/// Parties whose description of a requester an offer may carry.
+pub const MAX_PERSON_DETAILS: usize = 4;
 /// Largest study, bytes of canonical JSON, and largest file that describes one.
 pub const MAX_STUDY_BYTES: usize = 64 * 1024;
 

@@ -109,7 +109,10 @@ fn from_node() -> impl Strategy<Value = FromNode> {
         secagg().prop_map(FromNode::Secagg),
         report().prop_map(FromNode::Report),
         Just(FromNode::Heartbeat),
-        any::<[u8; 32]>().prop_map(FromNode::Computing),
+        prop_oneof![
+            any::<[u8; 32]>().prop_map(FromNode::Computing),
+            vec(any::<u8>(), 1..64).prop_map(FromNode::Limits),
+        ],
         book_mark().prop_map(FromNode::Book),
         (dataset_name(), some_bytes(), vec(any::<u8>(), 64)).prop_map(
             |(dataset, card, signature)| {
@@ -120,10 +123,20 @@ fn from_node() -> impl Strategy<Value = FromNode> {
         (any::<[u8; 32]>(), one_of(StudyAnswer::ALL), 1..=u64::MAX).prop_map(
             |(study, answer, until)| {
                 let until = if answer == StudyAnswer::Approved { until } else { 0 };
-                FromNode::StudyReply(StudyReply { study, answer, until })
+                let message = if answer == StudyAnswer::Refused { "Not yet <b>." } else { "" };
+                let message = Text::clipped(message);
+                FromNode::StudyReply(StudyReply { study, answer, until, message })
             }
         ),
     ]
+}
+
+fn requester() -> impl Strategy<Value = Requester> {
+    let details =
+        (text(), text(), text(), text()).prop_map(|(provider, full_name, organisation, email)| {
+            PersonDetails { provider, full_name, organisation, email }
+        });
+    (text(), vec(details, 0..3)).prop_map(|(member, details)| Requester { member, details })
 }
 
 fn book_mark() -> impl Strategy<Value = BookMark> {
@@ -166,12 +179,14 @@ fn to_node() -> impl Strategy<Value = ToNode> {
         (one_of(SessionRefusalCode::ALL), text()).prop_map(|(code, text)| Refused { code, text });
     let start = (some_bytes(), some_bytes())
         .prop_map(|(manifest, certificate)| JobStart { manifest, certificate });
-    let offer = (some_bytes(), vec(any::<u8>(), 64), proptest::option::of(start)).prop_map(
-        |(manifest, signature, start)| JobOffer {
+    let asks = proptest::option::of(requester());
+    let offer = (some_bytes(), vec(any::<u8>(), 64), proptest::option::of(start), asks).prop_map(
+        |(manifest, signature, start, requester)| JobOffer {
             rank: manifest.first().filter(|byte| **byte > 99).map(|byte| u64::from(*byte) << 56),
             manifest,
             signature: signature.try_into().unwrap(),
             start,
+            requester,
         },
     );
     let checkpoint = (any::<[u8; 32]>(), 1..=u64::MAX, any::<[u8; 32]>(), vec(any::<u8>(), 64))
@@ -183,10 +198,12 @@ fn to_node() -> impl Strategy<Value = ToNode> {
         });
     prop_oneof![
         checkpoint.prop_map(ToNode::Checkpoint),
-        (some_bytes(), text()).prop_map(|(study, why)| {
-            let ended = Some(why).filter(|why| !why.as_str().is_empty());
-            ToNode::StudyOffer(StudyOffer { study, signature: [4; 64], ended })
-        }),
+        (some_bytes(), text(), proptest::option::of(requester())).prop_map(
+            |(study, why, requester)| {
+                let ended = Some(why).filter(|why| !why.as_str().is_empty());
+                ToNode::StudyOffer(StudyOffer { study, signature: [4; 64], ended, requester })
+            }
+        ),
         welcome.prop_map(ToNode::Welcome),
         proptest::option::of(book_mark()).prop_map(ToNode::KnownBook),
         refused.prop_map(ToNode::Refused),
@@ -412,6 +429,7 @@ fn the_catalogue_round_trips_and_its_bounds_hold() {
         signing_key: [3; 32],
         card: Some((b"{}".to_vec(), [4; 64])),
         away: true,
+        limits: Some(b"{}".to_vec()),
     };
     let wire = v1::CatalogueEntry::from(entry.clone());
     assert_eq!(control::CatalogueEntry::try_from(wire.clone()), Ok(entry.clone()));
@@ -419,7 +437,7 @@ fn the_catalogue_round_trips_and_its_bounds_hold() {
     assert!(control::CatalogueEntry::try_from(unsigned).is_err());
     let large = v1::CatalogueEntry { card: vec![b' '; 128 * 1024 + 1], ..wire };
     assert!(control::CatalogueEntry::try_from(large).is_err());
-    let bare = control::CatalogueEntry { card: None, away: false, ..entry };
+    let bare = control::CatalogueEntry { card: None, away: false, limits: None, ..entry };
     let wire = v1::CatalogueEntry::from(bare.clone());
     assert_eq!(control::CatalogueEntry::try_from(wire), Ok(bare));
 }

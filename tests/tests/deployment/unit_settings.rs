@@ -99,7 +99,9 @@ fn needs(text: &str) -> Vec<Need> {
 fn the_units_allow_every_port_and_path_of_the_guides() {
     let mut all = Vec::new();
     for (name, guides, sample) in DAEMONS {
-        let unit = Unit::load(&[name]);
+        // The node's guides also describe the desk, which has a unit of its own.
+        let desk = (guides == "docs/agency").then_some("agency-node-desk.service");
+        let unit = Unit::load(&[name].into_iter().chain(desk).collect::<Vec<_>>());
         let pages = fs::read_dir(root().join(guides)).unwrap().map(|entry| entry.unwrap().path());
         // The examples of these two pages are the node's.
         let shared = ["docs/notices.md", "docs/operations.md"]

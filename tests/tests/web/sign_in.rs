@@ -14,6 +14,8 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call_within;
 use tributary_tests::{python, tool};
 
+use super::walk::Walker;
+
 /// The whole way, on a machine that is busy with other tests.
 const LIMIT: Duration = Duration::from_secs(600);
 
@@ -28,18 +30,7 @@ fn people_sign_in_by_a_real_provider_for_pages_and_commands() {
 
 #[test]
 fn people_sign_in_by_a_real_provider_in_a_browser() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
-        return;
-    }
-    let Some(browser) = super::portal::browser() else {
-        println!("skipped: there is no Chromium");
-        return;
-    };
-    let (modules, temporary) = ("axe_playwright_python, playwright", env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with(modules, "portal.txt", Path::new(temporary)) else {
-        return;
-    };
+    let Some(Walker { browser, python }) = super::walk::prepare() else { return };
     walk(&python, &["--browser".as_ref(), browser.as_os_str()]);
 }
 
@@ -61,7 +52,7 @@ fn walk(python: &Path, options: &[&OsStr]) {
 }
 
 /// The provider's script, beside its packages in a folder that is kept. Needs the network once.
-fn provider() -> Option<PathBuf> {
+pub fn provider() -> Option<PathBuf> {
     let (node, npm) = (tool::find("node")?, tool::find("npm")?);
     if !Command::new(node).args(["-e", "URL.parse('')"]).output().unwrap().status.success() {
         println!("skipped: the provider needs Node.js 20.18 or later");

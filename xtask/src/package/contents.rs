@@ -46,6 +46,7 @@ pub const ALL: &[Package] = &[
             "deploy/config/mapping-north.toml",
             "deploy/config/mapping-south.toml",
             "deploy/config/postgres.toml",
+            "deploy/systemd/agency-node-desk.service",
             "deploy/systemd/agency-node-gpu.conf",
             "deploy/monitoring/node.rules.yml",
             "deploy/monitoring/node.dashboard.json",

@@ -137,6 +137,9 @@ pub enum Event {
         expires: String,
         /// Who ran the command.
         by: String,
+        /// The signed statement, if a passkey has signed it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        proof: Option<Box<super::PasskeyProof>>,
     },
     /// Somebody denied a job.
     Denied {
@@ -185,6 +188,9 @@ pub enum Event {
         expires: String,
         /// Who ran the command.
         by: String,
+        /// The signed statement, if a passkey has signed it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        proof: Option<Box<super::PasskeyProof>>,
     },
     /// Somebody denied a study.
     StudyDenied {

@@ -4,9 +4,10 @@
 //! Here is what an entry says and how a record is checked; the database appends
 //! (the daemon's `storage/audit.rs`), which also keeps its head in a file outside. Entries hold
 //! public things, names of people who decided, and this node's own words for the operator; never a
-//! cell, a count of a table, a key or a passphrase.
+//! cell, a count of a table, a private key or a passphrase.
 
 pub mod event;
+mod proof;
 mod sentences;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use tributary_ledger::{Entry, Head};
 use tributary_secagg::VerifyingKey;
 
 pub use event::Event;
+pub use proof::PasskeyProof;
 
 /// What an entry says of a version that stands in no earlier one.
 pub const NOT_RECORDED: &str = "not recorded";
@@ -87,7 +89,7 @@ pub fn check_after(
             gaps += u64::from(entry.kind == event::GAP);
             let event = Event::from_body(&entry.body).map_err(|error| error.to_string());
             let is_event = event.and_then(|event| match event.kind() {
-                kind if kind == entry.kind => Ok(()),
+                kind if kind == entry.kind => proof::check(&event),
                 kind => Err(format!("an entry {} whose content is a {kind}", entry.kind)),
             });
             if let (Err(problem), None) = (is_event, &bad) {

@@ -65,8 +65,10 @@ impl Subject<'_> {
         hold.sort_by_key(|approval: &Approval| std::cmp::Reverse(parse_time(&approval.expires)));
         let mut keys = BTreeSet::new();
         hold.retain(|approval| {
-            let key = consent.stewards.get(&approval.steward);
-            key.is_some_and(|key| keys.insert(key.to_string()))
+            let signed =
+                consent.approvals.get(self.hash).and_then(|all| all.get(&approval.steward));
+            let key = signed.and_then(|signed| consent.key_of(&approval.steward, signed));
+            key.is_some_and(|key| keys.insert(key))
         });
         if let Some(together) = hold.get(..wanted)
             && let Some(first_to_end) = together.last()

@@ -10,9 +10,11 @@ mod agreed;
 pub mod brief;
 mod error;
 pub mod judge;
+pub mod passkey;
 pub mod pins;
 pub mod projects;
 mod reader;
+pub mod requester;
 pub mod statement;
 pub mod studies;
 pub mod unseen;
@@ -28,6 +30,8 @@ pub use agreed::Given;
 use error::MAX_NAME;
 pub use error::{ApprovalError, InvalidFingerprint, InvalidName, UnreadableCard, VersionError};
 pub use judge::{Case, Grounds, Verdict, judge};
+pub use passkey::Passkey;
+pub use requester::Requester;
 pub use statement::{Approval, SignedApproval};
 pub use studies::{Standing, StudyCase, standing};
 pub use unseen::MadeColumns;
@@ -43,8 +47,10 @@ pub(crate) const AGGREGATOR: &str = "the aggregator";
 /// What this agency's people have decided so far.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Consent {
-    /// Registered data stewards and their keys.
+    /// The data stewards who have registered a key file, and its public key.
     pub stewards: BTreeMap<String, VerifyingKey>,
+    /// The data stewards who have registered a passkey. A steward may have both.
+    pub passkeys: BTreeMap<String, Passkey>,
     /// The newest decision about each job and each study, by its hash in hex.
     pub decisions: BTreeMap<String, Decision>,
     /// By the same hashes the last time that somebody said no. That ends a job for good. With a study it stands, whoever says yes
@@ -77,6 +83,9 @@ pub enum Decision {
         at: String,
         /// Why.
         reason: String,
+        /// What the requester is told. Unlike the reason, it leaves the agency.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        message: Option<String>,
     },
     /// Somebody took an approval back.
     Revoked {
@@ -86,6 +95,9 @@ pub enum Decision {
         at: String,
         /// Why.
         reason: String,
+        /// What the requester is told. Unlike the reason, it leaves the agency.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        message: Option<String>,
     },
     /// One approval was taken back. Those of others go on.
     Withdrawn {
@@ -120,6 +132,38 @@ impl Consent {
             }
         }
         self.decisions.insert(hash.to_owned(), decision);
+    }
+
+    /// Whether a data steward has a key file or a passkey here.
+    pub fn is_registered(&self, steward: &str) -> bool {
+        self.stewards.contains_key(steward) || self.passkeys.contains_key(steward)
+    }
+
+    /// The statement of an approval, if the steward whom it names has signed it with a registered key of its kind.
+    ///
+    /// # Errors
+    /// If it cannot be read, there is no such key, or the signature does not verify.
+    pub fn verify(&self, signed: &SignedApproval) -> Result<Approval, ApprovalError> {
+        let steward = signed.read()?.steward;
+        match (&signed.passkey, self.stewards.get(&steward), self.passkeys.get(&steward)) {
+            (None, Some(key), _) => Ok(signed.verify(key)?),
+            (Some(_), _, Some(passkey)) => Ok(signed.verify_passkey(passkey)?),
+            (_, None, None) => Err(ApprovalError::UnknownSteward(steward)),
+            _ => Err(statement::StatementError::Signature { steward }.into()),
+        }
+    }
+
+    /// The public key in hex by which a steward's approval is verified.
+    fn key_of(&self, steward: &str, signed: &SignedApproval) -> Option<String> {
+        match signed.passkey {
+            None => self.stewards.get(steward).map(VerifyingKey::to_string),
+            Some(_) => self.passkeys.get(steward).map(|passkey| passkey.public_key.clone()),
+        }
+    }
+
+    /// What the requester of a job or a study is told with its last refusal; empty if nothing.
+    pub fn refusal_message(&self, hash: &str) -> &str {
+        self.refusals.get(hash).and_then(Decision::message).unwrap_or_default()
     }
 
     /// Forgets a study, with all that was decided about it.
@@ -164,10 +208,29 @@ impl Decision {
     pub fn refusal(&self) -> Option<String> {
         match self {
             Self::Approved { .. } | Self::Withdrawn { .. } => None,
-            Self::Denied { by, at, reason } => Some(format!("denied by {by} at {at}: {reason}")),
-            Self::Revoked { by, at, reason } => {
-                Some(format!("approval revoked by {by} at {at}: {reason}"))
+            Self::Denied { by, at, reason, .. } => {
+                Some(format!("denied by {by} at {at}: {}", self.with_message(reason)))
             }
+            Self::Revoked { by, at, reason, .. } => {
+                Some(format!("approval revoked by {by} at {at}: {}", self.with_message(reason)))
+            }
+        }
+    }
+
+    /// What the requester is told with a refusal, if anything.
+    pub fn message(&self) -> Option<&str> {
+        match self {
+            Self::Denied { message, .. } | Self::Revoked { message, .. } => message.as_deref(),
+            Self::Approved { .. } | Self::Withdrawn { .. } => None,
+        }
+    }
+
+    /// The reason of this decision together with its message, for the agency's own people and records.
+    pub fn with_message(&self, reason: &str) -> String {
+        match self.message() {
+            None => reason.to_owned(),
+            Some(message) if message == reason => format!("{reason} (also sent to the requester)"),
+            Some(message) => format!("{reason} (sent to the requester: {message})"),
         }
     }
 }

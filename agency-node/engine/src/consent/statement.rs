@@ -1,13 +1,15 @@
 //! What a data steward signs: this job, on this version of this dataset, at this agency, until then.
 //!
-//! Canonical JSON under an Ed25519 signature. Nothing in it is negotiable: another job, dataset,
-//! version or agency is another statement.
+//! Canonical JSON, whose hash is signed by an Ed25519 key file or is the challenge of a passkey's assertion. Nothing in it is
+//! negotiable: another job, dataset, version or agency is another statement.
 
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, Identity, VerifyingKey};
+
+use super::passkey::{Passkey, PasskeyError, SignedData};
 
 /// Version of the format.
 const VERSION: u32 = 1;
@@ -42,6 +44,9 @@ pub struct Approval {
     /// was hidden later is in no approval; `None`: by software that did not say so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hidden: Option<Vec<String>>,
+    /// For a passkey: random bytes in hex, so that no earlier assertion answers this statement's challenge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nonce: Option<String>,
 }
 
 /// A statement with its signature, as it is stored.
@@ -50,8 +55,11 @@ pub struct Approval {
 pub struct SignedApproval {
     /// Canonical JSON of the statement.
     pub statement: String,
-    /// Ed25519 signature, hex.
+    /// The signature of the key file or of the passkey, hex.
     pub signature: String,
+    /// What a passkey has signed; `None` for a key file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passkey: Option<SignedData>,
 }
 
 /// Why an approval is not valid.
@@ -65,6 +73,14 @@ pub enum StatementError {
     Signature {
         /// The steward that it names.
         steward: String,
+    },
+    /// The passkey's assertion does not hold.
+    #[error("the approval is not confirmed by the registered passkey of {steward}: {problem}")]
+    Passkey {
+        /// The steward that it names.
+        steward: String,
+        /// The check that has failed.
+        problem: PasskeyError,
     },
 }
 
@@ -87,6 +103,7 @@ impl Approval {
             expires: expires.to_owned(),
             own_networks: false,
             hidden: None,
+            nonce: None,
         }
     }
 
@@ -95,10 +112,33 @@ impl Approval {
     /// # Errors
     /// If it cannot be written as JSON.
     pub fn sign(&self, key: &Identity) -> Result<SignedApproval, StatementError> {
-        let malformed = |e: serde_json::Error| StatementError::Malformed(e.to_string());
-        let statement = canonical_json(self).map_err(malformed)?;
+        let statement = self.to_canonical()?;
         let signature = hex::encode(key.sign(&digest(&statement).0));
-        Ok(SignedApproval { statement, signature })
+        Ok(SignedApproval { statement, signature, passkey: None })
+    }
+
+    /// The challenge that a passkey signs for this statement: its hash.
+    ///
+    /// # Errors
+    /// If it cannot be written as JSON.
+    pub fn challenge(&self) -> Result<[u8; 32], StatementError> {
+        Ok(digest(&self.to_canonical()?).0)
+    }
+
+    /// The statement with a passkey's assertion, which is not verified here.
+    ///
+    /// # Errors
+    /// If it cannot be written as JSON.
+    pub fn with_assertion(
+        &self,
+        data: SignedData,
+        signature: String,
+    ) -> Result<SignedApproval, StatementError> {
+        Ok(SignedApproval { statement: self.to_canonical()?, signature, passkey: Some(data) })
+    }
+
+    fn to_canonical(&self) -> Result<String, StatementError> {
+        canonical_json(self).map_err(|e| StatementError::Malformed(e.to_string()))
     }
 }
 
@@ -130,9 +170,27 @@ impl SignedApproval {
     pub fn verify(&self, key: &VerifyingKey) -> Result<Approval, StatementError> {
         let approval = self.read()?;
         let wrong = || StatementError::Signature { steward: approval.steward.clone() };
+        if self.passkey.is_some() {
+            return Err(wrong());
+        }
         let signature = hex::decode(&self.signature).map_err(|_| wrong())?;
         key.verify(&digest(&self.statement).0, &signature).map_err(|_| wrong())?;
         Ok(approval)
+    }
+
+    /// The statement, if this passkey has signed its hash.
+    ///
+    /// # Errors
+    /// If it is not an approval, or the assertion does not hold.
+    pub fn verify_passkey(&self, passkey: &Passkey) -> Result<Approval, StatementError> {
+        let approval = self.read()?;
+        let data = self.passkey.as_ref().ok_or(PasskeyError::Malformed);
+        match data
+            .and_then(|data| passkey.verify(&digest(&self.statement).0, data, &self.signature))
+        {
+            Ok(()) => Ok(approval),
+            Err(problem) => Err(StatementError::Passkey { steward: approval.steward, problem }),
+        }
     }
 }
 

@@ -83,7 +83,7 @@ impl Kind {
 impl Subject<'_> {
     /// Whether somebody is registered who may decide about it.
     pub(super) fn has_stewards(&self, policy: &policy::Approval, consent: &Consent) -> bool {
-        policy.stewards_of(self.dataset).any(|name| consent.stewards.contains_key(name))
+        policy.stewards_of(self.dataset).any(|name| consent.is_registered(name))
     }
 
     /// For whom it waits that nobody has approved, and what they can do.
@@ -132,13 +132,8 @@ impl Subject<'_> {
         consent: &Consent,
         signed: &SignedApproval,
     ) -> Result<Approval, ApprovalError> {
-        let named = signed.read()?;
-        let steward = &named.steward;
-        let key = consent
-            .stewards
-            .get(steward)
-            .ok_or_else(|| ApprovalError::UnknownSteward(steward.clone()))?;
-        let approval = signed.verify(key)?;
+        let approval = consent.verify(signed)?;
+        let steward = &approval.steward.clone();
         if !policy.may_approve(steward, self.dataset) {
             let (steward, dataset) = (steward.clone(), self.dataset.to_owned());
             return Err(ApprovalError::NotEntitled { steward, dataset });

@@ -9,6 +9,7 @@ use time::Duration;
 use tributary_job::catalogue::{Study, study_digest};
 use tributary_job::spec::printable;
 use tributary_secagg::Digest;
+use tributary_wire::Text;
 use tributary_wire::session::{FromNode, StudyAnswer, StudyOffer, StudyReply};
 
 use super::{Engine, Now, Output, Record};
@@ -73,7 +74,8 @@ impl Engine {
         }
         if !is_known {
             let reply = |answer| {
-                let reply = StudyReply { study: hash.0, answer, until: 0 };
+                let reply =
+                    StudyReply { study: hash.0, answer, until: 0, message: Text::default() };
                 Output::Send(FromNode::StudyReply(reply))
             };
             // An aggregator that is honest offers none of these, and nobody could decide about them.
@@ -126,11 +128,21 @@ impl Engine {
         let by = AGGREGATOR.to_owned();
         let (decision, event) = match decided {
             Some(_) => (
-                Decision::Revoked { by: by.clone(), at: now.0.clone(), reason: reason.clone() },
+                Decision::Revoked {
+                    by: by.clone(),
+                    at: now.0.clone(),
+                    reason: reason.clone(),
+                    message: None,
+                },
                 Event::StudyRevoked { study: study.clone(), by, reason },
             ),
             None => (
-                Decision::Denied { by: by.clone(), at: now.0.clone(), reason: reason.clone() },
+                Decision::Denied {
+                    by: by.clone(),
+                    at: now.0.clone(),
+                    reason: reason.clone(),
+                    message: None,
+                },
                 Event::StudyDenied { study: study.clone(), by, reason },
             ),
         };
@@ -210,7 +222,9 @@ impl Engine {
 
     /// How a study stands here; `None` if it is over, which both sides know by themselves.
     fn study_answer(&self, now: &Now, hash: [u8; 32], study: &Study) -> Option<StudyReply> {
-        let reply = |answer, until| Some(StudyReply { study: hash, answer, until });
+        let reply = |answer, until| {
+            Some(StudyReply { study: hash, answer, until, message: Text::default() })
+        };
         let dataset = &study.dataset;
         if !self.has_dataset(dataset) {
             return reply(StudyAnswer::UnknownDataset, 0);
@@ -240,7 +254,10 @@ impl Engine {
                 reply(StudyAnswer::Approved, until.unix_timestamp().max(1).unsigned_abs())
             }
             Standing::Waits(_) => reply(StudyAnswer::Waits, 0),
-            Standing::Refused(_) => reply(StudyAnswer::Refused, 0),
+            Standing::Refused(_) => {
+                let message = Text::clipped(self.consent.refusal_message(case.hash));
+                Some(StudyReply { study: hash, answer: StudyAnswer::Refused, until: 0, message })
+            }
             Standing::Excluded(_) => reply(StudyAnswer::Terms, 0),
             Standing::Over(_) => None,
         }

@@ -312,7 +312,13 @@ async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
     for job in book.datasets().values().flat_map(|account| account.open.keys()) {
         let (by, at) = (audit::operator(), context::now(storage).await?.0);
         let reason = "a backup was restored, and what this job has spent is not known".to_owned();
-        context::record_no(storage, job, false, &Decision::Denied { by, at, reason }).await?;
+        context::record_no(
+            storage,
+            job,
+            false,
+            &Decision::Denied { by, at, reason, message: None },
+        )
+        .await?;
         println!(
             "job {job}: what it had reserved stays reserved, since nobody knows what of it was spent"
         );

@@ -7,11 +7,13 @@ use tributary_process::browser;
 
 use super::Dir;
 use crate::approval::steward_key::KeyFile;
+use crate::data_dir::DataDir;
 use crate::desk::Listening;
+use crate::stop;
 
-/// Open the data steward's web pages: requests, cards, the budget and the record, on this machine alone.
+/// Open the data steward's web pages: requests, cards, the budget and the record.
 ///
-/// Runs beside the daemon until Ctrl-C. Only browsers of this machine reach the pages, and only whoever has the link that
+/// Runs beside the daemon until Ctrl-C. Without --service only browsers of this machine reach the pages, and only whoever has the link that
 /// is printed. From another machine: `ssh -L PORT:127.0.0.1:PORT`, with the same port on both sides.
 #[derive(Debug, clap::Args)]
 pub struct Desk {
@@ -27,11 +29,17 @@ pub struct Desk {
     /// Print the link and open no browser.
     #[arg(long)]
     no_open: bool,
+    /// Serve the pages to the agency's stewards, as `[desk]` of node.toml says: with its sign-in, and approvals by passkey.
+    #[arg(long, conflicts_with_all = ["key", "port", "no_open"])]
+    service: bool,
 }
 
 impl Desk {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let dir = self.dir.open()?;
+        if self.service {
+            return serve(dir).await;
+        }
         if let Some(path) = &self.key {
             KeyFile::look(path)?;
         }
@@ -46,4 +54,24 @@ impl Desk {
         }
         tokio::signal::ctrl_c().await.context("waiting for Ctrl-C")
     }
+}
+
+/// Runs the service until SIGTERM or Ctrl-C.
+async fn serve(dir: DataDir) -> anyhow::Result<()> {
+    tributary_transport::install_provider();
+    let config = dir.config()?;
+    let settings = config.desk.with_context(|| {
+        format!(
+            "{} has no section [desk]: add listen, address, stewards and [desk.sign_in], as in the sample node.toml",
+            dir.config_file().display()
+        )
+    })?;
+    tributary_daemon::logs::init(config.log_json);
+    tributary_daemon::fips::admit(config.require_fips)?;
+    let mut stopping = stop::on_signals(std::time::Duration::ZERO)?;
+    let desk = Listening::service(dir, &settings).await?;
+    tracing::info!(listen = %settings.listen, address = %settings.address, "the desk serves");
+    tokio::spawn(desk.serve());
+    stop::stop_requested(&mut stopping).await;
+    Ok(())
 }

@@ -13,11 +13,13 @@ mod job;
 mod lineage;
 mod model;
 mod peers;
+mod policy;
 mod renew;
 pub(crate) mod requests;
 pub(crate) mod settings;
+mod setup;
 pub(crate) mod status;
-mod steward;
+pub(crate) mod steward;
 pub(crate) mod support;
 
 use std::path::PathBuf;
@@ -38,13 +40,9 @@ use crate::state::lock::DirLock;
     version = tributary_daemon::fips::version(),
     after_help = "\
 First steps:
-  agency-node enrol --data-dir /var/lib/tributary-node --aggregator URL --token-file TOKEN
   export TRIBUTARY_NODE_DIR=/var/lib/tributary-node
-  agency-node policy example > $TRIBUTARY_NODE_DIR/policy.toml   (then edit it)
-  agency-node dataset add flights --path flights.csv
-  agency-node steward add data-steward --key steward.key
-  agency-node peers import PEERS   (fingerprints of the other agencies)
-  agency-node serve"
+  agency-node setup INVITATION   (asks for the rest, and serves)
+  agency-node doctor             (lists what still prevents work)"
 )]
 pub struct Cli {
     #[command(subcommand)]
@@ -91,6 +89,13 @@ impl Dir {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Go from an invitation to a serving node: enrolment, dataset, policy, steward, card, and the other agencies' keys.
+    ///
+    /// On a terminal it asks for what the options leave out. It never replaces what exists, so after an interruption the
+    /// same command goes on. At the end it runs the daemon until Ctrl-C, unless that runs already.
+    Setup(Box<setup::Setup>),
+    /// List what still prevents work here, each with the command that fixes it. Exit code 1 until nothing does.
+    Doctor(setup::doctor::Doctor),
     /// Create keys, and get a certificate with a one-time token. The keys never leave this machine.
     #[command(alias = "enroll")]
     Enrol(enrol::Enrol),
@@ -163,7 +168,7 @@ enum Command {
     Budget(budget::Budget),
     /// The policy that decides what may run here.
     #[command(subcommand)]
-    Policy(Policy),
+    Policy(policy::Policy),
     /// Check configuration, policy, keys, budget book, port, files and file modes, and report what is wrong.
     CheckConfig(Dir),
     /// Print every setting of a file, its default and what it means, as Markdown.
@@ -186,14 +191,6 @@ enum Command {
     },
 }
 
-#[derive(Debug, Subcommand)]
-enum Policy {
-    /// Print a commented policy to start from.
-    Example,
-    /// Check the policy of a data directory.
-    Check(Dir),
-}
-
 impl Cli {
     /// Runs the command.
     ///
@@ -201,6 +198,8 @@ impl Cli {
     /// With a message for the operator.
     pub async fn run(self) -> anyhow::Result<()> {
         match self.command {
+            Command::Setup(setup) => setup.run().await,
+            Command::Doctor(doctor) => doctor.run().await,
             Command::Enrol(enrol) => enrol.run().await,
             Command::Renew(renew) => renew.run().await,
             Command::Fingerprint(dir) => renew::fingerprints(&dir.open()?),
@@ -221,17 +220,7 @@ impl Cli {
             Command::Status(Listing { dir, json }) => status::status(&dir.open()?, json).await,
             Command::Health { dir, alive } => status::daemon::health(&dir.open()?, alive),
             Command::Budget(budget) => budget.run().await,
-            Command::Policy(Policy::Example) => {
-                print!("{}", crate::policy::EXAMPLE);
-                Ok(())
-            }
-            Command::Policy(Policy::Check(dir)) => {
-                let dir = dir.open()?;
-                let policy = dir.policy(&dir.config()?)?;
-                println!("the policy is valid");
-                policy.remarks().into_iter().for_each(|remark| println!("note: {remark}"));
-                Ok(())
-            }
+            Command::Policy(policy) => policy.run().await,
             Command::CheckConfig(dir) => settings::check::check(&dir.open()?).await,
             Command::Reference { file } => {
                 print!("{}", tributary_process::hints::spell(&file.markdown()));

@@ -11,9 +11,9 @@ use super::{Dir, Listing};
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, Passphrase, record_no};
 use crate::commands::support::io::print_json;
-use crate::consent::{Decision, StewardRow, check_name};
+use crate::consent::{Decision, SignedApproval, StewardRow, check_name};
 use crate::state::audit::{self, Event};
-use crate::state::storage::Change;
+use crate::state::storage::{Change, PasskeyRow};
 
 /// Manage data stewards, whose signatures count as approvals.
 #[derive(Debug, Subcommand)]
@@ -32,7 +32,7 @@ pub enum Steward {
             long,
             value_name = "FILE",
             conflicts_with = "public",
-            required_unless_present = "public"
+            required_unless_present_any = ["public", "passkey"]
         )]
         key: Option<PathBuf>,
         #[command(flatten)]
@@ -43,6 +43,10 @@ pub enum Steward {
         /// Register a key that was made elsewhere (`steward key`): the public key in hex.
         #[arg(long, value_name = "HEX", conflicts_with = "passphrase_file")]
         public: Option<String>,
+        /// Register the passkey that the steward has created at the desk. Take its fingerprint from the steward, in person or
+        /// by telephone: the agency's sign-in alone does not show whose passkey it is.
+        #[arg(long, value_name = "FINGERPRINT", conflicts_with_all = ["key", "public", "passphrase_file", "no_passphrase"])]
+        passkey: Option<String>,
     },
     /// Create a key file on the steward's own machine, and print the public key for `steward add
     /// --public`. Needs no data directory.
@@ -66,15 +70,21 @@ pub enum Steward {
         dir: Dir,
         /// The steward.
         name: String,
+        /// Remove only the passkey and the approvals that it has signed. A key file stays registered.
+        #[arg(long)]
+        passkey: bool,
     },
 }
 
 impl Steward {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Add { dir, name, key, passphrase, no_passphrase, public } => {
+            Self::Add { dir, name, key, passphrase, no_passphrase, public, passkey } => {
                 check_name(&name).map_err(anyhow::Error::msg)?;
                 let context = CommandContext::open(&dir).await?;
+                if let Some(fingerprint) = passkey {
+                    return add_passkey(&context, &name, &fingerprint).await;
+                }
                 ensure!(
                     !context.consent.stewards.contains_key(&name),
                     "a steward {name} is registered already; `agency-node steward remove {name}` \
@@ -107,7 +117,12 @@ impl Steward {
             Self::List(Listing { dir, json }) => {
                 list(&CommandContext::open(&dir).await?, json).await
             }
-            Self::Remove { dir, name } => remove(&CommandContext::open(&dir).await?, &name).await,
+            Self::Remove { dir, name, passkey: true } => {
+                remove_passkey(&CommandContext::open(&dir).await?, &name).await
+            }
+            Self::Remove { dir, name, passkey: false } => {
+                remove(&CommandContext::open(&dir).await?, &name).await
+            }
         }
     }
 }
@@ -134,13 +149,17 @@ fn make(
     Ok(key.identity.verifying_key())
 }
 
-async fn add(context: &CommandContext, name: String, key: VerifyingKey) -> anyhow::Result<()> {
+pub(super) async fn add(
+    context: &CommandContext,
+    name: String,
+    key: VerifyingKey,
+) -> anyhow::Result<()> {
     if let Some((other, _)) = context.consent.stewards.iter().find(|(_, known)| **known == key) {
         bail!("this key is registered already, as {other}'s");
     }
-    let again = void_approvals(context, &name).await?;
+    let again = void_approvals(context, &name, KeyKind::File).await?;
     let row = StewardRow { name: name.clone(), key, added: context.now.0.clone() };
-    context.record(&event("added", &row.name, &key), Change::AddSteward(&row)).await?;
+    context.record(&event("added", &row.name, key.fingerprint()), Change::AddSteward(&row)).await?;
     println!("{name} is registered with the key {}", key.fingerprint());
     if again > 0 {
         println!("what was approved under this name before does not count");
@@ -149,13 +168,74 @@ async fn add(context: &CommandContext, name: String, key: VerifyingKey) -> anyho
     Ok(())
 }
 
-/// Takes back what a steward has approved that is not over, for good: else it would count again as soon as somebody registers
+/// Registers the steward's waiting passkey with this fingerprint. The waiting ones are never listed, so that the operator
+/// cannot take the fingerprint from anywhere but the steward.
+pub(crate) async fn add_passkey(
+    context: &CommandContext,
+    name: &str,
+    fingerprint: &str,
+) -> anyhow::Result<()> {
+    ensure!(
+        !context.consent.passkeys.contains_key(name),
+        "{name} has a passkey already; `agency-node steward remove {name} --passkey` first, which voids what it has \
+         approved, and then {name} creates the new one"
+    );
+    let digits = |text: &str| text.replace(['-', ' '], "").to_ascii_lowercase();
+    let mut pending = context.storage.pending_passkeys(name).await?.into_iter();
+    let passkey = pending.find(|passkey| digits(&passkey.fingerprint()) == digits(fingerprint));
+    let passkey = passkey.with_context(|| {
+        format!(
+            "{name} has created no passkey with this fingerprint at the desk; nothing was changed. Compare all eight groups \
+             with {name}, who can also create another one on the desk's page Passkey"
+        )
+    })?;
+    let mut known = context.consent.passkeys.iter();
+    if let Some((other, _)) = known.find(|(_, known)| known.public_key == passkey.public_key) {
+        bail!("this passkey is registered already, as {other}'s");
+    }
+    void_approvals(context, name, KeyKind::Passkey).await?;
+    let fingerprint = passkey.fingerprint();
+    let row = PasskeyRow { steward: name.to_owned(), passkey, added: context.now.0.clone() };
+    context.record(&event("added", name, fingerprint.clone()), Change::AddPasskey(&row)).await?;
+    println!("{name} is registered with the passkey {fingerprint}, for {}", row.passkey.origin);
+    println!("{}", may_approve(name, context.policy.approval.stewards.get(name)));
+    Ok(())
+}
+
+pub(crate) async fn remove_passkey(context: &CommandContext, name: &str) -> anyhow::Result<()> {
+    let Some(passkey) = context.consent.passkeys.get(name) else {
+        bail!("{name} has no registered passkey; see `agency-node steward list`");
+    };
+    context
+        .record(&event("removed", name, passkey.fingerprint()), Change::RemovePasskey(name))
+        .await?;
+    void_approvals(context, name, KeyKind::Passkey).await?;
+    println!("the passkey of {name} is removed; what it has approved is void");
+    Ok(())
+}
+
+/// What has signed an approval.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyKind {
+    File,
+    Passkey,
+}
+
+/// Takes back what a steward has approved with one kind of key that is not over, for good: else it would count again as soon as somebody registers
 /// the same key. Says how much that was.
-async fn void_approvals(context: &CommandContext, name: &str) -> anyhow::Result<usize> {
+async fn void_approvals(
+    context: &CommandContext,
+    name: &str,
+    kind: KeyKind,
+) -> anyhow::Result<usize> {
     let requests = context.storage.requests().await?;
     let is_open = |job: &String| requests.iter().any(|r| r.job == *job && r.outcome.is_none());
     let mut taken_back = 0;
-    for (hash, _) in context.consent.approvals.iter().filter(|(_, all)| all.contains_key(name)) {
+    let is_of_kind =
+        |signed: &SignedApproval| signed.passkey.is_some() == (kind == KeyKind::Passkey);
+    for (hash, _) in
+        context.consent.approvals.iter().filter(|(_, all)| all.get(name).is_some_and(is_of_kind))
+    {
         let is_study = context.consent.studies.contains_key(hash);
         if !is_study && !is_open(hash) {
             continue;
@@ -180,40 +260,58 @@ fn may_approve(name: &str, datasets: Option<&Vec<String>>) -> String {
     }
 }
 
+/// One line or object for each key: a steward with a key file and a passkey has two.
 async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
-    let rows = context.storage.stewards().await?;
+    let (files, passkeys) = (context.storage.stewards().await?, context.storage.passkeys().await?);
     let may = |name: &str| context.policy.approval.stewards.get(name).cloned().unwrap_or_default();
     if json {
-        let row = |row: &StewardRow| {
+        let files = files.iter().map(|row| {
             serde_json::json!({ "name": row.name, "fingerprint": row.key.fingerprint(),
                 "key": row.key.to_string(), "added": row.added, "may_approve": may(&row.name) })
-        };
-        return print_json(&rows.iter().map(row).collect::<Vec<_>>());
+        });
+        let passkeys = passkeys.iter().map(|row| {
+            serde_json::json!({ "name": row.steward, "fingerprint": row.passkey.fingerprint(),
+                "key": row.passkey.public_key, "added": row.added, "may_approve": may(&row.steward),
+                "passkey_for": row.passkey.origin })
+        });
+        return print_json(&files.chain(passkeys).collect::<Vec<_>>());
     }
-    if rows.is_empty() {
+    if files.is_empty() && passkeys.is_empty() {
         println_hint!("no data steward is registered; see `agency-node steward add --help`");
     }
-    for row in &rows {
-        let may = may(&row.name);
+    let files = files.iter().map(|row| (&row.name, row.key.fingerprint()));
+    let passkeys = passkeys
+        .iter()
+        .map(|row| (&row.steward, format!("{} (passkey)", row.passkey.fingerprint())));
+    for (name, fingerprint) in files.chain(passkeys) {
+        let may = may(name);
         let may = if may.is_empty() { "nothing, by the policy".to_owned() } else { may.join(", ") };
-        println!("{:<20} {}  may approve: {may}", row.name, row.key.fingerprint());
+        println!("{name:<20} {fingerprint}  may approve: {may}");
     }
     Ok(())
 }
 
 async fn remove(context: &CommandContext, name: &str) -> anyhow::Result<()> {
-    let Some(key) = context.consent.stewards.get(name) else {
-        bail!("no steward {name} is registered; see `agency-node steward list`");
-    };
-    context.record(&event("removed", name, key), Change::RemoveSteward(name)).await?;
-    void_approvals(context, name).await?;
+    ensure!(
+        context.consent.is_registered(name),
+        "no steward {name} is registered; see `agency-node steward list`"
+    );
+    if context.consent.passkeys.contains_key(name) {
+        remove_passkey(context, name).await?;
+    }
+    if let Some(key) = context.consent.stewards.get(name) {
+        context
+            .record(&event("removed", name, key.fingerprint()), Change::RemoveSteward(name))
+            .await?;
+        void_approvals(context, name, KeyKind::File).await?;
+    }
     println!("{name} is removed; what they approved is void, also if they are registered again");
     Ok(())
 }
 
-fn event(what: &str, name: &str, key: &VerifyingKey) -> Event {
+fn event(what: &str, name: &str, steward_key: String) -> Event {
     let (what, steward, by) = (what.to_owned(), name.to_owned(), audit::operator());
-    Event::Steward { what, steward, steward_key: key.fingerprint(), by }
+    Event::Steward { what, steward, steward_key, by }
 }
 
 #[cfg(test)]
@@ -233,7 +331,16 @@ mod tests {
             let passphrase = Passphrase::default();
             let (dir, key) = (Dir { data_dir: dir.path().to_owned() }, Some(key.clone()));
             let name = "jane".to_owned();
-            Steward::Add { dir, name, key, passphrase, no_passphrase: true, public: None }.run()
+            Steward::Add {
+                dir,
+                name,
+                key,
+                passphrase,
+                no_passphrase: true,
+                public: None,
+                passkey: None,
+            }
+            .run()
         };
         // Nothing can be recorded.
         std::fs::rename(&own, &aside).unwrap();
@@ -261,7 +368,11 @@ mod tests {
                 true => remove(&context().await, "jane").await.unwrap(),
                 false => {
                     let gone = Change::RemoveSteward("jane");
-                    context().await.record(&event("removed", "jane", &public), gone).await.unwrap();
+                    context()
+                        .await
+                        .record(&event("removed", "jane", public.fingerprint()), gone)
+                        .await
+                        .unwrap();
                 }
             }
             add(&context().await, "jane".to_owned(), public).await.unwrap();

@@ -1,18 +1,20 @@
-//! The gate in front of all pages: only the printed address is answered, only whoever has used the link sees anything, and
+//! The gate in front of all pages: only the desk's own address is answered, only a session sees anything, and
 //! only forms of that session change anything. It puts the frame around what a page says.
 
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::header::HOST;
+use axum::http::header::{HOST, REFRESH, SET_COOKIE};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use maud::html;
-use tributary_daemon::web::{self, Session};
+use tributary_daemon::sign_in::{BACK, BACK_CHANNEL_LOGOUT, BEGIN};
+use tributary_daemon::web::{self, AllowScripts, Session};
 use tributary_render::{Page, STYLE_PATH, Visitor};
 
-use super::{Desk, ENTER, FORM_BYTES, LEAVE, PageContent};
+use super::service::{SCRIPT_PATH, Steward, passkey, sign_in};
+use super::{Desk, ENTER, FORM_BYTES, LEAVE, PageContent, Who};
 use crate::commands::support::context::CommandContext;
 use crate::state::audit;
 use crate::state::storage::Storage;
@@ -35,11 +37,37 @@ const SECTIONS: [(&str, &str); 6] = [
 pub struct Visit {
     /// What pages are made from.
     pub desk: Arc<Desk>,
+    /// The steward, if the desk is a service.
+    pub steward: Who,
     /// What forms of this session carry.
     pub token: String,
 }
 
 impl Visit {
+    /// The steward, for the pages that only the service has.
+    pub fn signed_in(&self) -> Result<&Steward, PageContent> {
+        self.steward.as_deref().ok_or_else(no_such_page)
+    }
+
+    /// Refuses a signed-in steward whom the policy does not name for a dataset. The user of the link runs the node.
+    pub fn check_dataset(
+        &self,
+        context: &CommandContext,
+        dataset: &str,
+    ) -> Result<(), PageContent> {
+        match &self.steward {
+            Some(steward) if !context.policy.approval.may_approve(&steward.name, dataset) => {
+                let text = format!(
+                    "The policy does not name {} as a data steward of {dataset}. The node's operator can change that under \
+                     approval.stewards.",
+                    steward.name
+                );
+                Err(problem(StatusCode::FORBIDDEN, "Nothing was changed", &text))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The node's state, as a command about requests sees it.
     pub async fn context(&self) -> Result<CommandContext, PageContent> {
         CommandContext::quiet(&self.desk.dir).await.map_err(refused)
@@ -57,6 +85,11 @@ pub fn problem(status: StatusCode, title: &str, text: &str) -> PageContent {
     PageContent { status, ..PageContent::new(title, html! { p.problem { (text) } }) }
 }
 
+/// The page for an address that this desk does not have.
+pub fn no_such_page() -> PageContent {
+    problem(StatusCode::NOT_FOUND, "There is no such page", "What there is stands at the top.")
+}
+
 /// What a command would say that ends with this error.
 pub fn refused(error: impl Into<anyhow::Error>) -> PageContent {
     let error: anyhow::Error = error.into();
@@ -67,10 +100,19 @@ pub fn refused(error: impl Into<anyhow::Error>) -> PageContent {
 pub async fn gate(State(desk): State<Arc<Desk>>, request: Request, next: Next) -> Response {
     // A site can have its own name lead to this machine: then the browser says that name.
     if request.headers().get(HOST).map(HeaderValue::as_bytes) != Some(desk.host.as_bytes()) {
-        let text = "the desk answers at the address that its command has printed alone\n";
+        let text = match desk.service() {
+            Ok(_) => {
+                "the desk answers at desk.address alone; a proxy has to pass the browser's Host header on\n"
+            }
+            Err(_) => "the desk answers at the address that its command has printed alone\n",
+        };
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
-    let session = desk.sessions.find(request.headers());
+    let is_admitted = |session: &Session<Who>| match (&session.who, desk.service()) {
+        (Some(steward), Ok(service)) => service.still_admits(&desk.dir, steward),
+        _ => true,
+    };
+    let session = desk.sessions.find(request.headers()).filter(is_admitted);
     let address = request.uri().path().to_owned();
     let response = match admit(desk, session.as_ref(), request).await {
         Ok(request) => next.run(request).await,
@@ -81,21 +123,28 @@ pub async fn gate(State(desk): State<Arc<Desk>>, request: Request, next: Next) -
 
 async fn admit(
     desk: Arc<Desk>,
-    session: Option<&Session<()>>,
+    session: Option<&Session<Who>>,
     request: Request,
 ) -> Result<Request, PageContent> {
     let path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    let (leads_in, is_page) = (matches!(path, Some(STYLE_PATH | ENTER)), path.is_some());
-    if leads_in {
+    let is_page = path.is_some();
+    if matches!(path, Some(STYLE_PATH | SCRIPT_PATH | ENTER | BEGIN | BACK | BACK_CHANNEL_LOGOUT)) {
         return Ok(request);
     }
     let Some(session) = session else {
+        if desk.service().is_ok() {
+            let next = if request.method() == Method::GET { request.uri().path() } else { "/" };
+            let main = html! { p { "These pages are for the data stewards of this agency." } (sign_in::invitation(next)) };
+            return Err(PageContent {
+                status: StatusCode::UNAUTHORIZED,
+                ..PageContent::new("Sign in", main)
+            });
+        }
         let text = "`agency-node desk` prints a link that opens these pages, once. Start it again for another one.";
         return Err(problem(StatusCode::UNAUTHORIZED, "The desk is closed", text));
     };
     if !is_page {
-        let text = "What there is stands at the top.";
-        return Err(problem(StatusCode::NOT_FOUND, "There is no such page", text));
+        return Err(no_such_page());
     }
     let mut request = request;
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -103,20 +152,27 @@ async fn admit(
         let old = |status| problem(status, "Nothing was changed", text);
         request = session.check_up_to(FORM_BYTES, request).await.map_err(old)?;
     }
-    request.extensions_mut().insert(Visit { desk, token: session.form_token.clone() });
+    request.extensions_mut().insert(Visit {
+        desk,
+        steward: session.who.clone(),
+        token: session.form_token.clone(),
+    });
     Ok(request)
 }
 
 /// Puts the frame around a sheet; leaves the style and redirections as they are.
-fn framed(session: Option<&Session<()>>, address: &str, mut response: Response) -> Response {
+fn framed(session: Option<&Session<Who>>, address: &str, mut response: Response) -> Response {
     let Some(sheet) = response.extensions_mut().remove::<PageContent>() else { return response };
     // The name under which the audit record has what is done here.
-    let name = audit::operator();
+    let steward = session.and_then(|session| session.who.as_deref());
+    let name = steward.map_or_else(audit::operator, |steward| steward.name.clone());
+    let own_page = steward.map(|_| ("Passkey", passkey::PAGE));
+    let sections: Vec<_> = SECTIONS.into_iter().chain(own_page).collect();
     let page = Page {
         title: &sheet.title,
         site: SITE,
-        sections: if session.is_some() { &SECTIONS } else { &[] },
-        section: Page::section_of(&SECTIONS, address),
+        sections: if session.is_some() { &sections } else { &[] },
+        section: Page::section_of(&sections, address),
         visitor: session.map(|session| Visitor {
             name: &name,
             leave: LEAVE,
@@ -125,5 +181,15 @@ fn framed(session: Option<&Session<()>>, address: &str, mut response: Response) 
         reload: None,
         main: &sheet.main,
     };
-    web::page(sheet.status, page.render(), sheet.reload)
+    let mut framed = web::page(sheet.status, page.render(), sheet.reload);
+    // A sign-in sets cookies, and leads on by a header.
+    for name in [SET_COOKIE, REFRESH] {
+        for value in response.headers().get_all(&name) {
+            framed.headers_mut().append(&name, value.clone());
+        }
+    }
+    if steward.is_some() {
+        framed.extensions_mut().insert(AllowScripts);
+    }
+    framed
 }

@@ -1,12 +1,13 @@
-//! The desk of a data steward: web pages for this machine alone, beside the running daemon.
+//! The desk of a data steward: web pages beside the running daemon.
 //!
-//! Every page calls the functions that the commands call. `gate.rs` lets in whoever has used the link that the command
-//! prints, and `pages/` has a file for each page. Must not know: when an approval holds, and what a card may say. Nobody
-//! gets in from another machine.
+//! It runs in one of two ways: for this machine alone, opened by a one-time link and approving with a key file; or as a
+//! service (`service/`), with the agency's sign-in and passkeys. `gate.rs` admits requests, and `pages/` has a file for each
+//! page, which calls the functions that the commands call. Must not know: when an approval holds, and what a card may say.
 
 mod gate;
 mod link;
 mod pages;
+pub(crate) mod service;
 #[cfg(test)]
 mod tests;
 pub(crate) mod verified;
@@ -23,12 +24,14 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use maud::Markup;
 use tokio::net::TcpListener;
-use tributary_daemon::web::{self, Sessions};
+use tributary_daemon::web::{self, Sessions, Tls};
 use tributary_job::catalogue::MAX_CARD_BYTES;
 use tributary_render::{SITE_STYLE, STYLE_PATH};
 use zeroize::Zeroizing;
 
 use self::link::Link;
+use self::service::{Service, Steward};
+use crate::config::DeskConfig;
 use crate::data_dir::DataDir;
 
 /// The page to which the link leads.
@@ -50,15 +53,35 @@ struct Desk {
     key: Option<PathBuf>,
     /// The only name by which the desk answers, with its port.
     host: String,
-    sessions: Sessions<()>,
-    link: Link,
+    sessions: Sessions<Who>,
+    entrance: Entrance,
     /// The audit record, as far as it was verified.
     record: tokio::sync::Mutex<verified::Verified>,
+}
+
+/// Who has a session: a steward at the service, or `None` for the user of the link.
+type Who = Option<Arc<Steward>>;
+
+/// How people get in.
+enum Entrance {
+    Link(Link),
+    SignIn(Box<Service>),
+}
+
+impl Desk {
+    /// The service, for the pages that only it has.
+    fn service(&self) -> Result<&Service, PageContent> {
+        match &self.entrance {
+            Entrance::SignIn(service) => Ok(service),
+            Entrance::Link(_) => Err(gate::no_such_page()),
+        }
+    }
 }
 
 /// The desk with its port, taken.
 pub struct Listening {
     listener: TcpListener,
+    tls: Option<Tls>,
     desk: Arc<Desk>,
 }
 
@@ -81,21 +104,51 @@ impl Listening {
         let entrance = Zeroizing::new(format!("http://{host}/enter/{}", *secret));
         // A steward of several agencies has several desks open.
         let sessions = Sessions::new(&format!("tributary-desk-{}", address.port()), false);
-        let desk = Arc::new(Desk { dir, key, host, sessions, link, record: Default::default() });
-        Ok((Self { listener, desk }, entrance))
+        let desk = Desk {
+            dir,
+            key,
+            host,
+            sessions,
+            entrance: Entrance::Link(link),
+            record: Default::default(),
+        };
+        Ok((Self { listener, tls: None, desk: Arc::new(desk) }, entrance))
+    }
+
+    /// Takes the port of the service.
+    ///
+    /// # Errors
+    /// If another program has the port, or a file that the settings name cannot be used.
+    pub async fn service(dir: DataDir, config: &DeskConfig) -> anyhow::Result<Self> {
+        let (service, tls) = Service::new(&dir, config)?;
+        let listener = TcpListener::bind(config.listen).await.with_context(|| {
+            format!("desk.listen {}: is another program using it?", config.listen)
+        })?;
+        let (scheme, host) = config.address.split_once("://").unwrap_or_default();
+        let (host, sessions) =
+            (host.to_owned(), Sessions::new("tributary-desk", scheme == "https"));
+        let entrance = Entrance::SignIn(Box::new(service));
+        let desk = Desk { dir, key: None, host, sessions, entrance, record: Default::default() };
+        Ok(Self { listener, tls, desk: Arc::new(desk) })
     }
 
     /// Serves the pages until the task is dropped.
     pub async fn serve(self) -> Infallible {
-        web::serve(self.listener, None, router(self.desk)).await
+        web::serve(self.listener, self.tls, router(self.desk)).await
     }
 }
 
 /// Every page.
 fn router(desk: Arc<Desk>) -> Router {
-    Router::new()
+    let entrance = match desk.entrance {
+        Entrance::Link(_) => {
+            Router::new().route(ENTER, get(pages::enter::ask).post(pages::enter::enter))
+        }
+        Entrance::SignIn(_) => service::routes()
+            .route(service::passkey::CONFIRM, post(pages::confirm::confirm).get(web::stay)),
+    };
+    entrance
         .route(STYLE_PATH, get(|| async { web::style(SITE_STYLE) }))
-        .route(ENTER, get(pages::enter::ask).post(pages::enter::enter))
         .route(LEAVE, post(pages::enter::leave).get(web::stay))
         .route("/", get(pages::home::page))
         .route("/requests", get(pages::requests::page))

@@ -22,21 +22,23 @@ const PASSPHRASE: &str = "correct horse battery";
 
 const PAGES: [&str; 6] = ["/", "/requests", "/cards", "/budget", "/record", "/datasets"];
 
-struct Site {
-    host: String,
+pub(super) struct Site {
+    pub(super) host: String,
+    /// Where the desk listens.
+    pub(super) socket: std::net::SocketAddr,
     /// The link without its host.
-    link: String,
-    cookie: String,
+    pub(super) link: String,
+    pub(super) cookie: String,
 }
 
 impl Site {
     /// Opens the desk of a directory. Nobody is in yet.
     async fn open(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let (desk, link) = Listening::begin(dir.clone(), key, 0).await.unwrap();
-        let host = desk.desk.host.clone();
+        let (host, socket) = (desk.desk.host.clone(), desk.listener.local_addr().unwrap());
         tokio::spawn(desk.serve());
         let link = link.strip_prefix(&format!("http://{host}")).unwrap().to_owned();
-        Self { host, link, cookie: String::new() }
+        Self { host, socket, link, cookie: String::new() }
     }
 
     /// Opens it and goes in.
@@ -48,26 +50,26 @@ impl Site {
         Self { cookie, ..site }
     }
 
-    async fn send(&self, method: &str, host: &str, path: &str, form: &str) -> String {
+    pub(super) async fn send(&self, method: &str, host: &str, path: &str, form: &str) -> String {
         let request = format!(
             "{method} {path} HTTP/1.1\r\nhost: {host}\r\ncookie: {}\r\ncontent-length: {}\r\n\
              content-type: application/x-www-form-urlencoded\r\n\r\n{form}",
             self.cookie,
             form.len()
         );
-        let mut stream = TcpStream::connect(&self.host).await.unwrap();
+        let mut stream = TcpStream::connect(self.socket).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await.unwrap();
         String::from_utf8_lossy(&answer).into_owned()
     }
 
-    async fn get(&self, path: &str) -> String {
+    pub(super) async fn get(&self, path: &str) -> String {
         self.send("GET", &self.host, path, "").await
     }
 
     /// Sends a form of this session.
-    async fn form(&self, path: &str, fields: &[(&str, &str)]) -> String {
+    pub(super) async fn form(&self, path: &str, fields: &[(&str, &str)]) -> String {
         let page = self.get("/").await;
         let token = page.split("name=\"token\" value=\"").nth(1).unwrap().split('"').next();
         let mut form = format!("token={}", token.unwrap());
@@ -79,17 +81,17 @@ impl Site {
     }
 }
 
-fn status(answer: &str) -> u16 {
+pub(super) fn status(answer: &str) -> u16 {
     answer.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
-fn header<'a>(answer: &'a str, name: &str) -> &'a str {
+pub(super) fn header<'a>(answer: &'a str, name: &str) -> &'a str {
     let mut lines = answer.lines().take_while(|line| !line.is_empty());
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
 }
 
 /// Headings are in order, and whatever can be filled in has a label.
-fn check_form(page: &str, path: &str) {
+pub(super) fn check_form(page: &str, path: &str) {
     let headings = page.match_indices("<h").filter_map(|(at, _)| page[at + 2..].chars().next());
     let levels: Vec<u32> = headings.filter_map(|level| level.to_digit(10)).collect();
     assert_eq!(levels.iter().filter(|level| **level == 1).count(), 1, "{path}: {page}");
@@ -115,7 +117,7 @@ fn check_form(page: &str, path: &str) {
     }
 }
 
-async fn read(dir: &DataDir) -> CommandContext {
+pub(super) async fn read(dir: &DataDir) -> CommandContext {
     CommandContext::quiet(dir).await.unwrap()
 }
 

@@ -7,6 +7,7 @@ mod changes;
 mod operator;
 mod outputs;
 mod progress;
+mod requesters;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -232,7 +233,8 @@ async fn exchange_frames(
                 }
                 is_wanted = aside::is_wanted(dir.path()) && !aside::is_pause_wanted(dir.path());
                 let now = operator.refresh(engine, storage).await?;
-                let outputs = tokio::task::block_in_place(|| engine.reconsider(&now));
+                let mut outputs = tokio::task::block_in_place(|| engine.reconsider(&now));
+                outputs.extend(engine.limits_news(&now).map(Output::Send));
                 metrics.noted(&outputs);
                 let asked = hook::asked_approvals(&outputs);
                 let carry = (&mut *gate, to_server, &mut *stop);
@@ -279,6 +281,7 @@ async fn exchange_frames(
             _ => None,
         };
         metrics.received(&frame);
+        operator.requesters.remember(&frame);
         if let ToNode::Welcome(welcome) = &frame {
             let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             metrics.clock_skew(own, welcome.unix_seconds);
@@ -347,7 +350,7 @@ fn ended(status: &tonic::Status) -> Ended {
 const SKEW: u64 = 60;
 
 /// What to do about two clocks that differ. Rounds do not depend on clocks; certificates do.
-fn skew(own: u64, theirs: u64) -> Option<String> {
+pub(crate) fn skew(own: u64, theirs: u64) -> Option<String> {
     let (apart, how) = match own.checked_sub(theirs) {
         Some(ahead) => (ahead, "ahead of"),
         None => (theirs - own, "behind"),

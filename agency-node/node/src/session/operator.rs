@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::requesters::Requesters;
 use crate::approval::hook::Hook;
 use crate::datasets::duplicates::content_hash;
 use crate::datasets::retired_datasets::RetiredDatasets;
@@ -32,6 +33,7 @@ pub struct OperatorState {
     pub(super) retired_datasets: RetiredDatasets,
     /// Jobs and studies that wait for a data steward.
     pub(super) waiting: u64,
+    pub(super) requesters: Requesters,
     hook: Hook,
 }
 
@@ -52,6 +54,7 @@ impl OperatorState {
             no_policy: None,
             retired_datasets,
             waiting: 0,
+            requesters: Requesters::default(),
             hook,
         })
     }
@@ -154,6 +157,9 @@ impl OperatorState {
         storage: &Storage,
         asked: Vec<(String, bool)>,
     ) -> Result<(), StorageError> {
+        for (hash, _) in &asked {
+            self.requesters.store(storage, hash).await?;
+        }
         if self.no_policy.is_some() {
             return Ok(());
         }
@@ -266,7 +272,7 @@ mod tests {
         hex::decode_to_slice(&hash, &mut study).unwrap();
         let answers = [StudyAnswer::Waits, StudyAnswer::Approved, StudyAnswer::Waits];
         for (answer, waiting) in answers.into_iter().zip([1, 0, 1]) {
-            let reply = StudyReply { study, answer, until: 0 };
+            let reply = StudyReply { study, answer, until: 0, message: Default::default() };
             let asked = asked_approvals(&[Output::Send(FromNode::StudyReply(reply))]);
             operator.call(&storage, asked).await.unwrap();
             operator.refresh(engine, &storage).await.unwrap();

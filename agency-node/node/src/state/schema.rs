@@ -30,4 +30,5 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (97, "held out", include_str!("../../migrations/0097_held_out.sql")),
     (98, "counted", include_str!("../../migrations/0098_counted.sql")),
     (120, "follow", include_str!("../../migrations/0120_follow.sql")),
+    (240, "desk", include_str!("../../migrations/0240_desk.sql")),
 ];

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use tributary_control_plane::audit::{Act, Actor};
 use tributary_control_plane::identity::links;
+use tributary_control_plane::identity::requesters::{self, Description};
 use tributary_control_plane::membership;
 use tributary_control_plane::unix_now;
 use tributary_process::println_hint;
 use tributary_process::shell::quoted;
 use tributary_store::access::accounts::Account;
-use tributary_transport::{Member, PersonName, Role};
+use tributary_transport::{Invitation, Member, PersonName, Role};
 use tributary_value::calendar::utc_day;
 use tributary_wire::control::Revoke;
 
@@ -52,6 +53,24 @@ pub enum RoleCommand {
         #[command(flatten)]
         dir: Dir,
     },
+    /// Enter a person's full name, organisation and email address, which data stewards see with each request. An option that
+    /// is left out keeps its value, and an empty one deletes it. Only on the aggregator's own machine.
+    #[command(group = clap::ArgGroup::new("fields").required(true).multiple(true))]
+    Describe {
+        #[command(flatten)]
+        dir: Dir,
+        /// Role and name, as in researcher/ada; or `local` for what is requested from this machine, such as a project.
+        member: String,
+        /// The person's full name.
+        #[arg(long, value_name = "TEXT", group = "fields")]
+        full_name: Option<String>,
+        /// Their organisation.
+        #[arg(long, alias = "organization", value_name = "TEXT", group = "fields")]
+        organisation: Option<String>,
+        /// Where a data steward can reach them.
+        #[arg(long, value_name = "ADDRESS", group = "fields")]
+        email: Option<String>,
+    },
     /// Refuse a person from now on, with every certificate and unused token; live connections are closed. Jobs and
     /// studies of that person end, also at the agencies. Whoever gets the name later has no part in them.
     Revoke {
@@ -76,7 +95,7 @@ pub enum RoleCommand {
 /// Get a role's certificate, on your own machine: by your organisation's sign-in, or for a one-time token. The key never
 /// leaves the machine.
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("way").required(true).args(["portal", "token_file"]))]
+#[command(group = clap::ArgGroup::new("way").required(true).args(["portal", "token_file", "invitation"]))]
 pub struct Connect {
     /// The aggregator's web pages, https://HOST: shows a code that you type there after signing in. The certificate holds
     /// for some hours; then run the same command again.
@@ -92,6 +111,9 @@ pub struct Connect {
     /// File with the one-time token from the central team; `-` reads standard input.
     #[arg(long, value_name = "FILE", requires = "aggregator")]
     token_file: Option<PathBuf>,
+    /// The invitation from the central team, which has the address and a token; `-` reads standard input.
+    #[arg(long, value_name = "FILE", conflicts_with = "ca_file")]
+    invitation: Option<PathBuf>,
     /// The folder to create; later commands take it with --identity.
     #[arg(long, env = "TRIBUTARY_IDENTITY", value_name = "DIR")]
     identity: PathBuf,
@@ -141,6 +163,17 @@ impl RoleCommand {
                 }
                 Ok(())
             }
+            Self::Describe { dir, member, full_name, organisation, email } => {
+                let dir = dir.open()?;
+                let (store, actor) = (dir.store().await?, Actor::local(&dir)?);
+                let change = Description { full_name, organisation, email };
+                let now = requesters::describe(&store, &member, change, &actor).await?;
+                println!(
+                    "data stewards see {member} with the full name {:?}, the organisation {:?} and the address {:?}",
+                    now.full_name, now.organisation, now.email
+                );
+                Ok(())
+            }
             Self::Admit { dir, member } => {
                 let (member, dir) = (person(&member)?.to_string(), dir.open()?);
                 let (store, actor) = (dir.store().await?, Actor::local(&dir)?);
@@ -175,7 +208,7 @@ fn person(text: &str) -> anyhow::Result<Member> {
 impl Connect {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         tributary_transport::install_provider();
-        match (self.portal, self.token_file, self.aggregator) {
+        match (self.portal, self.token_file.or(self.invitation), self.aggregator) {
             (Some(portal), _, aggregator) => {
                 let authorities = self.ca_file.as_deref();
                 client::connect_by_portal(&self.identity, &portal, authorities, aggregator).await?;
@@ -183,7 +216,14 @@ impl Connect {
             (None, Some(file), Some(aggregator)) => {
                 client::connect(&self.identity, aggregator, &client::read_token(&file)?).await?;
             }
-            _ => anyhow::bail!("give --portal URL, or --aggregator URL and --token-file FILE"),
+            (None, Some(file), None) => {
+                let text = client::read_token(&file)?;
+                client::connect(&self.identity, Invitation::parse(&text)?.aggregator, &text)
+                    .await?;
+            }
+            _ => anyhow::bail!(
+                "give --invitation FILE, --portal URL, or --aggregator URL and --token-file FILE"
+            ),
         }
         println_hint!("next: aggregator job list --identity {}", quoted(&self.identity));
         Ok(())

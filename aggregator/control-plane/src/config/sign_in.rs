@@ -4,18 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize};
-use tributary_daemon::https::safe_address;
+use serde::{Deserialize, Serialize};
+pub use tributary_daemon::sign_in::SignOutMethod;
+use tributary_daemon::sign_in::{ProviderSettings, is_email_key, list_or_words, names_person};
 use tributary_transport::Role;
 
 /// Longest life of a certificate that nobody at the provider can take back: a week.
 const MAX_HOURS: u32 = 168;
-
-/// Marks a key of `people` as a subject, whatever it looks like.
-const SUBJECT_PREFIX: &str = "sub:";
-
-/// Values of `prompt` with which a person can sign in (OpenID Connect Core, 3.1.2.1).
-const PROMPTS: [&str; 3] = ["login", "select_account", "consent"];
 
 /// Sign-in by the organisation's OpenID Connect provider; needs `[portal]`. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -60,6 +55,10 @@ pub struct SignInConfig {
     /// The claim that lists a person's groups; one within another as in `realm_access.roles`.
     #[serde(default = "default_groups")]
     pub groups: String,
+    /// The claim with a person's organisation, which data stewards see beside the claims `name` and `email`; one within
+    /// another as in `company.name`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub organisation_claim: Option<String>,
     /// Whether the provider's UserInfo endpoint is asked if the ID token lacks the groups, or an email address that
     /// `people` needs.
     #[serde(default = "default_userinfo")]
@@ -83,38 +82,6 @@ pub struct SignInConfig {
     pub contact: String,
 }
 
-/// What the provider is told when a person signs out (OpenID Connect RP-Initiated Logout).
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum SignOutMethod {
-    /// The client ID and the ID token. The browser stays at the provider, so nothing has to be registered there.
-    #[default]
-    IdToken,
-    /// The client ID and the portal's address with `/`, which has to be registered as a redirect URI. For Login.gov.
-    ClientId,
-    /// Nothing: the session at the provider goes on.
-    Local,
-}
-
-/// Accepts a list, or one text with spaces between the values, as providers' guides write it.
-fn list_or_words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Written {
-        List(Vec<String>),
-        Words(String),
-    }
-    Ok(match Written::deserialize(deserializer)? {
-        Written::List(values) => values,
-        Written::Words(text) => text.split_whitespace().map(str::to_owned).collect(),
-    })
-}
-
-/// Whether a key of `people` is an email address. It never matches a subject, which some providers let people choose.
-fn is_email_key(key: &str) -> bool {
-    key.contains('@') && !key.starts_with(SUBJECT_PREFIX)
-}
-
 fn default_userinfo() -> bool {
     true
 }
@@ -136,6 +103,27 @@ fn default_contact() -> String {
 }
 
 impl SignInConfig {
+    /// The part that the client of the provider needs.
+    pub(crate) fn provider(&self) -> ProviderSettings {
+        ProviderSettings {
+            issuer: self.issuer.clone(),
+            client: self.client.clone(),
+            client_secret_file: self.client_secret_file.clone(),
+            client_key_file: self.client_key_file.clone(),
+            client_key_id: self.client_key_id.clone(),
+            ca_file: self.ca_file.clone(),
+            scopes: self.scopes.clone(),
+            acr_values: self.acr_values.clone(),
+            required_claims: self.required_claims.clone(),
+            prompt: self.prompt.clone(),
+            userinfo: self.userinfo,
+            sign_out: self.sign_out,
+            groups_claim: Some(self.groups.clone()),
+            organisation_claim: self.organisation_claim.clone(),
+            needs_email: self.has_people_by_email(),
+        }
+    }
+
     /// The roles that these groups give, the one that may do most first.
     pub fn roles_of(&self, groups: &[String]) -> Vec<Role> {
         let given: Vec<&String> = groups.iter().filter_map(|group| self.roles.get(group)).collect();
@@ -145,15 +133,10 @@ impl SignInConfig {
     /// The roles of a person by their groups and by `people`, the one that may do most first. `email` is a verified address,
     /// or empty.
     pub fn roles_of_person(&self, subject: &str, email: &str, groups: &[String]) -> Vec<Role> {
-        let is_person = |key: &str| {
-            if is_email_key(key) {
-                key.eq_ignore_ascii_case(email)
-            } else {
-                key.strip_prefix(SUBJECT_PREFIX).unwrap_or(key) == subject
-            }
-        };
         let is_assigned = |role: &Role| {
-            self.people.iter().any(|(key, given)| is_person(key) && given == role.as_str())
+            self.people
+                .iter()
+                .any(|(key, given)| names_person(key, subject, email) && given == role.as_str())
         };
         let by_groups = self.roles_of(groups);
         Role::ALL.into_iter().filter(|role| by_groups.contains(role) || is_assigned(role)).collect()
@@ -169,12 +152,6 @@ impl SignInConfig {
         self.people.iter().any(|(key, given)| is_email_key(key) && given == role.as_str())
     }
 
-    /// The key of `people` that names a subject.
-    pub(crate) fn subject_key(subject: &str) -> String {
-        let needs_prefix = subject.contains('@') || subject.starts_with(SUBJECT_PREFIX);
-        format!("{}{subject}", if needs_prefix { SUBJECT_PREFIX } else { "" })
-    }
-
     /// How long a certificate is valid, seconds.
     pub fn certificate_seconds(&self) -> i64 {
         i64::from(self.certificate_hours) * 3600
@@ -185,43 +162,17 @@ impl SignInConfig {
         if !has_portal {
             return Err("sign_in: people sign in at the web pages: add a section [portal]".into());
         }
-        let issuer = safe_address(&self.issuer).map_err(|e| format!("sign_in.issuer: {e}"))?;
-        if issuer.query().is_some() || self.issuer.contains("/.well-known/") {
-            return Err(
-                "sign_in.issuer: the provider's address alone, without `?` or /.well-known/".into(),
-            );
-        }
+        self.provider().check()?;
         let texts = [
-            ("client", Some(&self.client)),
             ("groups", Some(&self.groups)),
+            ("organisation_claim", self.organisation_claim.as_ref()),
             ("contact", Some(&self.contact)),
-            ("client_key_id", self.client_key_id.as_ref()),
             ("operators_need", self.operators_need.as_ref()),
         ];
         for (key, text) in texts {
             if text.is_some_and(|text| text.trim().is_empty()) {
                 return Err(format!("sign_in.{key}: is empty"));
             }
-        }
-        let is_word = |scope: &String| !scope.is_empty() && !scope.contains(char::is_whitespace);
-        if !self.scopes.iter().all(is_word) {
-            return Err("sign_in.scopes: one word each, as in [\"profile\", \"groups\"]".into());
-        }
-        if !self.acr_values.iter().all(is_word) {
-            return Err("sign_in.acr_values: one value each, without spaces".into());
-        }
-        if let Some((claim, _)) = self.required_claims.iter().find(|(_, values)| values.is_empty())
-        {
-            return Err(format!("sign_in.required_claims: {claim}: at least one accepted value"));
-        }
-        if self.prompt.as_deref().is_some_and(|prompt| !PROMPTS.contains(&prompt)) {
-            return Err(format!("sign_in.prompt: one of {}", PROMPTS.join(", ")));
-        }
-        if self.client_key_file.is_some() && self.client_secret_file.is_some() {
-            return Err("sign_in: either client_secret_file or client_key_file".into());
-        }
-        if self.client_key_id.is_some() && self.client_key_file.is_none() {
-            return Err("sign_in.client_key_id: needs client_key_file".into());
         }
         if self.roles.is_empty() && self.people.is_empty() {
             return Err("sign_in.roles: at least one group, as in { fl-research = \"researcher\" }, or one person in \

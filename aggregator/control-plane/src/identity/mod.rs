@@ -5,5 +5,7 @@ pub mod agencies;
 pub mod authorities;
 pub mod key_bundle;
 pub mod links;
+pub mod requesters;
+pub mod roster;
 pub mod sign_in;
 pub mod trust;

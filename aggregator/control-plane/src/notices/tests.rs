@@ -93,7 +93,13 @@ async fn what_a_crash_left_without_an_entry_gets_one_and_nothing_gets_two() {
         .await
         .unwrap();
     let answer = async |agency: &str, answer: &str| {
-        let answer = StoredAnswer { agency: agency.into(), answer: answer.into(), until: 0, at: 1 };
+        let answer = StoredAnswer {
+            agency: agency.into(),
+            answer: answer.into(),
+            until: 0,
+            at: 1,
+            message: String::new(),
+        };
         store.put_answer(&[7; 32], &answer).await.unwrap();
     };
     answer("nih", "approved").await;

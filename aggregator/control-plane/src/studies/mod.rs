@@ -7,6 +7,7 @@ pub mod catalogue_text;
 mod close;
 mod job;
 mod joined;
+pub mod proposal;
 mod results;
 mod room;
 mod status;
@@ -33,7 +34,7 @@ use crate::unix_now;
 use crate::view::{HiddenDatasets, LOCAL, View};
 
 pub use close::close;
-pub use job::check_job;
+pub use job::{check_job, refusal_at};
 pub use results::check_results;
 pub use status::{AgencyStanding, Standing, StudyStatus};
 pub use status::{OUTDATED, SHORT};
@@ -350,7 +351,9 @@ impl Moment {
                 None => (Standing::Away, None),
             };
             let since = known.map(|(answer, _)| answer.at);
-            AgencyStanding { agency: agency.clone(), standing, until, since }
+            let message = known.map(|(answer, _)| answer.message.clone());
+            let message = message.filter(|message| !message.is_empty());
+            AgencyStanding { agency: agency.clone(), standing, until, since, message }
         };
         let agencies = names.map(standing).collect();
         let is_over = is_over(&study, self.at) || stored.ended_at.is_some();

@@ -46,6 +46,9 @@ pub struct AgencyStanding {
     pub until: Option<i64>,
     /// Since when it says so, Unix seconds; absent without an answer.
     pub since: Option<i64>,
+    /// What a data steward has written for the requester with a refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
 }
 
 /// How a study stands at an agency.
@@ -112,7 +115,12 @@ impl AgencyStanding {
             Standing::Waits => "waits for a data steward there".to_owned(),
             Standing::Approved => format!("approved until {}", until()),
             Standing::Ended => format!("was approved until {}: a steward can renew it", until()),
-            Standing::Refused => "refused by a data steward there".to_owned(),
+            Standing::Refused => match &self.message {
+                Some(message) => {
+                    format!("refused by a data steward there, who writes: \"{message}\"")
+                }
+                None => "refused by a data steward there".to_owned(),
+            },
             Standing::Terms => "refused: the dataset's terms exclude it".to_owned(),
             Standing::UnknownDataset => "has no such dataset".to_owned(),
             Standing::NotJoined => "not asked before it has joined the project".to_owned(),

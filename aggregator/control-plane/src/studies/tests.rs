@@ -46,7 +46,7 @@ impl Scene {
 
     async fn say(&self, study: &Digest, agency: &str, answer: &str, until: i64) {
         let (agency, answer) = (agency.to_owned(), answer.to_owned());
-        let answer = StoredAnswer { agency, answer, until, at: 5 };
+        let answer = StoredAnswer { agency, answer, until, at: 5, message: String::new() };
         assert!(self.store.put_answer(&study.0, &answer).await.unwrap());
     }
 

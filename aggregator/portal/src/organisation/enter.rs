@@ -7,25 +7,22 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::Query;
+use axum::http::HeaderMap;
 use axum::http::header::REFRESH;
-use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
 use tributary_control_plane::audit::{Actor, SERVICE};
 use tributary_control_plane::identity::sign_in::people::{self, Entered};
-use tributary_control_plane::identity::sign_in::{Claims, Refusal, Secret};
+use tributary_control_plane::identity::sign_in::{Refusal, Secret};
 use tributary_control_plane::membership;
+use tributary_daemon::sign_in::{Returned, SECONDS_AT_PROVIDER};
 use tributary_transport::Role;
-use tributary_wire::Text;
 
 use super::{Organisation, invitation, own_page};
 use crate::request::page_content::{PageContent, Problem};
 use crate::request::sessions::Entrance;
 use crate::request::visitor::Visitor;
-
-/// How long somebody may take at the provider, seconds.
-const AT_PROVIDER: i64 = 900;
 
 /// What somebody wants who begins.
 #[derive(Default, Deserialize)]
@@ -33,17 +30,6 @@ const AT_PROVIDER: i64 = 900;
 pub struct Wanted {
     next: String,
     role: String,
-}
-
-/// What the provider sends a browser back with.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub struct Returned {
-    state: String,
-    code: Option<String>,
-    iss: Option<String>,
-    error: Option<String>,
-    error_description: Option<String>,
 }
 
 /// Sends the browser to the provider.
@@ -57,9 +43,10 @@ pub async fn begin(
     let secret = Secret::draw().map_err(|problem| Problem::broken(&problem))?;
     let cookie = Secret::of(format!("{}:{role}:{next}", secret.reveal()));
     let has_signed_out = organisation.signed_out.read(&headers).is_some();
-    let provider = organisation.sign_in.begin(Secret::of(cookie.reveal()), has_signed_out).await;
+    let provider =
+        organisation.sign_in.provider.begin(Secret::of(cookie.reveal()), has_signed_out).await;
     let provider = provider.map_err(|refusal| refused(&organisation, &refusal, None, next))?;
-    Ok(organisation.begun.set(cookie.reveal(), AT_PROVIDER, Redirect::to(&provider)))
+    Ok(organisation.begun.set(cookie.reveal(), SECONDS_AT_PROVIDER, Redirect::to(&provider)))
 }
 
 /// Signs in whom the provider has sent back.
@@ -80,7 +67,7 @@ pub async fn back(
     let stays_out = |refusal: Refusal, subject: Option<&str>| {
         organisation.begun.forget(refused(&organisation, &refusal, subject, &next))
     };
-    let (claims, id_token) = match vouched(&organisation, cookie, returned).await {
+    let (claims, id_token) = match organisation.sign_in.provider.finish(cookie, returned).await {
         Ok(signed_in) => signed_in,
         Err(refusal) => return Ok(stays_out(refusal, None)),
     };
@@ -108,24 +95,6 @@ fn wishes(cookie: &Secret) -> (Option<Role>, String) {
     (role, own_page(parts.next().unwrap_or_default()).to_owned())
 }
 
-/// The provider's claims about the person who returns from signing in, and their ID token.
-async fn vouched(
-    organisation: &Organisation,
-    cookie: Secret,
-    returned: Returned,
-) -> Result<(Claims, Secret), Refusal> {
-    let settings = organisation.sign_in.settings();
-    // RFC 9207.
-    if returned.iss.is_some_and(|issuer| issuer != settings.issuer) {
-        return Err(Refusal::Token("the answer comes from another issuer"));
-    }
-    if let Some(error) = returned.error {
-        let words = returned.error_description.map(|words| format!(" ({words})"));
-        return Err(Refusal::Declined(Text::clipped(error + &words.unwrap_or_default())));
-    }
-    organisation.sign_in.finish(cookie, returned.code.ok_or(Refusal::NotBegun)?).await
-}
-
 /// A page that goes on by itself, unless it has something to say. After a redirection the browser would count the next
 /// page as opened by the provider's site, and leave the session's cookie behind.
 fn welcome(entered: &Entered, next: &str) -> Response {
@@ -150,19 +119,14 @@ fn refused(
     subject: Option<&str>,
     next: &str,
 ) -> Problem {
-    let status = match refusal {
-        Refusal::Away(_) | Refusal::Here(_) => StatusCode::SERVICE_UNAVAILABLE,
-        Refusal::NotBegun => StatusCode::BAD_REQUEST,
-        _ => StatusCode::FORBIDDEN,
-    };
     // That one tells an operator nothing.
     if *refusal != Refusal::NotBegun {
-        organisation.sign_in.log(refusal, subject);
+        organisation.sign_in.provider.log(refusal, subject);
     }
     let main = html! {
         p.problem { (refusal.to_string()) }
         p { "For help, ask " (organisation.sign_in.settings().contact) "." }
         (invitation(next, None))
     };
-    Problem::saying(status, "You are not signed in", main)
+    Problem::saying(refusal.status(), "You are not signed in", main)
 }

@@ -65,7 +65,7 @@ pub async fn page(
         return to_first_page();
     }
     let id_token = organisation.id_token.read(&headers).map(Secret::of);
-    let answer = match organisation.sign_in.sign_out_address(id_token).await {
+    let answer = match organisation.sign_in.provider.sign_out_address(id_token).await {
         Ok(None) => to_first_page(),
         Ok(Some(address)) => {
             let main = html! { p { a href=(address) { "Sign out at your organisation, too" } } };
@@ -73,7 +73,7 @@ pub async fn page(
             ([(REFRESH, format!("0; url={address}"))], page).into_response()
         }
         Err(refusal) => {
-            organisation.sign_in.log(&refusal, None);
+            organisation.sign_in.provider.log(&refusal, None);
             let main = html! {
                 p.problem {
                     "Your organisation's sign-in cannot be reached, so you may still be signed in there. On a shared \
@@ -94,7 +94,7 @@ pub async fn by_provider(
 ) -> StatusCode {
     let ended = organisation.sign_in.end_sessions(&visitor.portal.store, request.logout_token);
     let Err(refusal) = ended.await else { return StatusCode::OK };
-    organisation.sign_in.log(&refusal, None);
+    organisation.sign_in.provider.log(&refusal, None);
     match refusal {
         Refusal::Away(_) | Refusal::Here(_) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,

@@ -11,20 +11,12 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use maud::{Markup, html};
 use tributary_control_plane::identity::sign_in::{BACK, SignIn, codes};
+pub use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, BEGIN};
 use tributary_daemon::web::Cookie;
 use tributary_transport::{Fingerprint, Role};
 
-/// Where a sign-in begins.
-pub const BEGIN: &str = "/sign-in";
-
 /// Where a browser goes after signing out.
 const SIGN_OUT: &str = "/sign-out";
-
-/// Where the provider reports that a person has signed out there.
-pub const BACK_CHANNEL_LOGOUT: &str = "/sign-in/logout";
-
-/// Longest address of a page that somebody is led back to, bytes.
-const MAX_NEXT: usize = 200;
 
 /// What these pages are made from, besides the portal.
 pub struct Organisation {
@@ -81,14 +73,7 @@ fn address(next: &str, role: Option<Role>) -> String {
 
 /// An address within this site that needs no escaping anywhere; the first page for any other, and for the way in itself.
 fn own_page(next: &str) -> &str {
-    let is_plain = next.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte));
-    let is_here = next.starts_with('/') && !next.contains("//") && !next.contains("/.");
-    if is_plain && is_here && next.len() <= MAX_NEXT && !next.starts_with(BEGIN) && next != SIGN_OUT
-    {
-        next
-    } else {
-        "/"
-    }
+    if next == SIGN_OUT { "/" } else { tributary_daemon::sign_in::own_page(next) }
 }
 
 #[cfg(test)]

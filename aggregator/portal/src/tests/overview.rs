@@ -16,7 +16,13 @@ async fn says(site: &Site, agency: &str, answer: &str, ago: i64, days: i64) {
     let mut hash = [0; 32];
     hex::decode_to_slice(&site.study, &mut hash).unwrap();
     let (at, until) = (unix_now() - ago * 86_400, unix_now() + days * 86_400);
-    let answer = StoredAnswer { agency: agency.into(), answer: answer.into(), until, at };
+    let answer = StoredAnswer {
+        agency: agency.into(),
+        answer: answer.into(),
+        until,
+        at,
+        message: String::new(),
+    };
     assert!(site.store.put_answer(&hash, &answer).await.unwrap());
 }
 

@@ -87,6 +87,7 @@ async fn the_study_that_covers_a_question_is_chosen_already_until_it_is_closed()
             answer: "approved".into(),
             until: 4_000_000_000,
             at: 1,
+            message: String::new(),
         };
         assert!(site.store.put_answer(&hash, &answer).await.unwrap());
     }

@@ -4,6 +4,7 @@ use anyhow::{Context as _, bail};
 use tokio::sync::watch;
 use tributary_control_plane::audit::Act;
 use tributary_control_plane::error::OperationError;
+use tributary_control_plane::identity::requesters;
 use tributary_control_plane::jobs::resource_estimate::ResourceEstimate;
 use tributary_control_plane::models::predecessor::Predecessor;
 use tributary_control_plane::unix_now;
@@ -36,7 +37,7 @@ pub(super) async fn open(
         }
         Opening::Restore(job) => (restore(&context, *job).await?, false),
     };
-    let (mut coordinator, bridge, effects) = match made {
+    let (mut coordinator, mut bridge, effects) = match made {
         Ok(made) => made,
         Err(error) => {
             context.writer.fail(&id, format!("{error:#}")).await?;
@@ -44,6 +45,7 @@ pub(super) async fn open(
         }
     };
     coordinator.set_capacity(context.capacity);
+    bridge.set_requester(requesters::of_job(&context.writer.store, &id).await?);
     let job = coordinator.job();
     let needs = ResourceEstimate::of(job.plan(), &job.spec().training, context.capacity.uploads);
     view.send_modify(|view| (view.hash, view.memory) = (Some(bridge.job()), Some(needs.memory)));
@@ -180,6 +182,8 @@ fn parts(
 ) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
     let (writer, all) = (&context.writer, context.timeouts);
     let timeouts = match job.spec().is_question() {
+        // A round of an analysis computes on every row.
+        true if job.plan().is_analysis => Timeouts { rejoin: crate::turns::longest(all), ..all },
         // It trains nothing, and nobody is waited for that cannot be back in a moment.
         true => Timeouts { train: all.step, rejoin: crate::turns::longest(all), ..all },
         false => all,

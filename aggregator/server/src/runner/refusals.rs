@@ -1,4 +1,4 @@
-//! What agencies mean that refuse a job which trains, for whoever reads how it stands: they send codes alone. Who asks a
+//! What agencies mean that refuse a job which trains, for whoever reads how it stands: they send codes, and perhaps a steward's message. Who asks a
 //! question hears the same from [`tributary_control_plane::query`].
 
 use tributary_control_plane::query::OUTSIDE_PROJECT;
@@ -9,6 +9,7 @@ use tributary_coordinator::Event;
 use tributary_job::JobSpec;
 use tributary_job::catalogue::Study;
 use tributary_store::Store;
+use tributary_value::terminal::printable;
 use tributary_wire::session::RefusalCode;
 
 /// What a dataset that has changed means for the job, and what helps.
@@ -22,6 +23,12 @@ const SHORT: usize = 12;
 pub(super) async fn explain(store: &Store, event: Event, spec: &JobSpec) -> Event {
     let Event::Refused(node, refusal, mut reason) = event else { return event };
     let is_code = |code: RefusalCode| reason.cause() == Some(code);
+    let code = RefusalCode::ApprovalRefused;
+    let message = reason.text.strip_prefix(code.as_str()).and_then(|rest| rest.strip_prefix(": "));
+    if let Some(message) = message.filter(|_| is_code(code)) {
+        reason.text = format!("{code}: a data steward there writes: \"{}\"", printable(message));
+        return Event::Refused(node, refusal, reason);
+    }
     let words = if is_code(RefusalCode::UnknownStudy) {
         study_is_over(store, spec).await
     } else if is_code(RefusalCode::ApprovalRefused) && !spec.is_question() {
@@ -83,6 +90,11 @@ mod tests {
             ),
             ("01", "dataset-changed", &format!("dataset-changed: {CHANGED}")),
             ("01", "budget-spent", "budget-spent"),
+            (
+                "01",
+                "approval-refused: Ask in\u{202e}May.",
+                "approval-refused: a data steward there writes: \"Ask in May.\"",
+            ),
         ] {
             spec.study = Some(study.repeat(32));
             let refused =

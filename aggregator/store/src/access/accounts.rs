@@ -184,6 +184,12 @@ impl Store {
     }
 }
 
+impl From<StoreError> for tributary_daemon::sign_in::Refusal {
+    fn from(error: StoreError) -> Self {
+        Self::Here(error.to_string())
+    }
+}
+
 /// A person's name without the role; empty for an agency.
 pub(crate) fn name_of(member: &str) -> &str {
     member.split_once('/').map_or("", |(_, name)| name)

@@ -61,7 +61,11 @@ pub(crate) async fn leave(
     ] {
         query(rename).bind(&former).bind(member).execute(&mut *tx).await?;
     }
+    // The next holder of the name is another person.
+    let forget = "DELETE FROM person_details WHERE subject = $1";
+    query(forget).bind(member).execute(&mut *tx).await?;
     crate::projects::leave_all(tx, member).await?;
+    crate::notifications::forget(tx, member).await?;
     Ok(Left { jobs, studies })
 }
 

@@ -2,6 +2,7 @@
 
 pub mod accounts;
 pub mod codes;
+pub mod details;
 pub mod former;
 pub(crate) mod identity;
 pub mod links;

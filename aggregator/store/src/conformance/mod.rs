@@ -384,6 +384,7 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
         answer: answer.to_owned(),
         until: 9,
         at,
+        message: String::new(),
     };
     for said in
         [answer("nih", "waits", 1), answer("cdc", "refused", 2), answer("nih", "approved", 3)]

@@ -171,7 +171,13 @@ mod tests {
                 .put_study(&StoredStudy { hash, text, submitter, at: 1, ended_at: None })
                 .await
                 .unwrap();
-            let yes = StoredAnswer { agency: "nih".into(), answer: "yes".into(), until: 0, at: 1 };
+            let yes = StoredAnswer {
+                agency: "nih".into(),
+                answer: "yes".into(),
+                until: 0,
+                at: 1,
+                message: String::new(),
+            };
             store.put_answer(&hash, &yes).await.unwrap();
             let (agency, dataset) = ("nih".to_owned(), "stays".to_owned());
             let gone = StoredWithdrawal { agency, dataset, at: 1, signature: [0; 64] };

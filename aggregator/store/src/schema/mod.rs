@@ -39,6 +39,9 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (181, "archive", include_str!("../../migrations/0181_archive.sql")),
     (190, "outage", include_str!("../../migrations/0190_outage.sql")),
     (200, "account roles", include_str!("../../migrations/0200_account_roles.sql")),
+    (220, "agency limits", include_str!("../../migrations/0220_agency_limits.sql")),
+    (221, "notifications", include_str!("../../migrations/0221_notifications.sql")),
+    (240, "person details", include_str!("../../migrations/0240_person_details.sql")),
 ];
 
 pub(crate) fn of_file() -> Migrator {

@@ -7,6 +7,7 @@ mod certificate;
 mod cookie;
 mod page_content;
 mod sessions;
+mod site;
 mod stalling;
 
 use std::convert::Infallible;
@@ -38,6 +39,7 @@ pub use self::certificate::{Tls, tls_of};
 pub use self::cookie::Cookie;
 pub use self::page_content::PageContent;
 pub use self::sessions::{Session, Sessions, stay, to_first_page};
+pub use self::site::check_site;
 
 /// Connections at the same time; further ones wait in the operating system's queue.
 const CONNECTIONS: usize = 128;
@@ -64,6 +66,14 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Nothing runs and nothing is loaded but our own style and images; no other page holds ours in a frame.
 const POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; \
                       frame-ancestors 'none'; base-uri 'none'";
+
+/// [`POLICY`] for a page that runs a script file of its own site. Inline scripts and calls from scripts stay forbidden.
+const POLICY_WITH_SCRIPTS: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+                                   form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
+
+/// Among the extensions of an answer, lets that page run the script files of its site.
+#[derive(Debug, Clone, Copy)]
+pub struct AllowScripts;
 
 /// Serves pages until the task is dropped. Every answer gets the headers that keep browsers strict; it is kept by
 /// nobody unless it says so itself.
@@ -151,9 +161,10 @@ async fn answer(request: Request, pages: Router) -> Response {
         };
         tokio::time::timeout(ANSWER, answered).await.unwrap_or_else(too_long)
     };
+    let has_scripts = response.extensions().get::<AllowScripts>().is_some();
     let headers = response.headers_mut();
     for (name, value) in [
-        (CONTENT_SECURITY_POLICY, POLICY),
+        (CONTENT_SECURITY_POLICY, if has_scripts { POLICY_WITH_SCRIPTS } else { POLICY }),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "no-referrer"),
     ] {

@@ -80,6 +80,25 @@ impl<T: Clone + Send> Sessions<T> {
         self.open_at(who, Instant::now())
     }
 
+    /// As [`Self::enter`], with a page of the caller's in the place of the redirection.
+    ///
+    /// # Errors
+    /// If there is no randomness.
+    pub fn enter_with(
+        &self,
+        headers: &HeaderMap,
+        who: T,
+        page: Response,
+    ) -> Result<Response, String> {
+        self.close(headers);
+        self.open_with(who, Instant::now(), page)
+    }
+
+    /// Ends the sessions of all people who meet a condition.
+    pub fn end_all(&self, is_meant: impl Fn(&T) -> bool) {
+        self.lock().retain(|_, kept| !is_meant(&kept.session.who));
+    }
+
     /// Signs out whoever sends these headers, and leads them to the first page.
     pub fn leave(&self, headers: &HeaderMap) -> Response {
         self.close(headers);
@@ -93,6 +112,10 @@ impl<T: Clone + Send> Sessions<T> {
     }
 
     fn open_at(&self, who: T, now: Instant) -> Result<Response, String> {
+        self.open_with(who, now, to_first_page())
+    }
+
+    fn open_with(&self, who: T, now: Instant, page: Response) -> Result<Response, String> {
         let (secret, form_token) = (random()?, random()?);
         let kept = Kept { session: Session { who, form_token }, ends: now + LIFETIME };
         let mut all = self.lock();
@@ -102,7 +125,7 @@ impl<T: Clone + Send> Sessions<T> {
             oldest.and_then(|key| all.remove(&key));
         }
         all.insert(hash(&secret), kept);
-        Ok(self.cookie.set(&secret, LIFETIME.as_secs().cast_signed(), to_first_page()))
+        Ok(self.cookie.set(&secret, LIFETIME.as_secs().cast_signed(), page))
     }
 
     fn find_at(&self, headers: &HeaderMap, now: Instant) -> Option<Session<T>> {

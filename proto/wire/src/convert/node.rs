@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{array, book_mark, bounded, bytes};
 use crate::error::WireError;
 use crate::limits::{
-    MAX_CARD_BYTES, MAX_DATASETS, MAX_SECAGG_BYTES, MAX_SOURCE_BYTES, MAX_TRAINING_JOBS,
-    MAX_WAITING_JOBS, MAX_WITHDRAWALS,
+    MAX_CARD_BYTES, MAX_DATASETS, MAX_LIMITS_BYTES, MAX_SECAGG_BYTES, MAX_SOURCE_BYTES,
+    MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS,
 };
 use crate::names::DatasetName;
 use crate::reasons::released;
@@ -26,10 +26,15 @@ impl TryFrom<v1::NodeFrame> for FromNode {
             Frame::JobReply(m) => job_reply(m).map(Self::JobReply),
             Frame::Secagg(m) => m.try_into().map(Self::Secagg),
             Frame::Report(m) => report(m).map(Self::Report),
-            Frame::Heartbeat(v1::Heartbeat { book: None, computing }) if computing.is_empty() => {
+            Frame::Heartbeat(v1::Heartbeat { book: None, limits, .. }) if !limits.is_empty() => {
+                bytes("heartbeat.limits", limits, MAX_LIMITS_BYTES).map(Self::Limits)
+            }
+            Frame::Heartbeat(v1::Heartbeat { book: None, computing, .. })
+                if computing.is_empty() =>
+            {
                 Ok(Self::Heartbeat)
             }
-            Frame::Heartbeat(v1::Heartbeat { book: None, computing }) => {
+            Frame::Heartbeat(v1::Heartbeat { book: None, computing, .. }) => {
                 array("heartbeat.computing", &computing).map(Self::Computing)
             }
             Frame::Heartbeat(v1::Heartbeat { book: Some(book), .. }) => {
@@ -71,10 +76,13 @@ impl From<FromNode> for v1::NodeFrame {
             }),
             FromNode::Heartbeat => Frame::Heartbeat(v1::Heartbeat::default()),
             FromNode::Book(book) => {
-                Frame::Heartbeat(v1::Heartbeat { book: Some(book.into()), computing: Vec::new() })
+                Frame::Heartbeat(v1::Heartbeat { book: Some(book.into()), ..Default::default() })
             }
             FromNode::Computing(job) => {
-                Frame::Heartbeat(v1::Heartbeat { book: None, computing: job.to_vec() })
+                Frame::Heartbeat(v1::Heartbeat { computing: job.to_vec(), ..Default::default() })
+            }
+            FromNode::Limits(limits) => {
+                Frame::Heartbeat(v1::Heartbeat { limits, ..Default::default() })
             }
             FromNode::Card(m) => Frame::Card(v1::Card {
                 dataset: m.dataset.into(),
@@ -85,6 +93,7 @@ impl From<FromNode> for v1::NodeFrame {
                 study: m.study.to_vec(),
                 answer: m.answer.to_wire(),
                 until: m.until,
+                message: m.message.into_string(),
             }),
         };
         Self { frame: Some(frame) }
@@ -208,7 +217,12 @@ fn study_reply(m: &v1::StudyReply) -> Result<StudyReply, WireError> {
         let problem = "belongs to an approval and only there";
         return Err(WireError::Invalid { field: "study_reply.until", problem });
     }
-    Ok(StudyReply { study: array("study_reply.study", &m.study)?, answer, until: m.until })
+    if !m.message.is_empty() && answer != StudyAnswer::Refused {
+        let problem = "belongs to a refusal and only there";
+        return Err(WireError::Invalid { field: "study_reply.message", problem });
+    }
+    let message = Text::parse("study_reply.message", m.message.clone())?;
+    Ok(StudyReply { study: array("study_reply.study", &m.study)?, answer, until: m.until, message })
 }
 
 fn dataset(m: v1::Dataset) -> Result<Dataset, WireError> {

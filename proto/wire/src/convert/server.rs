@@ -3,13 +3,13 @@
 use super::{array, book_mark, bounded, bytes, optional};
 use crate::error::WireError;
 use crate::limits::{
-    MAX_CERTIFICATE_BYTES, MAX_MANIFEST_BYTES, MAX_STATE_CHUNK_BYTES, MAX_STATE_CHUNKS,
-    MAX_STUDY_BYTES,
+    MAX_CERTIFICATE_BYTES, MAX_MANIFEST_BYTES, MAX_PERSON_DETAILS, MAX_STATE_CHUNK_BYTES,
+    MAX_STATE_CHUNKS, MAX_STUDY_BYTES,
 };
 use crate::names::DatasetName;
 use crate::session::{
-    Checkpoint, JobEnd, JobOffer, JobOutcome, JobStart, Refused, SessionRefusalCode, StateChunk,
-    StudyOffer, ToNode, Welcome,
+    Checkpoint, JobEnd, JobOffer, JobOutcome, JobStart, PersonDetails, Refused, Requester,
+    SessionRefusalCode, StateChunk, StudyOffer, ToNode, Welcome,
 };
 use crate::text::Text;
 use crate::v1::{self, server_frame::Frame};
@@ -37,6 +37,7 @@ impl TryFrom<v1::ServerFrame> for ToNode {
                     why if why.is_empty() => None,
                     why => Some(Text::parse("study_offer.ended", why)?),
                 },
+                requester: m.requester.map(requester).transpose()?,
             })),
             Frame::KnownBook(m) => {
                 let book = m.book.map(|book| book_mark("known_book.book.mark", &book));
@@ -65,6 +66,7 @@ impl From<ToNode> for v1::ServerFrame {
                     certificate: start.certificate,
                 }),
                 rank: m.rank,
+                requester: m.requester.map(Into::into),
             }),
             ToNode::Secagg(m) => Frame::Secagg(m.into()),
             ToNode::StateChunk(m) => Frame::StateChunk(v1::StateChunk {
@@ -95,6 +97,7 @@ impl From<ToNode> for v1::ServerFrame {
                 study: m.study,
                 signature: m.signature.to_vec(),
                 ended: m.ended.map(Text::into_string).unwrap_or_default(),
+                requester: m.requester.map(Into::into),
             }),
             ToNode::KnownBook(book) => {
                 Frame::KnownBook(v1::KnownBook { book: book.map(Into::into) })
@@ -125,7 +128,37 @@ fn job_offer(m: v1::JobOffer) -> Result<JobOffer, WireError> {
         signature: array("job_offer.signature", &m.signature)?,
         start: m.start.map(job_start).transpose()?,
         rank: m.rank,
+        requester: m.requester.map(requester).transpose()?,
     })
+}
+
+fn requester(m: v1::Requester) -> Result<Requester, WireError> {
+    let found = m.details.len();
+    let details = bounded("requester.details", m.details, found, 0, MAX_PERSON_DETAILS)?;
+    let parse = |m: v1::PersonDetails| {
+        Ok(PersonDetails {
+            provider: Text::parse("requester.details.provider", m.provider)?,
+            full_name: Text::parse("requester.details.full_name", m.full_name)?,
+            organisation: Text::parse("requester.details.organisation", m.organisation)?,
+            email: Text::parse("requester.details.email", m.email)?,
+        })
+    };
+    Ok(Requester {
+        member: Text::parse("requester.member", m.member)?,
+        details: details.into_iter().map(parse).collect::<Result<_, WireError>>()?,
+    })
+}
+
+impl From<Requester> for v1::Requester {
+    fn from(m: Requester) -> Self {
+        let details = m.details.into_iter().map(|m| v1::PersonDetails {
+            provider: m.provider.into_string(),
+            full_name: m.full_name.into_string(),
+            organisation: m.organisation.into_string(),
+            email: m.email.into_string(),
+        });
+        Self { member: m.member.into_string(), details: details.collect() }
+    }
 }
 
 fn job_start(m: v1::JobStart) -> Result<JobStart, WireError> {

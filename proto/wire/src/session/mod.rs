@@ -16,7 +16,8 @@ pub use node::{
     Withdrawal,
 };
 pub use server::{
-    Checkpoint, JobEnd, JobOffer, JobStart, Refused, StateChunk, StudyOffer, ToNode, Welcome,
+    Checkpoint, JobEnd, JobOffer, JobStart, PersonDetails, Refused, Requester, StateChunk,
+    StudyOffer, ToNode, Welcome,
 };
 
 use std::fmt;

@@ -24,6 +24,8 @@ pub enum FromNode {
     Book(BookMark),
     /// The node is still computing for a round of this job. Earlier software takes it for a [`FromNode::Heartbeat`].
     Computing([u8; 32]),
+    /// The limits that its agency publishes, as JSON by dataset. Earlier software takes it for a [`FromNode::Heartbeat`].
+    Limits(Vec<u8>),
     /// A card that the aggregator has asked for.
     Card(Card),
     /// The answer to a study that the aggregator has offered in this session, and each later one.
@@ -89,6 +91,8 @@ pub struct StudyReply {
     pub answer: StudyAnswer,
     /// Until when it is approved, seconds since 1970; 0 in other answers.
     pub until: u64,
+    /// With a refusal: what a data steward has written for the requester. Otherwise empty.
+    pub message: Text,
 }
 
 /// A dataset on offer.
@@ -149,7 +153,7 @@ pub enum JobAnswer {
         code: RefusalCode,
         /// The special case of that reason, if any.
         detail: Option<RefusalDetail>,
-        /// Public numbers beside it.
+        /// Public numbers beside it; with [`RefusalCode::ApprovalRefused`], a data steward's message to the submitter.
         text: Text,
     },
 }

@@ -49,6 +49,30 @@ pub struct StudyOffer {
     pub signature: [u8; 64],
     /// Why it is over before its last day; `None` while it is open. Only for a node that knows the study.
     pub ended: Option<Text>,
+    /// Who asks; `None` from earlier software.
+    pub requester: Option<Requester>,
+}
+
+/// Who asks for a job or a study, for data stewards to read. It is not part of what they approve.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Requester {
+    /// Role and name, or `local` for the aggregator's own machine.
+    pub member: Text,
+    /// One entry for each party that has described this person, at most [`crate::limits::MAX_PERSON_DETAILS`].
+    pub details: Vec<PersonDetails>,
+}
+
+/// What one party says about a person. Fields that it does not know are empty.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PersonDetails {
+    /// The issuer of the OpenID Connect provider that says it; empty if an operator of the aggregator has entered it.
+    pub provider: Text,
+    /// The full name.
+    pub full_name: Text,
+    /// The organisation.
+    pub organisation: Text,
+    /// The email address.
+    pub email: Text,
 }
 
 impl fmt::Debug for StudyOffer {
@@ -89,6 +113,8 @@ pub struct JobOffer {
     /// The job's place in the order in which all nodes reserve: a lower rank goes first, and the lower hash among equal
     /// ranks. `None` from earlier software, and for questions.
     pub rank: Option<u64>,
+    /// Who has submitted the job; `None` from earlier software.
+    pub requester: Option<Requester>,
 }
 
 /// A job from whose model another one goes on.

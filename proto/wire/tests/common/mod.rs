@@ -130,6 +130,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 study: job,
                 answer: StudyAnswer::Approved,
                 until: 1_900_000_000,
+                message: Default::default(),
             }),
         ),
     ]
@@ -160,6 +161,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
                 manifest: b"{}".to_vec(),
                 signature: [7; 64],
                 start: None,
+                requester: None,
             }),
         ),
         (
@@ -169,6 +171,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
                 manifest: b"{}".to_vec(),
                 signature: [7; 64],
                 start: Some(JobStart { manifest: b"[]".to_vec(), certificate: vec![6; 4] }),
+                requester: None,
             }),
         ),
         ("secagg", ToNode::Secagg(Secagg { job, frame: vec![4, 5].into() })),
@@ -215,6 +218,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
                 study: b"{}".to_vec(),
                 signature: [5; 64],
                 ended: None,
+                requester: None,
             }),
         ),
         (
@@ -223,6 +227,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
                 study: b"{}".to_vec(),
                 signature: [5; 64],
                 ended: Some(Text::clipped("researcher/ada is gone")),
+                requester: None,
             }),
         ),
         ("known_book", ToNode::KnownBook(Some(BookMark { entries: 40, mark: [7; 32] }))),

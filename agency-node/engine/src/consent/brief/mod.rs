@@ -9,7 +9,6 @@ mod subject;
 use serde::Serialize;
 use tributary_dp::Adversary;
 use tributary_job::catalogue::Unshown;
-use tributary_job::query::QuerySpec;
 use tributary_job::spec::printable;
 use tributary_job::{Job, OperationPlan};
 
@@ -69,6 +68,9 @@ pub struct Brief {
     pub decision: Option<Decision>,
     /// Who has approved it.
     pub approvals: Vec<Given>,
+    /// Who asks, if the aggregator has said so. The caller fills it in from the node's state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requester: Option<crate::consent::Requester>,
     /// How many have to.
     pub people: u32,
 }
@@ -243,7 +245,7 @@ impl Brief {
             submission: printable(&manifest.nonce),
             study: spec.study.as_ref().map(study),
             project: spec.project.clone(),
-            question: spec.query.as_ref().map_or_else(Vec::new, QuerySpec::in_words),
+            question: spec.describe_question(),
             work: work(job, declared, from.policy),
             data: Data {
                 dataset: spec.dataset.clone(),
@@ -263,6 +265,7 @@ impl Brief {
             policy: from.policy.check(job).err().map(|refusal| refusal.to_string()),
             decision: from.consent.decisions.get(&job.hash().to_string()).cloned(),
             approvals: from.approvals.clone(),
+            requester: None,
             people: from.policy.approval.people,
             job: job.hash().to_string(),
         }

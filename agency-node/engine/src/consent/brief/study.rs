@@ -38,6 +38,9 @@ pub struct StudyBrief {
     pub decision: Option<Decision>,
     /// Who has approved it.
     pub approvals: Vec<Given>,
+    /// Who asks, if the aggregator has said so. The caller fills it in from the node's state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requester: Option<crate::consent::Requester>,
     /// How many have to.
     pub people: u32,
 }
@@ -98,6 +101,7 @@ impl StudyBrief {
             terms_problem: card.as_ref().err().map(ToString::to_string),
             decision,
             approvals,
+            requester: None,
             people,
         }
     }

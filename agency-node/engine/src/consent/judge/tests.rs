@@ -154,12 +154,16 @@ fn a_tampered_statement_or_a_foreign_signature_is_refused() {
         (signed.statement.clone(), String::new()),
         (signed.statement.clone(), "zz".repeat(64)),
     ] {
-        scene.approve(SignedApproval { statement, signature });
+        scene.approve(SignedApproval { statement, signature, passkey: None });
         assert!(scene.waits().contains("not signed by the registered key of jane"));
     }
     let spaced = signed.statement.replace(":", ": ");
     for statement in [spaced, "{}".into(), "x".repeat(9000), String::new()] {
-        scene.approve(SignedApproval { statement, signature: signed.signature.clone() });
+        scene.approve(SignedApproval {
+            statement,
+            signature: signed.signature.clone(),
+            passkey: None,
+        });
         assert!(scene.waits().contains("cannot be read"), "{}", scene.waits());
     }
 }
@@ -215,8 +219,9 @@ fn nothing_runs_and_nobody_decides_while_an_approved_dataset_cannot_be_read() {
 #[test]
 fn a_no_wins_over_everything() {
     let (by, at, reason) = ("joe".to_owned(), NOW.to_owned(), "not this year".to_owned());
-    let denied = Decision::Denied { by: by.clone(), at: at.clone(), reason: reason.clone() };
-    let revoked = Decision::Revoked { by, at, reason };
+    let denied =
+        Decision::Denied { by: by.clone(), at: at.clone(), reason: reason.clone(), message: None };
+    let revoked = Decision::Revoked { by, at, reason, message: None };
     for no in [denied, revoked] {
         for required in [true, false] {
             let mut scene = granted();
@@ -501,7 +506,7 @@ fn two_people_are_two_and_both_have_to_go_on_wanting_it() {
     // One says no, and that is what the agency says.
     let mut scene = both(2, "2026-03-02T00:00:00Z");
     let (by, at, reason) = ("joe".to_owned(), NOW.to_owned(), "a person withdrew".to_owned());
-    scene.consent.decide("j", Decision::Revoked { by, at, reason });
+    scene.consent.decide("j", Decision::Revoked { by, at, reason, message: None });
     assert!(matches!(scene.verdict(), Verdict::Refused(_)));
 }
 
@@ -513,9 +518,42 @@ fn a_job_that_was_refused_is_over_whoever_approves_it_later() {
         scene.rules.auto = Some(automatic());
         scene.rules.required = required;
         let (by, at, reason) = ("joe".to_owned(), NOW.to_owned(), "not this year".to_owned());
-        scene.consent.decide("j", Decision::Revoked { by, at, reason });
+        scene.consent.decide("j", Decision::Revoked { by, at, reason, message: None });
         let again = approval().sign(&scene.jane).unwrap();
         scene.approve(again);
         assert!(matches!(scene.verdict(), Verdict::Refused(why) if why.contains("not this year")));
     }
+}
+
+#[test]
+fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
+    use crate::fixtures::authenticator::{Authenticator, ORIGIN};
+    let (mut scene, jane) = (scene(), Authenticator::new(ORIGIN));
+    let signed = jane.approve(&approval());
+    scene.approve(signed.clone());
+    assert!(scene.waits().contains("not signed by the registered key"), "she has a key file alone");
+    let key_file = scene.consent.stewards.remove(JANE).unwrap();
+    scene.consent.passkeys.insert(JANE.into(), jane.passkey.clone());
+    assert!(matches!(scene.verdict(), Verdict::Granted(Grounds::Steward { .. })));
+    scene.version = Ok("v2".into());
+    assert!(scene.waits().contains("has changed"));
+    scene.approve(SignedApproval {
+        statement: signed.statement.replace("v1", "v2"),
+        ..signed.clone()
+    });
+    assert!(scene.waits().contains("another request"), "{}", scene.waits());
+
+    // Two names for one passkey are one person, and so are one person's key file and passkey.
+    (scene.version, scene.rules.people) = (Ok("v1".into()), 2);
+    scene.consent.stewards.insert(JANE.into(), key_file);
+    scene.approve(approval().sign(&scene.jane).unwrap());
+    scene.approve(signed);
+    let by_joe = Approval { steward: "joe".into(), ..approval() };
+    scene.consent.passkeys.insert("joe".into(), jane.passkey.clone());
+    scene.approve(jane.approve(&by_joe));
+    assert!(scene.waits().contains("wants 2 people"));
+    let joe = Authenticator::new(ORIGIN);
+    scene.consent.passkeys.insert("joe".into(), joe.passkey.clone());
+    scene.approve(joe.approve(&by_joe));
+    assert!(matches!(scene.verdict(), Verdict::Granted(Grounds::Steward { .. })));
 }

@@ -230,8 +230,9 @@ fn an_approval_is_for_one_study_one_dataset_and_one_version_unless_it_says_any()
 #[test]
 fn a_no_to_either_wins_over_every_yes() {
     let (by, at, reason) = ("joe".to_owned(), String::new(), "not this year".to_owned());
-    let denied = Decision::Denied { by: by.clone(), at: at.clone(), reason: reason.clone() };
-    for no in [denied, Decision::Revoked { by, at, reason }] {
+    let denied =
+        Decision::Denied { by: by.clone(), at: at.clone(), reason: reason.clone(), message: None };
+    for no in [denied, Decision::Revoked { by, at, reason, message: None }] {
         for refused in [STUDY, "j"] {
             for mut scene in [scene(), Scene::unasked()] {
                 scene.terms = Ok(None);
@@ -256,7 +257,7 @@ fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
         scene.policy.approval.stewards.insert(name.into(), vec!["d".to_owned()]);
     }
     scene.expect("granted", "asks for no approval");
-    scene.consent.decide(STUDY, Decision::Denied { by, at, reason });
+    scene.consent.decide(STUDY, Decision::Denied { by, at, reason, message: None });
     scene.approve(STUDY, ("d", "v1"));
     assert!(matches!(scene.standing(), Standing::Waits(why) if why.contains("not this year")));
     scene.expect("waits", "not this year");

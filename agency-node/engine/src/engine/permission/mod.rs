@@ -125,7 +125,10 @@ impl Engine {
                 Deferral { for_steward: true, ..deferral(RefusalCode::NotApproved, local) }
             }
             Verdict::Unreadable(local) => Deferral::unreadable(local),
-            Verdict::Refused(local) => deferral(RefusalCode::ApprovalRefused, local),
+            Verdict::Refused(local) => {
+                let message = self.consent.refusal_message(&hash);
+                Deferral { local, ..Refusal::new(RefusalCode::ApprovalRefused, message).into() }
+            }
             Verdict::Excluded(local) => deferral(RefusalCode::PolicyTerms, local),
             Verdict::NotCovered(local) => deferral(RefusalCode::UnknownStudy, local),
             Verdict::Outside(local) => deferral(RefusalCode::OutsideProject, local),

@@ -49,7 +49,7 @@ fn approve_until(scene: &mut Scene, hash: &str, version: &str, end: &str) {
 
 pub(super) fn revoke(scene: &mut Scene, hash: &str) {
     let (by, at, reason) = ("jane".to_owned(), now().0, "the study was another one".to_owned());
-    scene.consent.decide(hash, Decision::Revoked { by, at, reason });
+    scene.consent.decide(hash, Decision::Revoked { by, at, reason, message: None });
     scene.tell();
 }
 

@@ -3,7 +3,7 @@
 use tributary_render::{Section, Table, Text, literal};
 use tributary_value::number::thousands;
 
-use super::{approvals, short};
+use super::{approvals, requester, short};
 use crate::consent::Decision;
 use crate::consent::brief::{Brief, Budget, Data, Member, NamedStudy, Privacy, Work};
 
@@ -51,17 +51,17 @@ fn who_asks(brief: &Brief) -> Section {
             Some(format!("It names a study that is not known here: {}", short(hash))),
         ),
     };
-    Section::new("Who asks")
-        .facts([
-            ("aggregator", address),
-            ("its pinned key", key),
-            ("job", &brief.job),
-            ("submitted as", &brief.submission),
-            ("project", &brief.project.clone().unwrap_or_default()),
-            ("study", &study),
-        ])
-        .say("A job names no person: the central team knows who has submitted it.")
-        .warn(unknown)
+    let person = brief.requester.as_ref().map(|one| one.member.clone()).unwrap_or_default();
+    let section = Section::new("Who asks").facts([
+        ("person", &person),
+        ("aggregator", address),
+        ("its pinned key", key),
+        ("job", &brief.job),
+        ("submitted as", &brief.submission),
+        ("project", &brief.project.clone().unwrap_or_default()),
+        ("study", &study),
+    ]);
+    requester::describe(section, brief.requester.as_ref()).warn(unknown)
 }
 
 /// Where a model is trained.

@@ -1,6 +1,7 @@
 //! What a data steward reads before a decision: a job or a study, told once for the terminal and for the desk.
 
 mod job;
+mod requester;
 mod study;
 
 use tributary_render::Section;

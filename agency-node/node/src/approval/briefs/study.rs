@@ -4,7 +4,7 @@ use tributary_job::Operation;
 use tributary_job::catalogue::{Research, Study, Unshown};
 use tributary_render::{Section, Table, Text};
 
-use super::approvals;
+use super::{approvals, requester};
 use crate::consent::Decision;
 use crate::consent::brief::{StudyBrief, TermFit};
 
@@ -54,7 +54,8 @@ fn who(brief: &StudyBrief) -> Section {
         (brief.kind, &brief.study),
     ];
     let project = study.project.iter().filter(|_| !study.charter);
-    Section::new("Who asks").facts(facts.into_iter().chain(project.map(|name| ("project", name))))
+    let facts = facts.into_iter().chain(project.map(|name| ("project", name)));
+    requester::describe(Section::new("Who asks").facts(facts), brief.requester.as_ref())
 }
 
 /// What it means to approve a project.

@@ -38,7 +38,7 @@ fn only_what_waits_for_a_steward_is_asked() {
 #[test]
 fn a_study_that_waits_is_asked_about_too() {
     let outputs = |answer| {
-        let reply = StudyReply { study: [7; 32], answer, until: 0 };
+        let reply = StudyReply { study: [7; 32], answer, until: 0, message: Default::default() };
         vec![Output::Send(FromNode::StudyReply(reply))]
     };
     assert_eq!(asked_approvals(&outputs(StudyAnswer::Waits)), [("07".repeat(32), true)]);

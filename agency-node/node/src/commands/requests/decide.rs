@@ -3,17 +3,29 @@
 
 use anyhow::{bail, ensure};
 use time::Duration;
-use tributary_job::{JobSpec, Manifest};
+use tributary_job::{Job, JobSpec, Manifest};
+use tributary_value::terminal::printable;
 
-use super::approval::{Approved, Approving, Effect, draft, store};
+use super::approval::{Approved, Approving, Effect, Submission, draft, store};
 use super::studies::{self, OfferedStudy};
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, checked_reason, record_no};
 use crate::consent::{Approval, Decision, Grounds, Standing, Verdict};
-use crate::state::audit;
 
 /// Longest reason, characters.
 pub(crate) const MAX_REASON: usize = 300;
+
+/// Longest message to the requester, characters. With the words around it, it fits into a text of the protocol.
+pub(crate) const MAX_MESSAGE: usize = 200;
+
+/// Why a request is refused.
+#[derive(Clone, Copy)]
+pub(crate) struct Explanation<'a> {
+    /// For the agency's own record. If it is empty, the message takes its place.
+    pub(crate) reason: &'a str,
+    /// For the requester; may be empty. It leaves the agency.
+    pub(crate) message: &'a str,
+}
 
 /// Approves the job or the study whose hash begins like this.
 pub(crate) async fn approve_request(
@@ -25,9 +37,40 @@ pub(crate) async fn approve_request(
     if let Some(study) = studies::find(context, prefix).await? {
         return studies::approve(context, &study, key, terms).await;
     }
+    ensure_terms_of_job(terms)?;
+    approve(context, prefix, key, terms.expires, terms.seen).await
+}
+
+/// The statement that a steward has to sign to approve a job or a study; [`submit_approval`] takes it back with the signature.
+pub(crate) async fn draft_approval(
+    context: &CommandContext,
+    prefix: &str,
+    steward: &str,
+    terms: Approving<'_>,
+) -> anyhow::Result<Approval> {
+    if let Some(study) = studies::find(context, prefix).await? {
+        return studies::draft_for_study(context, &study, steward, terms).await;
+    }
+    ensure_terms_of_job(terms)?;
+    draft_for_job(context, &approvable_job(context, prefix).await?, steward, terms).await
+}
+
+/// Judges a signed approval of a job or a study, and stores it if it holds.
+pub(crate) async fn submit_approval(
+    context: &CommandContext,
+    submission: Submission,
+) -> anyhow::Result<Approved> {
+    let hash = &submission.approval.job;
+    if let Some(study) = studies::find(context, hash).await? {
+        return studies::submit_for_study(context, &study, submission).await;
+    }
+    submit_for_job(context, &approvable_job(context, hash).await?, submission).await
+}
+
+fn ensure_terms_of_job(terms: Approving<'_>) -> anyhow::Result<()> {
     ensure!(!terms.any_version, "--any-version is for studies: a job is approved for one");
     ensure!(!terms.own_networks, "--own-networks is for studies: a job has one network at most");
-    approve(context, prefix, key, terms.expires, terms.seen).await
+    Ok(())
 }
 
 /// The whole hash of the one request that begins like this, and the study if it is one.
@@ -49,13 +92,20 @@ pub(crate) async fn approve(
     expires: Duration,
     seen: Option<&str>,
 ) -> anyhow::Result<Approved> {
-    let request = context.request(job).await?;
+    let job = approvable_job(context, job).await?;
+    let terms = Approving { expires, any_version: false, own_networks: false, seen };
+    let approval = draft_for_job(context, &job, &key.name, terms).await?;
+    submit_for_job(context, &job, Submission::with_key(approval, key)?).await
+}
+
+/// The job whose hash begins like this, unless no approval can help it.
+async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Result<Job> {
+    let request = context.request(prefix).await?;
     let requested_job = context.read(&request)?;
-    let (spec, job) = (requested_job.spec(), request.job.as_str());
     if let Some(outcome) = &request.outcome {
         bail!("this job is over here ({outcome}); the same work has to be submitted as a new job");
     }
-    if let Some(no) = context.consent.refusal(job) {
+    if let Some(no) = context.consent.refusal(&request.job) {
         bail!(
             "{no}. That ended this job here for good; the same work has to be submitted as a new job"
         );
@@ -63,19 +113,38 @@ pub(crate) async fn approve(
     if let Err(refusal) = context.policy.check(&requested_job) {
         bail!("the policy refuses this job, and no approval changes that: {refusal}");
     }
-    let terms = Approving { expires, any_version: false, own_networks: false, seen };
-    let approval = draft(context, key, (job, &spec.dataset), terms, None).await?;
-    let Approval { steward, dataset, dataset_version: version, expires, .. } = &approval;
-    let (name, short) = (&spec.name, job.get(..12).unwrap_or(job));
+    Ok(requested_job)
+}
+
+async fn draft_for_job(
+    context: &CommandContext,
+    job: &Job,
+    steward: &str,
+    terms: Approving<'_>,
+) -> anyhow::Result<Approval> {
+    let hash = job.hash().to_string();
+    let approval = draft(context, steward, (&hash, &job.spec().dataset), terms, None).await?;
+    let hidden =
+        Some(context.with_case(job, |case| case.hidden(&context.policy, &context.consent)));
+    Ok(Approval { hidden, ..approval })
+}
+
+async fn submit_for_job(
+    context: &CommandContext,
+    requested_job: &Job,
+    submission: Submission,
+) -> anyhow::Result<Approved> {
+    let Approval { job, steward, dataset, dataset_version: version, expires, .. } =
+        &submission.approval;
+    let (name, short) = (&requested_job.spec().name, job.get(..12).unwrap_or(job));
     let words = format!(
         "{steward} approved {name} ({short}) on {dataset} version {version} until {expires}"
     );
     let (policy, before) = (&context.policy, &context.consent);
-    let hidden = Some(context.with_case(&requested_job, |case| case.hidden(policy, before)));
-    let note = store(context, key, Approval { hidden, ..approval }, false, |signed, consent| {
-        let holds = context.with_case(&requested_job, |case| case.check(policy, before, signed));
+    let note = store(context, submission, false, |signed, consent| {
+        let holds = context.with_case(requested_job, |case| case.check(policy, before, signed));
         let holds = holds.map_err(|error| error.to_string());
-        Ok(match context.verdict(&requested_job, consent) {
+        Ok(match context.verdict(requested_job, consent) {
             Verdict::Granted(Grounds::Steward { .. }) => Effect::Decisive,
             Verdict::Granted(grounds) => {
                 Effect::Needless(format!("it runs without this approval: {grounds}"))
@@ -93,25 +162,36 @@ pub(crate) async fn approve(
     Ok(Approved { words, note: note.await? })
 }
 
-/// Denies a job or a study, or revokes its approval. Says what follows.
+/// As `refuse_as`, by this account and without a message.
+#[cfg(test)]
 pub(crate) async fn record_refusal(
     context: &CommandContext,
     job: &str,
     reason: &str,
     revoke: bool,
 ) -> anyhow::Result<&'static str> {
-    refuse_as(audit::operator(), context, job, reason, revoke).await
+    refuse_as(
+        crate::state::audit::operator(),
+        context,
+        job,
+        Explanation { reason, message: "" },
+        revoke,
+    )
+    .await
 }
 
-/// As [`record_refusal`], with the words by which the record names who says no.
+/// Denies a job or a study, or revokes its approval. `by` is how the record names who says no. Says what follows.
 pub(crate) async fn refuse_as(
     by: String,
     context: &CommandContext,
     job: &str,
-    reason: &str,
+    Explanation { reason, message }: Explanation<'_>,
     revoke: bool,
 ) -> anyhow::Result<&'static str> {
-    let reason = checked_reason(reason, MAX_REASON)?;
+    ensure!(message.chars().count() <= MAX_MESSAGE, "--message: at most {MAX_MESSAGE} characters");
+    let message = Some(printable(message).trim().to_owned()).filter(|message| !message.is_empty());
+    let reason = message.as_deref().filter(|_| reason.trim().is_empty()).unwrap_or(reason);
+    let (reason, has_message) = (checked_reason(reason, MAX_REASON)?, message.is_some());
     let (job, study) = resolve(context, job).await?;
     let what = study.as_ref().map_or("job", |offered| offered.study.word());
     let at = context.now.0.clone();
@@ -123,16 +203,23 @@ pub(crate) async fn refuse_as(
         // Revoking is the emergency stop, so it also ends a job that the policy or its study has let pass.
         let has_passed = !is_begun && study.is_none() && is_granted(context, &job).await?;
         ensure!(is_begun || has_passed, "this {what} is not approved; `study deny` denies it");
-        Decision::Revoked { by: by.clone(), at, reason }
+        Decision::Revoked { by: by.clone(), at, reason, message }
     } else {
         ensure!(!approved, "this {what} is approved; `study revoke` revokes that");
-        Decision::Denied { by: by.clone(), at, reason }
+        Decision::Denied { by: by.clone(), at, reason, message }
     };
     record_no(&context.storage, &job, study.is_some(), &decision).await?;
     if let Some(study) = study {
         end_jobs_of(context, &study, by).await?;
     }
     Ok(match (revoke, what) {
+        (false, _) if has_message => {
+            "denied; the message goes to the requester through the aggregator"
+        }
+        (true, _) if has_message => {
+            "revoked; what is in progress here ends before its next charge, and the message goes to the requester through \
+             the aggregator"
+        }
         (false, _) => "denied; the aggregator gets a code, not the reason",
         (true, "job") => "revoked; if the job is in progress here it ends before its next charge",
         (true, _) => "revoked; jobs of it that are in progress here end before their next charge",
@@ -199,7 +286,7 @@ async fn end_jobs_of(
             let (job, at) = (hex::encode(open.hash()), context.now.0.clone());
             let reason =
                 format!("its {} {} was refused", study.word(), hash.get(..12).unwrap_or(hash));
-            let decision = Decision::Revoked { by: by.clone(), at, reason };
+            let decision = Decision::Revoked { by: by.clone(), at, reason, message: None };
             record_no(&context.storage, &job, false, &decision).await?;
         }
     }

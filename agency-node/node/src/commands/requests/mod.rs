@@ -17,7 +17,7 @@ use tributary_process::println_hint;
 use tributary_render::in_lines;
 
 use self::approval::{Approved, Approving};
-use self::decide::{approve_request, record_refusal, span, take_back};
+use self::decide::{Explanation, approve_request, refuse_as, span, take_back};
 use super::Dir;
 use crate::approval::briefs;
 use crate::approval::steward_key::StewardKey;
@@ -93,9 +93,8 @@ pub enum Requests {
         /// The hash of the job or study, or the beginning of it.
         #[arg(value_name = "HASH")]
         job: String,
-        /// Why; stays in this agency's own record.
-        #[arg(long, value_name = "TEXT")]
-        reason: String,
+        #[command(flatten)]
+        why: Why,
     },
     /// Revoke all approvals of a job or a study. A job in progress ends here for good, before it charges again; with a
     /// study, all its jobs do. To revoke a project is to leave it.
@@ -105,13 +104,32 @@ pub enum Requests {
         /// The hash of the job or study, or the beginning of it.
         #[arg(value_name = "HASH")]
         job: String,
-        /// Why; stays in this agency's own record.
-        #[arg(long, value_name = "TEXT")]
-        reason: String,
+        #[command(flatten)]
+        why: Why,
         /// Take back the approval of this steward alone: those of others count on, and if they are too few it waits.
-        #[arg(long, value_name = "NAME")]
+        #[arg(long, value_name = "NAME", conflicts_with = "message")]
         steward: Option<String>,
     },
+}
+
+// The options that explain a refusal.
+#[derive(Debug, clap::Args)]
+pub struct Why {
+    /// Why; stays in this agency's own record.
+    #[arg(long, value_name = "TEXT", required_unless_present = "message")]
+    reason: Option<String>,
+    /// What the researcher is told, at most 200 characters. It LEAVES the agency: the central team and other people with a
+    /// role can read it, and that of a job also goes to the job's other agencies and into its signed record.
+    #[arg(long, value_name = "TEXT")]
+    message: Option<String>,
+}
+
+impl Why {
+    fn explanation(&self) -> Explanation<'_> {
+        let [reason, message] =
+            [&self.reason, &self.message].map(|text| text.as_deref().unwrap_or_default());
+        Explanation { reason, message }
+    }
 }
 
 impl Requests {
@@ -151,22 +169,23 @@ impl Requests {
                 println_hint!("{words}; `agency-node study revoke` revokes it");
                 Ok(())
             }
-            Self::Deny { dir, job, reason } => refuse(&dir, &job, &reason, false).await,
-            Self::Revoke { dir, job, reason, steward: None } => {
-                refuse(&dir, &job, &reason, true).await
-            }
-            Self::Revoke { dir, job, reason, steward: Some(steward) } => {
+            Self::Deny { dir, job, why } => refuse(&dir, &job, &why, false).await,
+            Self::Revoke { dir, job, why, steward: None } => refuse(&dir, &job, &why, true).await,
+            Self::Revoke { dir, job, why, steward: Some(steward) } => {
                 let (context, by) = (CommandContext::open(&dir).await?, audit::operator());
-                println!("{}", take_back(by, &context, &job, &steward, &reason).await?);
+                println!(
+                    "{}",
+                    take_back(by, &context, &job, &steward, why.explanation().reason).await?
+                );
                 Ok(())
             }
         }
     }
 }
 
-async fn refuse(dir: &Dir, job: &str, reason: &str, revoke: bool) -> anyhow::Result<()> {
+async fn refuse(dir: &Dir, job: &str, why: &Why, revoke: bool) -> anyhow::Result<()> {
     let context = CommandContext::open(dir).await?;
-    println!("{}", record_refusal(&context, job, reason, revoke).await?);
+    println!("{}", refuse_as(audit::operator(), &context, job, why.explanation(), revoke).await?);
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 use tributary_secagg::Identity;
 
 use super::decide::approve;
+use super::decide::record_refusal;
 use super::*;
 use crate::consent::brief::Brief;
 use crate::data_dir::DataDir;
@@ -146,7 +147,7 @@ async fn the_brief_says_what_runs_on_what_at_what_cost_and_who_is_unknown() {
     let text = said(&context.brief(&job));
     for words in [
         "A small job for tests.",
-        "A job names no person: the central team knows who has submitted it",
+        "has sent no full name or address: ask the central team",
         "one round of statistics, then 3 rounds of training",
         "x (a number, cut to 0 to 10)",
         "y (what is to be predicted)",

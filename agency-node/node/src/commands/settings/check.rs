@@ -48,6 +48,10 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
             eprintln!("warning: dataset {}: {problem}", row.name);
         }
     }
+    // Only warnings: the daemon runs without the desk.
+    for problem in crate::desk::service::check(dir, &config).await {
+        eprintln_hint!("warning: {problem}");
+    }
     let targets = follow::check(&notices::targets(dir, &config)?);
     modes(dir, &config)?
         .iter()
@@ -79,7 +83,7 @@ fn exposed_key(row: &DatasetRow) -> Option<String> {
 }
 
 /// Files that others may change, and a database that others may read.
-fn modes(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
+pub(crate) fn modes(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let policy = dir.path().join(&config.policy);
     let mut warnings = Vec::new();
     for found in file_modes::files(dir.path(), std::slice::from_ref(&policy))? {

@@ -19,7 +19,7 @@ use crate::consent::VersionError;
 use crate::consent::brief::{Brief, Sources};
 use crate::consent::studies::card_of;
 use crate::consent::unseen::with_made;
-use crate::consent::{Case, Consent, Decision, RequestRow, Verdict, judge};
+use crate::consent::{Case, Consent, Decision, RequestRow, Requester, Verdict, judge};
 use crate::data_dir::DataDir;
 use crate::datasets::records::Records;
 use crate::datasets::version::Versions;
@@ -42,6 +42,11 @@ pub struct Passphrase {
 }
 
 impl Passphrase {
+    /// As if the user had given this file, or none.
+    pub fn from_file(passphrase_file: Option<PathBuf>) -> Self {
+        Self { passphrase_file }
+    }
+
     /// The passphrase, if one is given.
     pub fn read(&self) -> anyhow::Result<Option<Zeroizing<String>>> {
         let Some(path) = &self.passphrase_file else { return Ok(None) };
@@ -65,6 +70,8 @@ pub struct CommandContext {
     pub clock_problem: Option<String>,
     /// Published cards, canonical text by dataset.
     pub cards: BTreeMap<String, String>,
+    /// Who asks, by the hash of the job or study.
+    pub requesters: BTreeMap<String, Requester>,
     salt: Vec<u8>,
     /// Versions that were asked for: each takes reading the whole dataset.
     versions: Mutex<BTreeMap<String, Result<String, String>>>,
@@ -103,6 +110,7 @@ impl CommandContext {
             now,
             clock_problem,
             cards: storage.cards().await?,
+            requesters: storage.requesters().await?,
             salt: storage.salt().await?,
             versions: Mutex::default(),
             tables: Mutex::default(),
@@ -226,7 +234,8 @@ impl CommandContext {
             card: with_made(card_of(&self.cards, dataset), self.consent.made.get(dataset)),
             approvals: self.with_case(job, |case| case.approvals(&self.policy, &self.consent)),
         };
-        Brief::of(job, &sources)
+        let requester = self.requesters.get(&job.hash().to_string()).cloned();
+        Brief { requester, ..Brief::of(job, &sources) }
     }
 
     /// The aggregator's address and the fingerprint of its pinned key.
@@ -314,8 +323,8 @@ pub async fn record_no(
     decision: &Decision,
 ) -> anyhow::Result<()> {
     let (by, at, reason) = match decision.clone() {
-        Decision::Denied { by, at, reason } | Decision::Revoked { by, at, reason } => {
-            (by, at, reason)
+        Decision::Denied { by, at, reason, .. } | Decision::Revoked { by, at, reason, .. } => {
+            (by, at, decision.with_message(&reason))
         }
         Decision::Withdrawn { steward, by, at, reason } => {
             (by, at, format!("the approval by {steward} alone: {reason}"))

@@ -17,6 +17,8 @@ use crate::commands::dataset::card::{
 use crate::commands::support::context::read_clock;
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
+use crate::desk::service::ceremony::Purpose;
+use crate::desk::service::passkey;
 use crate::state::storage::{DatasetRow, Storage};
 
 /// Lines of the text that are seen at once.
@@ -77,47 +79,90 @@ pub async fn change(
     Path(name): Path<String>,
     Form(change): Form<Change>,
 ) -> Answer {
-    at_once(async {
-        let storage = here.storage().await?;
-        let row = dataset(&storage, &name).await?;
-        let (now, _) = read_clock(&storage).await.map_err(refused)?;
-        let before = storage.cards().await.map_err(refused)?.remove(&name).unwrap_or_default();
-        if change.what == "withdraw" {
-            if before.is_empty() {
-                let text = "This dataset has no card.";
-                return Err(problem(StatusCode::CONFLICT, "Nothing was changed", text));
-            }
-            let done = withdraw_card(&storage, &name, &now).await.map_err(refused)?;
-            return Ok(done_with(&done, &shown_again(&before, None), false));
+    // A card hides columns and sets terms, so its change can let jobs run: a sign-in alone must not make one.
+    at_once(apply(&here, &name, &change, here.steward.is_some()))
+}
+
+/// Publishes the text that a passkey has confirmed, or withdraws the card without one.
+pub(super) async fn apply_confirmed(here: &Visit, name: &str, text: Option<String>) -> Answer {
+    let what = if text.is_some() { "publish" } else { "withdraw" }.to_owned();
+    apply(here, name, &Change { what, text: text.unwrap_or_default() }, false).await
+}
+
+/// With `needs_passkey` it changes nothing, and asks for the confirmation.
+async fn apply(here: &Visit, name: &str, change: &Change, needs_passkey: bool) -> Answer {
+    let storage = here.storage().await?;
+    let row = dataset(&storage, name).await?;
+    let (now, _) = read_clock(&storage).await.map_err(refused)?;
+    let before = storage.cards().await.map_err(refused)?.remove(name).unwrap_or_default();
+    if change.what == "withdraw" {
+        if before.is_empty() {
+            let text = "This dataset has no card.";
+            return Err(problem(StatusCode::CONFLICT, "Nothing was changed", text));
         }
-        // Browsers end lines as old terminals did.
-        let text = change.text.replace("\r\n", "\n");
-        let facts = facts(&here.desk.dir, &storage, &row, &now).await.map_err(refused)?;
-        let Draft { card, warnings } = match draft(&text, facts, &row) {
-            Ok(draft) => draft,
-            Err(error) => return Ok(mistaken(&here, &name, &text, &error)),
-        };
-        let by_studies = read_by_studies(&storage, &before, &card).await.map_err(refused)?;
-        let warnings: Vec<String> = warnings.into_iter().chain(by_studies).collect();
-        let again = shown_again(&before, Some(&card));
-        if change.what == "publish" {
-            let done = publish_card(&storage, &card, &now).await.map_err(refused)?;
-            let is_retired = storage.retired().await.map_err(refused)?.contains_key(&name);
-            return Ok(done_with(&done, &again, is_retired));
+        if needs_passkey {
+            let main = html! {
+                p { "The dataset then has no terms, and nobody finds it any more." }
+                (hidden_no_more(&shown_again(&before, None)))
+                (confirmation(here, name, (None, before), "Withdraw with your passkey").await?)
+            };
+            return Ok(PageContent::new(format!("Withdraw the card of {name}"), main));
         }
-        let fields = html! { (what("publish")) input type="hidden" name="text" value=(text); };
-        let main = html! {
-            section {
-                h2 { "What others will see" }
-                @for warning in &warnings { p.problem { (warning) } }
-                (hidden_no_more(&again))
-                (shown(&card))
-                (forms::post(&address(&name), &here.token, &fields, "Publish"))
-            }
-            section { h2 { "Change it" } (text_to_look_at(&here, &name, &text)) }
-        };
-        Ok(PageContent::new(format!("Card of {name}, not yet published"), main))
-    })
+        let done = withdraw_card(&storage, name, &now).await.map_err(refused)?;
+        return Ok(done_with(&done, &shown_again(&before, None), false));
+    }
+    // Browsers end lines as old terminals did.
+    let text = change.text.replace("\r\n", "\n");
+    let facts = facts(&here.desk.dir, &storage, &row, &now).await.map_err(refused)?;
+    let Draft { card, warnings } = match draft(&text, facts, &row) {
+        Ok(draft) => draft,
+        Err(error) => return Ok(mistaken(here, name, &text, &error)),
+    };
+    let by_studies = read_by_studies(&storage, &before, &card).await.map_err(refused)?;
+    let warnings: Vec<String> = warnings.into_iter().chain(by_studies).collect();
+    let again = shown_again(&before, Some(&card));
+    if change.what == "publish" && !needs_passkey {
+        let done = publish_card(&storage, &card, &now).await.map_err(refused)?;
+        let is_retired = storage.retired().await.map_err(refused)?.contains_key(name);
+        return Ok(done_with(&done, &again, is_retired));
+    }
+    let fields = html! { (what("publish")) input type="hidden" name="text" value=(text); };
+    let publish = if needs_passkey {
+        confirmation(here, name, (Some(text.clone()), before), "Publish with your passkey").await?
+    } else {
+        forms::post(&address(name), &here.token, &fields, "Publish")
+    };
+    let main = html! {
+        section {
+            h2 { "What others will see" }
+            @for warning in &warnings { p.problem { (warning) } }
+            (hidden_no_more(&again))
+            (shown(&card))
+            (publish)
+        }
+        section { h2 { "Change it" } (text_to_look_at(here, name, &text)) }
+    };
+    Ok(PageContent::new(format!("Card of {name}, not yet published"), main))
+}
+
+/// The form that confirms a new text by passkey, or why this steward cannot. `before` is the published card.
+async fn confirmation(
+    here: &Visit,
+    name: &str,
+    (text, before): (Option<String>, String),
+    button: &str,
+) -> Result<Markup, PageContent> {
+    let context = here.context().await?;
+    let registered = context.consent.passkeys.get(&here.signed_in()?.name);
+    match here.check_dataset(&context, name).and_then(|()| passkey::usable(here, registered)) {
+        Ok(key) => passkey::form(
+            here,
+            Purpose::Card { dataset: name.to_owned(), text, before },
+            Some(key),
+            button,
+        ),
+        Err(page) => Ok(page.main),
+    }
 }
 
 async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageContent> {

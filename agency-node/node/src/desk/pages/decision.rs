@@ -7,21 +7,24 @@ use axum::extract::{Form, Path};
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::{Deserialize, Deserializer};
-use tributary_render::boxes;
 use tributary_render::forms::{self, Field};
+use tributary_render::{boxes, facts};
 use zeroize::Zeroizing;
 
 use super::{Answer, Here, at_once, in_a_page};
 use crate::approval::steward_key::{KeyFile, KeyFileError, StewardKey};
-use crate::commands::requests::State;
-use crate::commands::requests::approval::{Approved, Approving};
+use crate::commands::requests::approval::{Approved, Approving, Submission};
 use crate::commands::requests::decide::{
-    MAX_REASON, approve_request, refuse_as, resolve, span, take_back,
+    Explanation, MAX_MESSAGE, MAX_REASON, approve_request, draft_approval, refuse_as, resolve,
+    span, submit_approval, take_back,
 };
+use crate::commands::requests::{State, state_of};
 use crate::commands::support::context::CommandContext;
-use crate::consent::ANY_VERSION;
+use crate::consent::{ANY_VERSION, SignedApproval};
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
+use crate::desk::service::ceremony::Purpose;
+use crate::desk::service::passkey;
 use crate::state::audit;
 
 /// Days that a steward can choose among, as far as the policy allows them.
@@ -47,8 +50,12 @@ pub struct Subject<'a> {
 pub struct Decided {
     /// `approve`, `deny`, `revoke` or `take-back`.
     what: String,
-    #[serde(default)]
+    /// The form that takes an approval back has another name for it, since each field needs its own ID on the page.
+    #[serde(default, alias = "take_back_reason")]
     reason: String,
+    /// For the requester.
+    #[serde(default)]
+    message: String,
     /// How long an approval is valid: `30d`.
     #[serde(default)]
     valid: String,
@@ -82,6 +89,8 @@ pub fn section(here: &Visit, context: &CommandContext, subject: &Subject<'_>) ->
             h2 { "Your decision" }
             @if state == "over" {
                 p { "It is over: nothing is left to decide." }
+            } @else if let Err(page) = here.check_dataset(context, &subject.request.dataset) {
+                (page.main)
             } @else {
                 h3 { @if own.is_some() { "Approve it again" } @else { "Approve it" } }
                 (approval(here, context, subject))
@@ -107,19 +116,9 @@ fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Ma
     if let Some(problem) = &subject.refused {
         return html! { p.problem { "No approval changes this: " (problem) "." } };
     }
-    let Some(key) = &here.desk.key else {
-        let short = hash.get(..12).unwrap_or(hash);
-        return html! {
-            p {
-                "That takes the steward's key. Open the desk with " code { "agency-node desk --key FILE" }
-                ", or approve it in a terminal: "
-                code { "agency-node study approve " (short) " --key FILE" }
-            }
-        };
-    };
-    let key = match KeyFile::look(key) {
-        Ok(key) => key,
-        Err(error) => return html! { p.problem { (error.to_string()) } },
+    let (name, needs_passphrase) = match signer(here, context, hash) {
+        Ok(signer) => signer,
+        Err(remedy) => return remedy,
     };
     let version = match (context.version(dataset), subject.last_day) {
         _ if subject.request.kind == "project" => Markup::default(),
@@ -141,12 +140,33 @@ fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Ma
         (valid(context.policy.approval.max_days, subject.last_day))
         (version)
         @if subject.may_bring_networks { (networks()) }
-        @if key.is_sealed { (passphrase.secret()) }
+        @if needs_passphrase { (passphrase.secret()) }
     };
     html! {
-        p { "You sign as " strong { (key.name) } "." }
+        p { "You sign as " strong { (name) } "." }
         (forms::post(&format!("/requests/{hash}"), &here.token, &fields, "Approve"))
     }
+}
+
+/// The steward who would sign and whether their key needs a passphrase, or what is missing for an approval.
+fn signer(here: &Visit, context: &CommandContext, hash: &str) -> Result<(String, bool), Markup> {
+    if let Some(steward) = &here.steward {
+        passkey::usable(here, context.consent.passkeys.get(&steward.name))
+            .map_err(|page| page.main)?;
+        return Ok((steward.name.clone(), false));
+    }
+    let Some(key) = &here.desk.key else {
+        let short = hash.get(..12).unwrap_or(hash);
+        return Err(html! {
+            p {
+                "That takes the steward's key. Open the desk with " code { "agency-node desk --key FILE" }
+                ", or approve it in a terminal: "
+                code { "agency-node study approve " (short) " --key FILE" }
+            }
+        });
+    };
+    let key = KeyFile::look(key).map_err(|error| html! { p.problem { (error.to_string()) } })?;
+    Ok((key.name, key.is_sealed))
 }
 
 /// A word that changes whenever somebody says no to a request; empty before the first time. `hash` is the whole of it.
@@ -205,9 +225,25 @@ fn refusal(here: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Mar
         (_, None) => "It stays in this agency's own record. The job ends here for good.",
         (_, Some(_)) => "It stays in this agency's own record. All jobs of the study end here.",
     };
+    let readers = match subject.last_day {
+        Some(_) => {
+            "The researcher, the central team and everybody who may see the request can read it."
+        }
+        None => {
+            "The researcher, the central team, everybody who may see the job and its other agencies can read it, and it stays \
+             in the job's signed record."
+        }
+    };
+    let leaves = format!(
+        "Optional. This text LEAVES the agency. {readers} Write nothing about records or people in your data."
+    );
+    let message =
+        Field { name: "message", label: "Message to the researcher", hint: &leaves, value: "" };
+    let name = if what == "take-back" { "take_back_reason" } else { "reason" };
     let fields = html! {
         input type="hidden" name="what" value=(what);
-        (Field { name: "reason", label: "Why", hint, value: "" }.short_line(MAX_REASON))
+        (Field { name, label: "Why", hint, value: "" }.short_line(MAX_REASON))
+        @if what != "take-back" { (message.short_line(MAX_MESSAGE)) }
     };
     forms::post(&format!("/requests/{}", subject.request.hash), &here.token, &fields, button)
 }
@@ -220,14 +256,26 @@ pub async fn decide(
 ) -> Answer {
     at_once(async {
         let context = here.context().await?;
+        if here.steward.is_some() {
+            here.check_dataset(&context, &dataset_of(&context, &hash).await.map_err(refused)?)?;
+        }
         let (title, words, note) = match decided.what.as_str() {
+            "approve" if here.steward.is_some() => {
+                return ask_for_passkey(&here, &context, &hash, &decided).await;
+            }
             "approve" => {
                 let Approved { words, note } = sign(&here, &context, &hash, &decided).await?;
                 ("Approved", words, note)
             }
             what @ ("deny" | "revoke" | "take-back") => {
                 let is_long = decided.reason.chars().count() > MAX_REASON;
-                if is_long || decided.reason.trim().is_empty() {
+                let (reason, message) = (decided.reason.as_str(), decided.message.as_str());
+                if message.chars().count() > MAX_MESSAGE {
+                    return Err(nothing(&format!(
+                        "The message to the researcher may have {MAX_MESSAGE} characters."
+                    )));
+                }
+                if is_long || (reason.trim().is_empty() && message.trim().is_empty()) {
                     return Err(nothing(&format!(
                         "Say why, in at most {MAX_REASON} characters: the reason stays in this agency's own record."
                     )));
@@ -240,7 +288,9 @@ pub async fn decide(
                     return Ok(done("Taken back", &hash, &said.map_err(refused)?, None));
                 }
                 let revoke = what == "revoke";
-                let said = refuse_as(who(&here), &context, &hash, &decided.reason, revoke).await;
+                let said =
+                    refuse_as(who(&here), &context, &hash, Explanation { reason, message }, revoke)
+                        .await;
                 let title = if revoke { "Revoked" } else { "Denied" };
                 (title, said.map_err(refused)?.to_owned(), None)
             }
@@ -261,13 +311,27 @@ fn done(title: &str, hash: &str, words: &str, note: Option<&str>) -> PageContent
     PageContent::new(title, main)
 }
 
-/// Whose key the desk was opened with.
+/// The dataset of the request whose hash begins like this.
+async fn dataset_of(context: &CommandContext, hash: &str) -> anyhow::Result<String> {
+    Ok(match resolve(context, hash).await? {
+        (_, Some(offered)) => offered.study.dataset,
+        (job, None) => context.read(&context.request(&job).await?)?.spec().dataset.clone(),
+    })
+}
+
+/// The steward who is signed in, or whose key the desk was opened with.
 fn own_name(here: &Visit) -> Option<String> {
+    if let Some(steward) = &here.steward {
+        return Some(steward.name.clone());
+    }
     KeyFile::look(here.desk.key.as_deref()?).ok().map(|key| key.name)
 }
 
-/// Who says no, for the record: that takes no signature, so the steward is the one whom the desk's key file names.
+/// Who says no, for the record: that takes no signature, so the steward is the one whom the sign-in or the key file names.
 fn who(here: &Visit) -> String {
+    if let Some(steward) = &here.steward {
+        return steward.in_record();
+    }
     let operator = audit::operator();
     match own_name(here) {
         Some(name) => format!("{name} at the desk of {operator}"),
@@ -291,19 +355,98 @@ async fn sign(
         KeyFileError::Passphrase { .. } => nothing("This is not the passphrase of the key file."),
         other => refused(other),
     })?;
-    let expires = span(&decided.valid).map_err(|problem| nothing(&problem))?;
-    let any_version = decided.version == ANY_VERSION;
-    let seen = Some(decided.version.as_str()).filter(|_| !any_version);
     let (whole, _) = resolve(context, hash).await.map_err(refused)?;
-    let refusal = context.consent.refusal(&whole);
+    check_no_new_refusal(context, &whole, &decided.before)?;
+    approve_request(context, hash, &key, decided.terms()?).await.map_err(refused)
+}
+
+/// Drafts the statement, and shows it with the form that signs it by passkey.
+async fn ask_for_passkey(
+    here: &Visit,
+    context: &CommandContext,
+    hash: &str,
+    decided: &Decided,
+) -> Answer {
+    let steward = &here.signed_in()?.name;
+    let key = passkey::usable(here, context.consent.passkeys.get(steward))?;
+    let statement =
+        draft_approval(context, hash, steward, decided.terms()?).await.map_err(refused)?;
+    check_no_new_refusal(context, &statement.job, &decided.before)?;
+    let name = match resolve(context, hash).await.map_err(refused)? {
+        (_, Some(offered)) => format!("the {} {}", offered.study.word(), offered.study.title),
+        (job, None) => format!(
+            "the job {}",
+            state_of(context, &context.request(&job).await.map_err(refused)?).name
+        ),
+    };
+    let is_any = statement.dataset_version == ANY_VERSION;
+    let mut signed = vec![
+        ("request", name),
+        ("its hash", statement.job.clone()),
+        ("dataset", statement.dataset.clone()),
+        (
+            "version",
+            if is_any { "every version".to_owned() } else { statement.dataset_version.clone() },
+        ),
+        ("valid until", statement.expires.clone()),
+        ("steward", steward.clone()),
+    ];
+    signed.extend(
+        statement
+            .own_networks
+            .then(|| ("also covers", "jobs that bring their own network".to_owned())),
+    );
+    let back = format!("/requests/{}", statement.job);
+    let purpose =
+        Purpose::Approval { statement: Box::new(statement), last_refusal: decided.before.clone() };
+    let main = html! {
+        p.lead { "Your passkey signs this approval. Nothing is decided before that." }
+        (facts(&signed))
+        (passkey::form(here, purpose, Some(key), "Sign with your passkey")?)
+        p { a href=(back) { "Back to the request" } }
+    };
+    Ok(PageContent::new("Confirm your approval", main))
+}
+
+/// Hands in what a passkey has signed. `before` is the request's last refusal when the steward looked at it.
+pub(super) async fn submit(
+    here: &Visit,
+    (hash, before): (&str, &str),
+    signed: SignedApproval,
+) -> Answer {
+    let context = here.context().await?;
+    here.check_dataset(&context, &dataset_of(&context, hash).await.map_err(refused)?)?;
+    check_no_new_refusal(&context, hash, before)?;
+    let submission = Submission::with_passkey(&context.consent, signed, who(here));
+    let submission = submission.map_err(passkey::unconfirmed)?;
+    let Approved { words, note } = submit_approval(&context, submission).await.map_err(refused)?;
+    Ok(done("Approved", hash, &words, note.as_deref()))
+}
+
+/// An approval does not replace a refusal that its steward has not seen. `hash` is the whole of it.
+fn check_no_new_refusal(
+    context: &CommandContext,
+    hash: &str,
+    before: &str,
+) -> Result<(), PageContent> {
     // Another approval does no harm: some people press a button twice.
-    if let Some(refusal) = refusal.filter(|_| decided.before != last_refusal(context, &whole)) {
-        let text = format!("Since this page was opened: {refusal}. Look at the request again.");
-        return Err(problem(StatusCode::CONFLICT, "Nothing was decided", &text));
+    match context.consent.refusal(hash).filter(|_| before != last_refusal(context, hash)) {
+        Some(refusal) => {
+            let text = format!("Since this page was opened: {refusal}. Look at the request again.");
+            Err(problem(StatusCode::CONFLICT, "Nothing was decided", &text))
+        }
+        None => Ok(()),
     }
-    let terms =
-        Approving { expires, any_version, own_networks: decided.own_networks == "yes", seen };
-    approve_request(context, hash, &key, terms).await.map_err(refused)
+}
+
+impl Decided {
+    /// The terms of the approval that the form asks for.
+    fn terms(&self) -> Result<Approving<'_>, PageContent> {
+        let expires = span(&self.valid).map_err(|problem| nothing(&problem))?;
+        let any_version = self.version == ANY_VERSION;
+        let seen = Some(self.version.as_str()).filter(|_| !any_version);
+        Ok(Approving { expires, any_version, own_networks: self.own_networks == "yes", seen })
+    }
 }
 
 fn nothing(why: &str) -> PageContent {

@@ -8,7 +8,10 @@ use axum::response::Response;
 use maud::html;
 
 use crate::desk::gate::problem;
-use crate::desk::{Desk, PageContent};
+use crate::desk::{Desk, Entrance, PageContent};
+
+/// How long a browser remembers a sign-out: longer than providers keep a session.
+const SIGNED_OUT_SECONDS: i64 = 90 * 24 * 3600;
 
 /// Asks whether to go in.
 pub async fn ask() -> PageContent {
@@ -25,15 +28,19 @@ pub async fn enter(
     Path(secret): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, PageContent> {
-    if !desk.link.take(&secret) {
+    if !matches!(&desk.entrance, Entrance::Link(link) if link.take(&secret)) {
         let text = "This link was used before: it works once. `agency-node desk` prints another one at its start.";
         return Err(problem(StatusCode::FORBIDDEN, "The desk stays closed", text));
     }
     let broken = |text: String| problem(StatusCode::SERVICE_UNAVAILABLE, "Not now", &text);
-    desk.sessions.enter(&headers, ()).map_err(broken)
+    desk.sessions.enter(&headers, None).map_err(broken)
 }
 
-/// Signs out.
+/// Signs out. The provider's session goes on, so the next sign-in in this browser has to ask who is there.
 pub async fn leave(State(desk): State<Arc<Desk>>, headers: HeaderMap) -> Response {
-    desk.sessions.leave(&headers)
+    let answer = desk.sessions.leave(&headers);
+    match desk.service() {
+        Ok(service) => service.signed_out.set("yes", SIGNED_OUT_SECONDS, answer),
+        Err(_) => answer,
+    }
 }

@@ -3,6 +3,7 @@
 pub mod budget;
 pub mod card;
 pub mod cards;
+pub mod confirm;
 pub mod datasets;
 pub mod decision;
 pub mod enter;

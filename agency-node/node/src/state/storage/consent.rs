@@ -7,7 +7,7 @@ use sqlx::sqlite::SqliteConnection;
 use tributary_data::mapping::Mapping;
 use tributary_secagg::VerifyingKey;
 
-use super::{DatasetRow, Storage, StorageError, WithdrawnRow, signed};
+use super::{DatasetRow, PasskeyRow, Storage, StorageError, WithdrawnRow, signed};
 use crate::consent::{
     Consent, Decision, MAX_WAITING, MadeColumns, PeerRow, RequestRow, StewardRow,
 };
@@ -21,6 +21,10 @@ pub enum Change<'a> {
     AddSteward(&'a StewardRow),
     /// A steward is removed.
     RemoveSteward(&'a str),
+    /// A passkey that waits is registered, and the steward's other waiting ones are dropped.
+    AddPasskey(&'a PasskeyRow),
+    /// A steward's passkeys are removed, also those that wait.
+    RemovePasskey(&'a str),
     /// A peer's key is pinned.
     Pin(&'a PeerRow),
     /// A peer's key is not pinned any more.
@@ -71,6 +75,18 @@ pub(super) async fn apply(
                 .bind(&row.added)
         }
         Change::RemoveSteward(name) => sqlx::query("DELETE FROM steward WHERE name = ?").bind(name),
+        Change::AddPasskey(PasskeyRow { steward, passkey, added }) => {
+            let others = "DELETE FROM passkey WHERE steward = ? AND added IS NULL";
+            sqlx::query(others).bind(steward).execute(&mut *to).await?;
+            let text = serde_json::to_string(passkey);
+            let text = text.map_err(|e| StorageError::Corrupt(e.to_string()))?;
+            let insert =
+                "INSERT INTO passkey (steward, fingerprint, passkey, added) VALUES (?, ?, ?, ?)";
+            sqlx::query(insert).bind(steward).bind(passkey.fingerprint()).bind(text).bind(added)
+        }
+        Change::RemovePasskey(name) => {
+            sqlx::query("DELETE FROM passkey WHERE steward = ?").bind(name)
+        }
         Change::Pin(row) => {
             sqlx::query("INSERT INTO peer (agency, fingerprint, how, added) VALUES (?, ?, ?, ?)")
                 .bind(&row.agency)
@@ -176,6 +192,12 @@ impl Storage {
         let peers = self.peers().await?.into_iter().map(|row| (row.agency, row.fingerprint));
         let mut consent = Consent {
             stewards: stewards.collect(),
+            passkeys: self
+                .passkeys()
+                .await?
+                .into_iter()
+                .map(|row| (row.steward, row.passkey))
+                .collect(),
             peers: peers.collect(),
             studies: self.known_studies().await?,
             made: self.datasets().await?.iter().filter_map(made_columns).collect(),

@@ -144,7 +144,7 @@ mod tests {
         storage.mark_steward_asked("j").await.unwrap();
         storage.mark_notified("j").await.unwrap();
         // Whatever somebody decides.
-        let decision = Decision::Denied { by: "joe".into(), at, reason };
+        let decision = Decision::Denied { by: "joe".into(), at, reason, message: None };
         let mut connection = storage.pool.acquire().await.unwrap();
         let change = Change::Decide { job: "j", decision: &decision };
         consent::apply(&mut connection, change).await.unwrap();

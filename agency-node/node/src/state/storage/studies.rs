@@ -119,7 +119,7 @@ mod tests {
 
     async fn deny(storage: &Storage, study: &str) {
         let (by, at, reason) = ("joe".to_owned(), String::new(), "no".to_owned());
-        let decision = Decision::Denied { by, at, reason };
+        let decision = Decision::Denied { by, at, reason, message: None };
         let change = Change::Decide { job: study, decision: &decision };
         let mut connection = storage.pool.acquire().await.unwrap();
         consent::apply(&mut connection, change).await.unwrap();
@@ -184,7 +184,7 @@ mod tests {
         let end = async |study: &str, forgotten: &[&str]| {
             let (by, at, reason) =
                 ("the aggregator".to_owned(), String::new(), "closed".to_owned());
-            let decision = Decision::Denied { by, at, reason };
+            let decision = Decision::Denied { by, at, reason, message: None };
             let forgotten = forgotten.iter().map(|hash| (*hash).to_owned()).collect();
             let record = Record::StudyEnded { study: study.to_owned(), decision, forgotten };
             storage.persist(&record).await.unwrap();

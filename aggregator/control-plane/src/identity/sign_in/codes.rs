@@ -11,7 +11,7 @@ use tributary_store::access::codes::{CodeAnswer, WaitingCommand};
 use tributary_store::{Store, StoreError};
 use tributary_transport::{EnrolmentToken, Fingerprint, Member};
 
-use super::secret::Secret;
+use super::Secret;
 use crate::unix_now;
 
 /// The page where a code is typed.

@@ -4,13 +4,15 @@
 //! that follow from those two: nobody chooses all of it, and it stays when they are renamed. No token or link is made for
 //! such a name, so that all their access begins at the provider.
 
+use tributary_daemon::sign_in::subject_key;
 use tributary_store::Store;
 use tributary_store::access::accounts::Vouched;
+use tributary_store::access::details::PersonDetails;
 use tributary_transport::{Member, Role};
 use tributary_value::calendar::DAY;
 
-use super::claims::Claims;
-use super::refusal::Refusal;
+use super::no_access::NoAccess;
+use super::{Claims, Refusal};
 use crate::audit::{Act, Actor};
 use crate::config::SignInConfig;
 use crate::error::OperationError;
@@ -82,14 +84,25 @@ pub async fn enter(
         service.note(store, Act::RoleEnded { member: member.clone() }).await?;
     }
     let account = standing.as_ref().map(|standing| standing.name.clone());
+    // After a failure of UserInfo the claims are incomplete, and the earlier ones stay.
+    if let Some(account) = account.as_ref().filter(|_| failure.is_none()) {
+        let details = PersonDetails {
+            subject: account.clone(),
+            source: issuer.clone(),
+            full_name: claims.full_name.clone(),
+            organisation: claims.organisation.clone(),
+            email: claims.email.clone(),
+        };
+        store.put_details(&details).await?;
+    }
     let entered = match (standing, chosen) {
-        (Some(standing), _) if standing.is_revoked => Err(Refusal::Revoked(standing.name)),
+        (Some(standing), _) if standing.is_revoked => Err(NoAccess::Revoked(standing.name).into()),
         (Some(standing), Ok((role, held_back))) => {
             let member = format!("{role}/{}", standing.name).parse::<Member>();
             let member = member.map_err(|error| Refusal::Here(error.to_string()))?;
             Ok(Entered { member, held_back })
         }
-        (_, chosen) => Err(chosen.err().unwrap_or(Refusal::NoRole)),
+        (_, chosen) => Err(chosen.err().unwrap_or_else(|| NoAccess::NoRole.into())),
     };
     let act = match &entered {
         Ok(Entered { member, .. }) => {
@@ -138,11 +151,11 @@ fn choose(
 ) -> Result<(Role, Option<Refusal>), Refusal> {
     if roles.is_empty() {
         if !settings.people.is_empty() && !has_unlisted_groups(settings, claims) {
-            let subject = SignInConfig::subject_key(&claims.subject);
-            return Err(Refusal::NotListed(match claims.email.as_str() {
+            let subject = subject_key(&claims.subject);
+            return Err(Refusal::from(NoAccess::NotListed(match claims.email.as_str() {
                 "" => format!("the subject {subject}"),
                 email => format!("{email}, or to the subject {subject}"),
-            }));
+            })));
         }
         claims.groups.as_ref().map_err(Refusal::clone)?;
     }
@@ -151,12 +164,12 @@ fn choose(
     for role in roles.iter().copied().filter(|role| wanted.is_none_or(|wanted| wanted == *role)) {
         match lacking {
             Some(need) if role == Role::Operator => {
-                held_back = Some(Refusal::NeedsMethod(need.clone()));
+                held_back = Some(NoAccess::NeedsMethod(need.clone()).into());
             }
             _ => return Ok((role, held_back)),
         }
     }
-    Err(held_back.or(wanted.map(Refusal::NotThatRole)).unwrap_or(Refusal::NoRole))
+    Err(held_back.unwrap_or_else(|| wanted.map_or(NoAccess::NoRole, NoAccess::NotThatRole).into()))
 }
 
 /// Names that somebody new may get, the shortest first.
@@ -185,6 +198,8 @@ mod tests {
                 &Claims {
                     subject,
                     shown,
+                    full_name: String::new(),
+                    organisation: String::new(),
                     email: String::new(),
                     groups: Ok(vec![]),
                     methods: vec![],

@@ -110,3 +110,18 @@ async fn a_link_from_a_certificate_lasts_no_longer_and_makes_no_other() {
     );
     scene.post("/connect", &entered.session(), &form).await.says("somebody who has just signed in");
 }
+
+#[tokio::test]
+async fn stewards_are_told_what_the_provider_said_last_and_no_unverified_address() {
+    let scene = Scene::start(&format!("{WITH_SECRET}\norganisation_claim = \"org\"")).await;
+    for (is_verified, address) in [(true, "ada@example.gov"), (false, "")] {
+        let claims = json!({
+            "name": "Full Name", "org": "Census", "email": "ada@example.gov", "email_verified": is_verified,
+        });
+        let page = scene.sign_in("", claims).await;
+        let details = scene.store.details_of(page.member()).await.unwrap();
+        let [said] = &details[..] else { panic!("{details:?}") };
+        let said = [&said.source, &said.full_name, &said.organisation, &said.email];
+        assert_eq!(said, [scene.provider.issuer.as_str(), "Full Name", "Census", address]);
+    }
+}

@@ -5,6 +5,7 @@
 //! it names: a project's charters are studies here, and its other studies wait until an agency has joined.
 
 mod hidden;
+mod requesters;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -15,6 +16,7 @@ use tributary_job::catalogue::{Study, study_digest};
 use tributary_job::{JobSpec, Version};
 use tributary_store::{StoreError, StoredAnswer};
 use tributary_value::calendar::utc_day;
+use tributary_value::terminal::printable;
 use tributary_wire::session::{Hello, StudyAnswer, StudyOffer, StudyReply, ToNode};
 
 use self::hidden::HiddenFromRequesters;
@@ -51,6 +53,8 @@ pub(super) struct KnownStudies {
     /// How many answers have counted of each agency, and in which hour.
     counted: HashMap<String, (i64, usize)>,
     hidden: HiddenFromRequesters,
+    /// When the descriptions of people were read last, Unix seconds.
+    requesters_read: i64,
 }
 
 /// What an agency has heard and said in one session.
@@ -62,6 +66,8 @@ struct InSession {
     next: usize,
     /// Places of those that wait for it to join their project, or while a project hides its dataset.
     held: BTreeSet<usize>,
+    /// Places of those that it has had with other details of their requester.
+    outdated: BTreeSet<usize>,
     joined: Joined,
 }
 
@@ -70,6 +76,8 @@ pub(super) struct KnownStudy {
     pub(super) hash: [u8; 32],
     pub(super) study: Study,
     submitter: String,
+    /// When it was requested, Unix seconds.
+    at: i64,
     pub(super) offer: StudyOffer,
     /// What each agency said last.
     pub(super) said: HashMap<String, StoredAnswer>,
@@ -138,7 +146,13 @@ impl KnownStudy {
             return false;
         }
         let (answer, at) = (OUTDATED.to_owned(), unix_now());
-        let outdated = StoredAnswer { agency: agency.to_owned(), answer, until: 0, at };
+        let outdated = StoredAnswer {
+            agency: agency.to_owned(),
+            answer,
+            until: 0,
+            at,
+            message: String::new(),
+        };
         let before = self.said.insert(agency.to_owned(), outdated);
         before.is_none_or(|before| before.answer != OUTDATED)
     }
@@ -196,6 +210,9 @@ impl Hub {
         if let Err(error) = self.read_studies().await {
             tracing::debug!(%error, "studies are not read yet");
         }
+        if let Err(error) = self.studies.refresh_requesters(&self.store).await {
+            tracing::debug!(%error, "the requesters of studies are not read yet");
+        }
         let KnownStudies { all, stored, hidden, .. } = &mut self.studies;
         if let Err(error) = hidden.refresh(&self.store, all, *stored).await {
             tracing::debug!(%error, "hidden datasets are not read yet");
@@ -234,7 +251,12 @@ impl Hub {
             let said = self.store.answers(&new.hash).await?.into_iter();
             let said = said.map(|answer| (answer.agency.clone(), answer)).collect();
             let signature = self.identity.sign(&study_digest(new.text.as_bytes()).0);
-            let offer = StudyOffer { study: new.text.into_bytes(), signature, ended: None };
+            let offer = StudyOffer {
+                study: new.text.into_bytes(),
+                signature,
+                ended: None,
+                requester: None,
+            };
             let mut heard = Heard::default();
             if new.ended_at.is_some() {
                 heard.end(&study, &new.submitter);
@@ -244,6 +266,7 @@ impl Hub {
                 hash: new.hash,
                 study,
                 submitter: new.submitter,
+                at: new.at,
                 offer,
                 said,
                 heard,
@@ -262,7 +285,13 @@ impl Hub {
             if own.id != session.id {
                 *own = InSession { id: session.id, ..InSession::default() };
             }
-            let InSession { next, held, joined, .. } = own;
+            let InSession { next, held, outdated, joined, .. } = own;
+            outdated.retain(|place| {
+                let Some(known) = all.get_mut(*place) else { return false };
+                let is_offered =
+                    known.study.until >= today && known.concerns(agency, &session.hello);
+                is_offered && !known.send(agency, session)
+            });
             held.retain(|place| {
                 let Some(known) = all.get_mut(*place) else { return false };
                 let is_open = known.study.until >= today && known.heard.ended.is_none();
@@ -316,8 +345,12 @@ impl Hub {
             answer: reply.answer.as_str().to_owned(),
             until: i64::try_from(reply.until).unwrap_or(i64::MAX),
             at: now,
+            message: printable(reply.message.as_str()),
         };
-        let same = |said: &StoredAnswer| said.answer == answer.answer && said.until == answer.until;
+        let same = |said: &StoredAnswer| {
+            (&said.answer, said.until, &said.message)
+                == (&answer.answer, answer.until, &answer.message)
+        };
         // Each session begins with all answers.
         if known.said.get(agency).is_some_and(same) {
             return;

@@ -82,7 +82,8 @@ async fn request(hub: &Hub, study: &Study) -> [u8; 32] {
 
 async fn say(hub: &mut Hub, id: u64, study: [u8; 32], answer: StudyAnswer) {
     let until = if answer == StudyAnswer::Approved { 4_000_000_000 } else { 0 };
-    let frame = FromNode::StudyReply(StudyReply { study, answer, until });
+    let frame =
+        FromNode::StudyReply(StudyReply { study, answer, until, message: Default::default() });
     hub.on_session(FromSession::Frame { id, agency: "nih".into(), frame }).await.unwrap();
     hub.offer_studies().await;
 }
@@ -195,7 +196,8 @@ async fn an_agency_that_changes_its_mind_without_end_is_heard_so_often_an_hour()
     open(&mut hub, 1, MANIFEST_VERSION).await;
     // The hour may end meanwhile.
     for until in 1..=3 * CHANGES as u64 {
-        let reply = StudyReply { study, answer: StudyAnswer::Approved, until };
+        let reply =
+            StudyReply { study, answer: StudyAnswer::Approved, until, message: Default::default() };
         hub.take_study_reply("nih", &reply);
     }
     let said = hub.studies.all[0].said["nih"].until;

@@ -29,7 +29,8 @@ impl Scene {
 
     async fn say(&mut self, agency: usize, study: [u8; 32], answer: StudyAnswer) {
         let until = if answer == StudyAnswer::Approved { 4_000_000_000 } else { 0 };
-        let frame = FromNode::StudyReply(StudyReply { study, answer, until });
+        let frame =
+            FromNode::StudyReply(StudyReply { study, answer, until, message: Default::default() });
         let (id, agency) = (agency as u64 + 1, AGENCIES[agency].to_owned());
         self.hub.on_session(FromSession::Frame { id, agency, frame }).await.unwrap();
         self.tick().await;

@@ -82,7 +82,8 @@ impl Scene {
 
     fn revoke(&mut self) {
         let (by, at) = ("jane".to_owned(), "2026-01-01T00:00:00Z".to_owned());
-        let revoked = Decision::Revoked { by, at, reason: "a person withdrew".into() };
+        let revoked =
+            Decision::Revoked { by, at, reason: "a person withdrew".into(), message: None };
         self.consent.decide(&self.job(), revoked);
         self.tell();
     }

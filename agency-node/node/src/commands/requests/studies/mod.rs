@@ -5,7 +5,7 @@ use tributary_job::catalogue::Study;
 use tributary_render::in_lines;
 
 use super::State;
-use super::approval::{Approved, Approving, Effect, draft, store};
+use super::approval::{Approved, Approving, Effect, Submission, draft, store};
 use crate::approval::briefs;
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, LEAST_PREFIX};
@@ -13,7 +13,7 @@ use crate::commands::support::io::print_json;
 use crate::consent::brief::StudyBrief;
 use crate::consent::studies::{card_of, end_of, terms_of};
 use crate::consent::unseen::with_made;
-use crate::consent::{Consent, Grounds, Standing, StudyCase, standing};
+use crate::consent::{ANY_VERSION, Approval, Consent, Grounds, Standing, StudyCase, standing};
 use crate::datasets::header;
 
 /// A study that was offered here.
@@ -61,7 +61,17 @@ impl OfferedStudy {
         let (policy, consent) = (&context.policy.approval, &context.consent);
         let approvals = self.with_case(context, |case| case.approvals(policy, consent));
         let sources = (&card, &context.book);
-        StudyBrief::of(study, context.aggregator(), sources, decision, (approvals, policy.people))
+        let brief = StudyBrief::of(
+            study,
+            context.aggregator(),
+            sources,
+            decision,
+            (approvals, policy.people),
+        );
+        // The name in the study is signed, so details of another person are not shown beside it.
+        let requester =
+            context.requesters.get(&self.hash).filter(|one| one.member == self.study.asked.by);
+        StudyBrief { requester: requester.cloned(), ..brief }
     }
 
     /// What is wrong with the dataset, for the steward's eyes.
@@ -161,21 +171,41 @@ pub(crate) async fn approve(
     key: &StewardKey,
     terms: Approving<'_>,
 ) -> anyhow::Result<Approved> {
+    let approval = draft_for_study(context, offered, &key.name, terms).await?;
+    submit_for_study(context, offered, Submission::with_key(approval, key)?).await
+}
+
+/// The statement that a steward has to sign for a study.
+pub(super) async fn draft_for_study(
+    context: &CommandContext,
+    offered: &OfferedStudy,
+    steward: &str,
+    terms: Approving<'_>,
+) -> anyhow::Result<Approval> {
     let (study, hash) = (&offered.study, offered.hash.as_str());
     let dataset = &study.dataset;
     // An agency is in a project whatever becomes of its table: what runs in it has approvals of its own.
     let terms =
         if study.charter { Approving { any_version: true, seen: None, ..terms } } else { terms };
-    let Approving { any_version, own_networks, .. } = terms;
     ensure!(
-        !(study.charter && own_networks),
+        !(study.charter && terms.own_networks),
         "--own-networks is for studies, and this is a project"
     );
     // Nothing of a study holds longer than itself.
     let end = end_of(study).context("the study has no end")?;
-    let approval = draft(context, key, (hash, dataset), terms, Some(end)).await?;
-    let expires = approval.expires.clone();
-    let note = store(context, key, approval, true, |signed, consent| {
+    draft(context, steward, (hash, dataset), terms, Some(end)).await
+}
+
+/// Judges a signed approval of a study, and stores it if it holds.
+pub(super) async fn submit_for_study(
+    context: &CommandContext,
+    offered: &OfferedStudy,
+    submission: Submission,
+) -> anyhow::Result<Approved> {
+    let Approval { steward, dataset, dataset_version, expires, own_networks, .. } =
+        submission.approval.clone();
+    let (study, any_version) = (&offered.study, dataset_version == ANY_VERSION);
+    let note = store(context, submission, true, |signed, consent| {
         let (policy, before) = (&context.policy.approval, &context.consent);
         let holds = offered.with_case(context, |case| case.check(policy, before, signed));
         let holds = holds.map_err(|error| error.to_string());
@@ -197,16 +227,14 @@ pub(crate) async fn approve(
     let note = note.await?;
     if let Some(project) = study.charter_of() {
         let words = format!(
-            "{} approved the project {project} ({}) with {dataset} until {expires}: its jobs may take epsilon {} together",
-            key.name,
+            "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may take epsilon {} together",
             offered.short(),
             study.epsilon
         );
         return Ok(Approved { words, note });
     }
     let words = format!(
-        "{} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may take epsilon {} together{}",
-        key.name,
+        "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may take epsilon {} together{}",
         study.title,
         offered.short(),
         if any_version { "every" } else { "this" },

@@ -3,8 +3,9 @@
 use time::Duration;
 
 use super::*;
+use crate::commands::requests::decide::record_refusal;
+use crate::commands::requests::state_of;
 use crate::commands::requests::tests::{context, days, said as said_of_job};
-use crate::commands::requests::{record_refusal, state_of};
 use crate::consent::Decision;
 use crate::data_dir::DataDir;
 use crate::engine::Record;
@@ -161,7 +162,8 @@ async fn a_study_that_its_requester_has_closed_is_over_and_nobody_approves_it() 
     let jane = register(&context(&dir).await, "jane").await;
     let hash = offer(&dir, |_| {}).await;
     let (by, reason) = ("the aggregator".to_owned(), "researcher/ada has closed it".to_owned());
-    let decision = Decision::Denied { by, at: "2026-01-01T00:00:00Z".to_owned(), reason };
+    let decision =
+        Decision::Denied { by, at: "2026-01-01T00:00:00Z".to_owned(), reason, message: None };
     let ended = Record::StudyEnded { study: hash.clone(), decision, forgotten: Vec::new() };
     context(&dir).await.storage.persist(&ended).await.unwrap();
     let after = context(&dir).await;

@@ -16,7 +16,7 @@ use super::{Refusal, Secret};
 /// Calls of one kind at the same time; each takes a thread.
 const PLACES: usize = 4;
 
-/// How long a call that has failed keeps its place. Those who wait are served in turn, and are no more than the portal's
+/// How long a call that has failed keeps its place. Those who wait are served in turn, and are no more than a site's
 /// 128 connections: a flood makes 8 calls a second, and costs a real person 16 seconds beside the provider's own time.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -107,9 +107,9 @@ mod tests {
     #[test]
     fn a_flood_of_one_refusal_is_counted_and_hides_no_other() {
         let (logged, now) = (Logged::default(), Instant::now());
-        let lines = (0..100).filter_map(|_| logged.next(&Refusal::NoRole, now)).count();
+        let lines = (0..100).filter_map(|_| logged.next(&Refusal::TooManyGroups, now)).count();
         assert_eq!(lines as u64, LINES);
         assert_eq!(logged.next(&Refusal::Audience, now), Some(0));
-        assert_eq!(logged.next(&Refusal::NoRole, now + WINDOW), Some(100 - LINES));
+        assert_eq!(logged.next(&Refusal::TooManyGroups, now + WINDOW), Some(100 - LINES));
     }
 }

@@ -1,10 +1,9 @@
 //! What the provider says of a person, from a verified ID token and from UserInfo. No IO.
 
 use serde_json::Value;
-use tributary_wire::Text;
 
-use super::refusal::Refusal;
-use crate::config::SignInConfig;
+use super::refusal::{Refusal, one_line};
+use super::settings::ProviderSettings;
 
 /// Groups of one person, and bytes of the name of one.
 const MAX_GROUPS: usize = 1000;
@@ -20,6 +19,10 @@ pub struct Claims {
     pub subject: String,
     /// What they are called; perhaps by their own choice, or nothing.
     pub shown: String,
+    /// Their full name; empty without one.
+    pub full_name: String,
+    /// Their organisation; empty without one.
+    pub organisation: String,
     /// The email address that the provider has verified, in lower case; empty without one.
     pub email: String,
     /// Their groups, or why the provider names none.
@@ -35,21 +38,32 @@ impl Claims {
     pub(super) fn new(
         token: &Value,
         user_info: &Result<Option<Value>, Refusal>,
-        settings: &SignInConfig,
+        settings: &ProviderSettings,
     ) -> Self {
         let user_info_failure = user_info.as_ref().err().cloned();
         let user_info = user_info.as_ref().ok().and_then(Option::as_ref);
         let sources = || [token].into_iter().chain(user_info);
         let text = |key: &str| sources().find_map(|claims| claims.get(key)?.as_str());
         let shown = ["preferred_username", "name", "email"].into_iter().find_map(text);
-        let with_groups = sources().find(|claims| find_claim(claims, &settings.groups).is_some());
+        let parts_of_name =
+            || ["given_name", "family_name"].map(|key| text(key).unwrap_or_default()).join(" ");
+        let organisation = |claims: &Value| {
+            let claim = find_claim(claims, settings.organisation_claim.as_deref()?);
+            Some(texts(Some(claim?)).join(", "))
+        };
+        let groups_claim = settings.groups_claim.as_deref();
+        let with_groups = sources()
+            .find(|claims| groups_claim.is_some_and(|claim| find_claim(claims, claim).is_some()));
         Self {
             subject: text("sub").unwrap_or_default().to_owned(),
-            shown: Text::clipped(shown.unwrap_or_default()).into_string(),
+            shown: one_line(shown.unwrap_or_default()),
+            full_name: one_line(text("name").map_or_else(parts_of_name, str::to_owned).trim()),
+            organisation: sources().find_map(organisation).map(one_line).unwrap_or_default(),
             email: sources().find_map(verified_email).unwrap_or_default(),
-            groups: match (with_groups, &user_info_failure) {
-                (None, Some(failure)) => Err(failure.clone()),
-                _ => groups(with_groups.unwrap_or(token), &settings.groups),
+            groups: match (groups_claim, with_groups, &user_info_failure) {
+                (None, ..) => Ok(Vec::new()),
+                (_, None, Some(failure)) => Err(failure.clone()),
+                (Some(claim), ..) => groups(with_groups.unwrap_or(token), claim),
             },
             methods: texts(token.get("amr")),
             user_info_failure,
@@ -58,13 +72,15 @@ impl Claims {
 }
 
 /// Whether an ID token lacks a claim on which roles or projects depend.
-pub(super) fn needs_user_info(token: &Value, settings: &SignInConfig) -> bool {
-    let lacks_email = settings.has_people_by_email() && verified_email(token).is_none();
-    settings.userinfo && (find_claim(token, &settings.groups).is_none() || lacks_email)
+pub(super) fn needs_user_info(token: &Value, settings: &ProviderSettings) -> bool {
+    let lacks_email = settings.needs_email && verified_email(token).is_none();
+    let lacks_groups =
+        settings.groups_claim.as_ref().is_some_and(|claim| find_claim(token, claim).is_none());
+    settings.userinfo && (lacks_groups || lacks_email)
 }
 
 /// Checks `required_claims` and `acr_values`. A browser can remove `acr_values` from its request, so only the token counts.
-pub(super) fn check_required(token: &Value, settings: &SignInConfig) -> Result<(), Refusal> {
+pub(super) fn check_required(token: &Value, settings: &ProviderSettings) -> Result<(), Refusal> {
     let required = settings.required_claims.iter().map(|(claim, values)| (claim.as_str(), values));
     let has_default =
         !settings.acr_values.is_empty() && !settings.required_claims.contains_key("acr");
@@ -73,7 +89,7 @@ pub(super) fn check_required(token: &Value, settings: &SignInConfig) -> Result<(
         if !found.iter().any(|value| accepted.contains(value)) {
             return Err(Refusal::RequiredClaim {
                 claim: claim.to_owned(),
-                found: Text::clipped(found.join(" ")),
+                found: one_line(found.join(" ")),
                 accepted: accepted.join(" or "),
             });
         }
@@ -122,6 +138,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_full_name_and_the_organisation_come_from_the_token_or_from_user_info() {
+        let settings =
+            ProviderSettings { organisation_claim: Some("org.name".into()), ..Default::default() };
+        let token = json!({"sub": "1", "given_name": "Given", "family_name": "Family\n"});
+        let claims = Claims::new(&token, &Ok(Some(json!({"org": {"name": "Census"}}))), &settings);
+        assert_eq!((&*claims.full_name, &*claims.organisation), ("Given Family", "Census"));
+        let claims = Claims::new(&token, &Ok(Some(json!({"name": "A\u{202e}B"}))), &settings);
+        assert_eq!((&*claims.full_name, &*claims.organisation), ("A B", ""));
+    }
 
     #[test]
     fn groups_are_found_as_providers_write_them() {

@@ -1,5 +1,7 @@
 //! `node.toml`: where the aggregator is and how this node runs. Unknown fields are refused.
 
+mod desk;
+
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -13,6 +15,7 @@ use tributary_training::{Compute, TrainerKind};
 use tributary_transport::Proxy;
 use tributary_transport::client::address;
 
+pub use self::desk::DeskConfig;
 use crate::policy::Policy;
 use crate::state::audit::meaning::KINDS;
 
@@ -113,6 +116,9 @@ pub struct Config {
     /// one, and the node renews it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<OwnTls>,
+    /// The data stewards' web pages as a service, with the agency's own sign-in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub desk: Option<DeskConfig>,
 }
 
 /// Where a certificate of the agency's own authority lies. Paths are relative to the data directory.
@@ -225,6 +231,12 @@ impl Config {
         if config.on_request.first().is_some_and(|program| !Path::new(program).is_absolute()) {
             return Err("on_request must begin with the full path of a program".into());
         }
+        if let Some(desk) = &config.desk {
+            desk.check().map_err(|problem| format!("desk.{problem}"))?;
+            if Some(desk.listen) == config.metrics {
+                return Err("desk.listen: an address of its own, not that of metrics".into());
+            }
+        }
         Target::all(&config.follow, &KINDS, Path::new(""))?;
         Ok(config)
     }
@@ -236,7 +248,7 @@ mod tests {
 
     #[test]
     fn the_sample_parses_and_mistakes_are_named() {
-        let sample = include_str!("../../../deploy/config/node.toml");
+        let sample = include_str!("../../../../deploy/config/node.toml");
         Config::parse(sample).unwrap();
         let older = sample.replace("trainer = \"auto\"", "trainer = \"torch\"");
         assert!(older != sample && Config::parse(&older).unwrap().trainer == TrainerKind::Auto);

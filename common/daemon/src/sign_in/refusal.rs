@@ -1,23 +1,24 @@
 //! Why somebody is not signed in, in words for them. None repeats a code, a token or a secret.
 
-use tributary_store::StoreError;
-use tributary_transport::Role;
-use tributary_wire::Text;
+use tributary_value::terminal::printable;
+
+/// Longest text of the provider's that is kept, characters.
+const MAX_CHARS: usize = 256;
 
 /// What happened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The provider cannot be reached; with why, which is for the log.
     #[error(
-        "Your organisation's sign-in cannot be reached from the aggregator. Try again in a few minutes."
+        "Your organisation's sign-in cannot be reached from this site. Try again in a few minutes."
     )]
     Away(String),
     /// Something broke here; with what, which is for the log.
-    #[error("The aggregator cannot sign anybody in just now. Its log says why.")]
+    #[error("This site cannot sign anybody in just now. Its log says why.")]
     Here(String),
     /// The provider answers otherwise than the settings expect.
-    #[error("Your organisation's sign-in and this aggregator are not set up for each other: {0}.")]
-    Unfit(Text),
+    #[error("Your organisation's sign-in and this site are not set up for each other: {0}.")]
+    Unfit(String),
     /// The answer is not for this browser, or comes again.
     #[error(
         "This sign-in was not begun in this browser, took too long, or is over already. Begin it again; it needs cookies."
@@ -25,18 +26,18 @@ pub enum Refusal {
     NotBegun,
     /// The provider has said no.
     #[error("Your organisation's sign-in has not let you through. It says: {0}.")]
-    Declined(Text),
+    Declined(String),
     /// The ID token does not hold.
     #[error("The token from your organisation's sign-in cannot be accepted: {0}.")]
     Token(&'static str),
     /// It is for another client.
     #[error(
-        "The token from your organisation's sign-in is for another application than this aggregator."
+        "The token from your organisation's sign-in is for another application than this site."
     )]
     Audience,
     /// It is not valid at this time.
     #[error(
-        "The token from your organisation's sign-in is not valid now: by the aggregator's clock it was made {minutes} \
+        "The token from your organisation's sign-in is not valid now: by this site's clock it was made {minutes} \
          minutes in the {side}. One of the two clocks is probably wrong."
     )]
     Clock {
@@ -47,29 +48,19 @@ pub enum Refusal {
     },
     /// The token lacks a value that the settings require, such as an assurance level.
     #[error(
-        "This aggregator needs a sign-in whose \"{claim}\" is {accepted}, and your organisation's sign-in says \"{found}\"."
+        "This site needs a sign-in whose \"{claim}\" is {accepted}, and your organisation's sign-in says \"{found}\"."
     )]
     RequiredClaim {
         /// The claim's name.
         claim: String,
         /// Its values in the token.
-        found: Text,
+        found: String,
         /// The values that the settings accept.
         accepted: String,
     },
-    /// Neither a group nor `people` gives a role. It names the person as `people` would.
-    #[error(
-        "You are known to your organisation, but have no role at this aggregator. An operator can give one to {0}."
-    )]
-    NotListed(String),
-    /// No group gives a role.
-    #[error(
-        "You are known to your organisation, but none of your groups gives a role at this aggregator."
-    )]
-    NoRole,
     /// The token has no groups, in the claim of this name.
     #[error(
-        "Your organisation's sign-in names no groups of yours (in the claim \"{0}\"), so you have no role at this aggregator."
+        "Your organisation's sign-in names no groups of yours (in the claim \"{0}\"), so you have no role at this site."
     )]
     NoGroups(String),
     /// The provider has left the groups out, or they are more than are kept.
@@ -77,17 +68,9 @@ pub enum Refusal {
         "You are in more groups than a token can list. Your organisation's sign-in has to name only those that matter here."
     )]
     TooManyGroups,
-    /// The role that was asked for is not theirs.
-    #[error("None of your groups gives the role {0} at this aggregator.")]
-    NotThatRole(Role),
-    /// They would be an operator after a sign-in by this method.
-    #[error(
-        "Operators have to sign in with \"{0}\", and your organisation's sign-in does not say that you did. Sign out there, and in again in that way."
-    )]
-    NeedsMethod(String),
-    /// An operator has revoked them, under this name.
-    #[error("Your access as {0} was taken away at this aggregator.")]
-    Revoked(String),
+    /// The provider knows them, and the site's own rules keep them out; with the site's sentence.
+    #[error("{0}")]
+    NotAdmitted(String),
 }
 
 impl Refusal {
@@ -96,19 +79,27 @@ impl Refusal {
         match self {
             Self::Away(why) => format!("the provider cannot be reached: {why}"),
             Self::Here(why) => why.clone(),
-            Self::Unfit(why) => why.to_string(),
+            Self::Unfit(why) => why.clone(),
             other => other.to_string(),
+        }
+    }
+
+    /// The status of the page that shows it.
+    pub fn status(&self) -> http::StatusCode {
+        match self {
+            Self::Away(_) | Self::Here(_) => http::StatusCode::SERVICE_UNAVAILABLE,
+            Self::NotBegun => http::StatusCode::BAD_REQUEST,
+            _ => http::StatusCode::FORBIDDEN,
         }
     }
 
     /// The provider and the settings differ in this.
     pub(super) fn unfit(why: impl std::fmt::Display) -> Self {
-        Self::Unfit(Text::clipped(why))
+        Self::Unfit(one_line(why.to_string()))
     }
 }
 
-impl From<StoreError> for Refusal {
-    fn from(error: StoreError) -> Self {
-        Self::Here(error.to_string())
-    }
+/// A text of the provider's, shortened to one printable line.
+pub(super) fn one_line(text: impl AsRef<str>) -> String {
+    printable(text.as_ref()).chars().take(MAX_CHARS).collect()
 }

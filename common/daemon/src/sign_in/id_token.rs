@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::claims::texts;
 use super::refusal::Refusal;
-use crate::config::SignInConfig;
+use super::settings::ProviderSettings;
 
 /// How far the two clocks may differ, seconds.
 pub const SKEW: i64 = 120;
@@ -28,7 +28,7 @@ const MAX_KEYS: usize = 32;
 pub fn check(
     token: &str,
     keys: &[Value],
-    settings: &SignInConfig,
+    settings: &ProviderSettings,
     nonce: &str,
     now: i64,
 ) -> Result<Value, Refusal> {
@@ -46,7 +46,7 @@ pub fn check(
 pub fn check_user_info(
     body: &[u8],
     keys: &[Value],
-    settings: &SignInConfig,
+    settings: &ProviderSettings,
     id_token: &Value,
 ) -> Result<Value, Refusal> {
     let claims = match serde_json::from_slice::<Value>(body) {
@@ -70,14 +70,14 @@ pub fn check_user_info(
 pub fn check_logout(
     token: &str,
     keys: &[Value],
-    settings: &SignInConfig,
+    settings: &ProviderSettings,
     now: i64,
 ) -> Result<(String, i64), Refusal> {
     logout_claims(&signed(token, keys)?, settings, now)
 }
 
 /// Checks all of a logout token but its signature, so that an arbitrary request causes no call to the provider.
-pub fn precheck_logout(token: &str, settings: &SignInConfig, now: i64) -> Result<(), Refusal> {
+pub fn precheck_logout(token: &str, settings: &ProviderSettings, now: i64) -> Result<(), Refusal> {
     header(token)?;
     let claims = jsonwebtoken::dangerous::insecure_decode_claims::<Value>(token);
     let claims = claims.map_err(|_| Refusal::Token("it is no logout token"))?;
@@ -86,7 +86,7 @@ pub fn precheck_logout(token: &str, settings: &SignInConfig, now: i64) -> Result
 
 fn logout_claims(
     claims: &Value,
-    settings: &SignInConfig,
+    settings: &ProviderSettings,
     now: i64,
 ) -> Result<(String, i64), Refusal> {
     check_parties(claims, settings)?;
@@ -100,7 +100,7 @@ fn logout_claims(
 }
 
 /// Checks that a token is from the provider and for this client.
-fn check_parties(claims: &Value, settings: &SignInConfig) -> Result<(), Refusal> {
+fn check_parties(claims: &Value, settings: &ProviderSettings) -> Result<(), Refusal> {
     if claims.get("iss").and_then(Value::as_str) != Some(settings.issuer.as_str()) {
         return Err(Refusal::Token("it names another issuer"));
     }

@@ -14,7 +14,7 @@ use tributary_transport::pki::credentials::private_key;
 use zeroize::Zeroizing;
 
 use super::secret::Secret;
-use crate::config::SignInConfig;
+use super::settings::ProviderSettings;
 
 /// The value of `client_assertion_type`.
 pub const ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
@@ -58,7 +58,7 @@ impl ClientKey {
     /// An assertion for one request to `token_endpoint`, made at `now`, Unix seconds.
     pub fn assertion(
         &self,
-        settings: &SignInConfig,
+        settings: &ProviderSettings,
         token_endpoint: &str,
         now: i64,
     ) -> Result<Zeroizing<String>, String> {

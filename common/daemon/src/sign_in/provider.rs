@@ -5,19 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::https::{Answer, Client, safe_address};
 use anyhow::anyhow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use tributary_daemon::https::{Answer, Client, safe_address};
 use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
 
 use super::client_key::{ASSERTION_TYPE, ClientKey};
 use super::refusal::Refusal;
 use super::secret::{Secret, challenge};
-use crate::config::{SignInConfig, SignOutMethod};
-use crate::unix_now;
+use super::settings::{ProviderSettings, SignOutMethod};
+use super::unix_now;
 
 /// For one call. Four of them fit into the time that a page may take.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -27,12 +27,12 @@ const KEPT: Duration = Duration::from_secs(10);
 
 /// The organisation's provider.
 pub struct Provider {
-    pub(super) settings: SignInConfig,
+    pub(super) settings: ProviderSettings,
     client: Client,
     secret_file: Option<PathBuf>,
     key_file: Option<PathBuf>,
-    /// The portal's address, without a slash at the end.
-    portal: String,
+    /// The site's address, without a slash at the end.
+    site: String,
     described: Mutex<Option<(Instant, Arc<Endpoints>)>>,
 }
 
@@ -56,7 +56,7 @@ pub struct Tokens {
 
 impl Provider {
     /// Tries the files that the settings name below `folder`.
-    pub fn new(settings: &SignInConfig, folder: &Path, portal: String) -> anyhow::Result<Self> {
+    pub fn new(settings: &ProviderSettings, folder: &Path, site: String) -> anyhow::Result<Self> {
         let authorities = settings.ca_file.as_ref().map(|path| folder.join(path));
         let client = Client::new(authorities.as_deref(), PATIENCE);
         let provider = Self {
@@ -64,7 +64,7 @@ impl Provider {
             client: client.map_err(|problem| anyhow!("sign_in.ca_file: {problem}"))?,
             secret_file: settings.client_secret_file.as_ref().map(|path| folder.join(path)),
             key_file: settings.client_key_file.as_ref().map(|path| folder.join(path)),
-            portal,
+            site,
             described: Mutex::default(),
         };
         provider.secret().map_err(anyhow::Error::msg)?;
@@ -98,7 +98,7 @@ impl Provider {
 
     /// Where a browser ends its session at the provider, if the provider and the settings allow that.
     pub fn sign_out_address(&self, id_token: Option<&Secret>) -> Result<Option<String>, Refusal> {
-        let first_page = format!("{}/", self.portal);
+        let first_page = format!("{}/", self.site);
         let parameter = match self.settings.sign_out {
             SignOutMethod::Local => return Ok(None),
             SignOutMethod::IdToken => id_token.map(|token| ("id_token_hint", token.reveal())),
@@ -124,7 +124,7 @@ impl Provider {
             (_, _, Some("invalid_grant")) => Err(Refusal::NotBegun),
             // Its description of the error is left out: some repeat what they were sent.
             (_, _, Some(error)) => Err(Refusal::unfit(format!(
-                "it answers \"{error}\" to the aggregator's client ID and credentials"
+                "it answers \"{error}\" to this site's client ID and credentials"
             ))),
             _ => Err(Refusal::unfit(format!("it answers with status {status} and no ID token"))),
         }
@@ -172,7 +172,7 @@ impl Provider {
     }
 
     fn redirect_uri(&self) -> String {
-        format!("{}{}", self.portal, super::BACK)
+        format!("{}{}", self.site, super::BACK)
     }
 
     /// Status and body of the token endpoint's answer to a code.
@@ -229,7 +229,7 @@ impl Provider {
         if text("issuer") != issuer {
             let own = text("issuer");
             return Err(Refusal::unfit(format!(
-                "it calls itself \"{own}\", and the aggregator expects \"{issuer}\""
+                "it calls itself \"{own}\", and this site expects \"{issuer}\""
             )));
         }
         let endpoint = |key: &str| match safe_address(text(key)) {

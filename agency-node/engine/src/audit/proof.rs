@@ -1,0 +1,99 @@
+//! An approval by passkey as the audit record keeps it: with all that an auditor needs to verify it without the node.
+
+use serde::{Deserialize, Serialize};
+
+use super::Event;
+use crate::consent::{Passkey, SignedApproval};
+
+/// A signed statement with the passkey that has signed it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PasskeyProof {
+    /// The statement and the assertion.
+    pub approval: SignedApproval,
+    /// The passkey, whose fingerprint the entry names.
+    pub passkey: Passkey,
+}
+
+/// Verifies the assertion in an entry that has one, and that the entry says what the steward has signed.
+pub(super) fn check(event: &Event) -> Result<(), String> {
+    let (Event::Approved {
+        job: hash,
+        dataset,
+        dataset_version,
+        steward,
+        steward_key,
+        expires,
+        proof: Some(proof),
+        ..
+    }
+    | Event::StudyApproved {
+        study: hash,
+        dataset,
+        dataset_version,
+        steward,
+        steward_key,
+        expires,
+        proof: Some(proof),
+        ..
+    }) = event
+    else {
+        return Ok(());
+    };
+    let signed =
+        proof.approval.verify_passkey(&proof.passkey).map_err(|error| error.to_string())?;
+    let own_networks = matches!(event, Event::StudyApproved { own_networks: true, .. });
+    let is_same = [hash, dataset, dataset_version, steward, expires]
+        == [
+            &signed.job,
+            &signed.dataset,
+            &signed.dataset_version,
+            &signed.steward,
+            &signed.expires,
+        ];
+    if !is_same
+        || own_networks != signed.own_networks
+        || *steward_key != proof.passkey.fingerprint()
+    {
+        return Err(format!("the entry differs from what the passkey of {steward} has signed"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_ledger::Chain;
+    use tributary_secagg::Identity;
+
+    use super::*;
+    use crate::consent::Approval;
+    use crate::fixtures::authenticator::{Authenticator, ORIGIN};
+
+    /// The node's own signature is valid in each case, so only the steward's can fail.
+    #[test]
+    fn a_record_is_refused_whose_entry_the_passkey_has_not_signed() {
+        let (node, jane) = (Identity::generate().unwrap(), Authenticator::new(ORIGIN));
+        let statement = Approval::new(("a", "j"), ("d", "v1"), "jane", ("now", "later"));
+        let verify = |job: &str, signer: &Authenticator, key: &Passkey| {
+            let proof = PasskeyProof { approval: signer.approve(&statement), passkey: key.clone() };
+            let event = Event::Approved {
+                job: job.into(),
+                dataset: "d".into(),
+                dataset_version: "v1".into(),
+                steward: "jane".into(),
+                steward_key: jane.passkey.fingerprint(),
+                expires: "later".into(),
+                by: "test".into(),
+                proof: Some(Box::new(proof)),
+            };
+            let (body, at) = (event.to_body().unwrap(), "2026-01-01T00:00:00Z");
+            let entry = Chain::new().append(at, &event.kind(), body, |bytes| node.sign(bytes));
+            crate::audit::check(&[entry.unwrap().to_line().unwrap()], &node.verifying_key(), None)
+        };
+        verify("j", &jane, &jane.passkey).unwrap();
+        let other = Authenticator::new(ORIGIN);
+        assert!(verify("another job", &jane, &jane.passkey).is_err());
+        assert!(verify("j", &other, &jane.passkey).is_err());
+        assert!(verify("j", &other, &other.passkey).is_err());
+    }
+}

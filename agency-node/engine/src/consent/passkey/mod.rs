@@ -1,0 +1,191 @@
+//! A data steward's passkey, and the verification of what it signs (Web Authentication Level 2, sections 7.1 and 7.2).
+//!
+//! No IO. The signature counter is ignored: a stored approval is verified many times, and synced passkeys count nothing.
+//! The caller prevents replays by a fresh challenge.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::signature::{self, ParsedPublicKey, VerificationAlgorithm};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::{Deserialize, Serialize};
+
+/// COSE numbers of the accepted algorithms in the order of preference: ES256, EdDSA with Ed25519, and RS256.
+pub const ALGORITHMS: [i32; 3] = [ES256, EDDSA, RS256];
+
+const ES256: i32 = -7;
+const EDDSA: i32 = -8;
+const RS256: i32 = -257;
+
+/// Bits of the flags in the authenticator data (section 6.1).
+const USER_PRESENT: u8 = 0x01;
+const USER_VERIFIED: u8 = 0x04;
+
+/// Longest field from a browser, bytes. An RSA key of 8192 bits has 1062, and a credential ID at most 1023.
+const MAX_FIELD_BYTES: usize = 4096;
+
+/// The public half of a passkey, with the only site for which it signs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Passkey {
+    /// The desk's address, as in `https://desk.example.gov`. Its host is the relying party ID.
+    pub origin: String,
+    /// The authenticator's name for it, hex.
+    pub credential_id: String,
+    /// One of [`ALGORITHMS`].
+    pub algorithm: i32,
+    /// The key as SubjectPublicKeyInfo (DER), hex.
+    pub public_key: String,
+}
+
+/// What a passkey's signature covers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SignedData {
+    /// The authenticator data, hex.
+    pub authenticator_data: String,
+    /// The browser's `clientDataJSON`, byte for byte.
+    pub client_data: String,
+}
+
+/// Why a passkey or its signature is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum PasskeyError {
+    /// A field cannot be parsed or is too long.
+    #[error("the browser's answer cannot be read")]
+    Malformed,
+    /// The key is of another kind, or is no valid key.
+    #[error("the passkey has no valid ES256, Ed25519 or RS256 key")]
+    Key,
+    /// It answers another challenge, or belongs to the other ceremony.
+    #[error("the passkey has answered another request")]
+    Challenge,
+    /// The origin or the relying party ID is another, or the page was in a frame.
+    #[error("the passkey was used on another site than the desk for which it was made")]
+    Origin,
+    /// The flag for user presence or user verification is missing.
+    #[error("the authenticator has not verified the person by PIN, fingerprint or face")]
+    UserVerification,
+    /// The signature is not this key's.
+    #[error("the signature is not that of the registered passkey")]
+    Signature,
+}
+
+/// The members of `clientDataJSON` that are checked (section 5.8.1). Browsers add others.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ClientData {
+    r#type: String,
+    challenge: String,
+    origin: String,
+    #[serde(default)]
+    cross_origin: bool,
+    top_origin: Option<String>,
+}
+
+impl Passkey {
+    /// Checks a passkey that a browser has just created for `challenge`. No attestation is asked for, so this shows only
+    /// that it can be used. Whose it is, the node's operator learns from its fingerprint.
+    ///
+    /// # Errors
+    /// The first point in which it is unfit.
+    pub fn check_creation(
+        &self,
+        challenge: &[u8; 32],
+        data: &SignedData,
+    ) -> Result<(), PasskeyError> {
+        decode(&self.credential_id)?;
+        self.parsed_key()?;
+        self.check_data("webauthn.create", challenge, data).map(drop)
+    }
+
+    /// Verifies that this passkey has signed `challenge` on its own site, after verifying the person. `signature` is hex.
+    ///
+    /// # Errors
+    /// The first point in which it has not.
+    pub fn verify(
+        &self,
+        challenge: &[u8; 32],
+        data: &SignedData,
+        signature: &str,
+    ) -> Result<(), PasskeyError> {
+        let mut message = self.check_data("webauthn.get", challenge, data)?;
+        message.extend_from_slice(digest(&SHA256, data.client_data.as_bytes()).as_ref());
+        let verified = self.parsed_key()?.verify_sig(&message, &decode(signature)?);
+        verified.map_err(|_| PasskeyError::Signature)
+    }
+
+    /// Eight groups of four hexadecimal digits that cover all fields, for people to compare.
+    pub fn fingerprint(&self) -> String {
+        let algorithm = self.algorithm.to_be_bytes();
+        let fields = [&self.origin, &self.credential_id, &self.public_key].map(String::as_bytes);
+        let hash = tributary_secagg::hash(
+            "tributary/passkey/v1",
+            &[&algorithm, fields[0], fields[1], fields[2]],
+        );
+        let groups = hash.0.as_chunks::<2>().0.iter().take(8).map(hex::encode);
+        groups.collect::<Vec<_>>().join("-")
+    }
+
+    /// Checks all but the signature, and returns the authenticator data.
+    fn check_data(
+        &self,
+        ceremony: &str,
+        challenge: &[u8; 32],
+        data: &SignedData,
+    ) -> Result<Vec<u8>, PasskeyError> {
+        if data.client_data.len() > MAX_FIELD_BYTES {
+            return Err(PasskeyError::Malformed);
+        }
+        let client: ClientData =
+            serde_json::from_str(&data.client_data).map_err(|_| PasskeyError::Malformed)?;
+        if client.r#type != ceremony || client.challenge != encode_challenge(challenge) {
+            return Err(PasskeyError::Challenge);
+        }
+        // The hash of the relying party ID, the flags, a counter of four bytes, and optional parts.
+        let authenticator_data = decode(&data.authenticator_data)?;
+        let Some((site, &[flags, _, _, _, _, ..])) = authenticator_data.split_first_chunk::<32>()
+        else {
+            return Err(PasskeyError::Malformed);
+        };
+        let is_framed = client.cross_origin || client.top_origin.is_some();
+        let own_site = digest(&SHA256, relying_party_id(&self.origin).as_bytes());
+        if client.origin != self.origin || is_framed || site != own_site.as_ref() {
+            return Err(PasskeyError::Origin);
+        }
+        if flags & USER_PRESENT == 0 || flags & USER_VERIFIED == 0 {
+            return Err(PasskeyError::UserVerification);
+        }
+        Ok(authenticator_data)
+    }
+
+    fn parsed_key(&self) -> Result<ParsedPublicKey, PasskeyError> {
+        let algorithm: &'static dyn VerificationAlgorithm = match self.algorithm {
+            ES256 => &signature::ECDSA_P256_SHA256_ASN1,
+            EDDSA => &signature::ED25519,
+            RS256 => &signature::RSA_PKCS1_2048_8192_SHA256,
+            _ => return Err(PasskeyError::Key),
+        };
+        ParsedPublicKey::new(algorithm, decode(&self.public_key)?).map_err(|_| PasskeyError::Key)
+    }
+}
+
+/// The relying party ID of an origin: its host name.
+pub fn relying_party_id(origin: &str) -> &str {
+    let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
+    authority.split_once(':').map_or(authority, |(host, _)| host)
+}
+
+/// A challenge as browsers write it into the client data.
+pub fn encode_challenge(challenge: &[u8; 32]) -> String {
+    URL_SAFE_NO_PAD.encode(challenge)
+}
+
+fn decode(field: &str) -> Result<Vec<u8>, PasskeyError> {
+    let bytes = hex::decode(field).ok();
+    bytes
+        .filter(|bytes| (1..=MAX_FIELD_BYTES).contains(&bytes.len()))
+        .ok_or(PasskeyError::Malformed)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,32 @@
+//! The person behind a request, and who asserts what about them.
+
+use tributary_render::Section;
+
+use crate::consent::Requester;
+
+/// Adds the full name, organisation and address of the requester to a section, once for each party that asserts them.
+pub(super) fn describe(section: Section, requester: Option<&Requester>) -> Section {
+    let Some(requester) = requester else {
+        return section.say("The aggregator's software has sent no full name or address: ask the central team who this is.");
+    };
+    if requester.details.is_empty() {
+        return section.say(format!(
+            "The aggregator knows no full name, organisation or address for {0}. The central team can enter them with \
+             `aggregator role describe {0}`.",
+            requester.member
+        ));
+    }
+    let described = requester.details.iter().fold(section, |section, details| {
+        let source = match &details.provider {
+            Some(issuer) => format!("According to the sign-in provider {issuer}:"),
+            None => "According to an operator of the aggregator:".to_owned(),
+        };
+        let or_unknown = |text: &str| if text.is_empty() { "not given" } else { text }.to_owned();
+        section.say(source).facts([
+            ("full name", or_unknown(&details.full_name)),
+            ("organisation", or_unknown(&details.organisation)),
+            ("email address", or_unknown(&details.email)),
+        ])
+    });
+    described.say("The aggregator passes these details on, and this node cannot verify them.")
+}

@@ -1,0 +1,130 @@
+//! `[desk]`: the data stewards' web pages as a service, with the agency's own sign-in.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tributary_daemon::https::safe_address;
+use tributary_daemon::sign_in::{ProviderSettings, is_email_key, names_person};
+use tributary_daemon::web::check_site;
+
+use crate::consent::check_name;
+
+/// The desk as a service, for `agency-node desk --service`. Paths are relative to the data directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeskConfig {
+    /// Where browsers connect, or a proxy in front of the pages. An address that other machines can reach needs `certificate`
+    /// and `key`.
+    pub listen: SocketAddr,
+    /// The address that stewards open, as in `https://desk.example.gov`: a host name, not an IP address. Passkeys are bound to
+    /// it, so after a change every steward needs a new one.
+    pub address: String,
+    /// The pages' certificate, PEM, the one of the host first; read again when the file changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<PathBuf>,
+    /// Its key, PEM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<PathBuf>,
+    /// Who may sign in: each steward's name as in the policy, with their verified email address or their subject at the
+    /// provider. A subject that contains `@` needs the prefix `sub:`. A change counts at once.
+    pub stewards: BTreeMap<String, String>,
+    /// The agency's OpenID Connect provider.
+    pub sign_in: ProviderSettings,
+}
+
+impl DeskConfig {
+    /// The settings for the client of the provider.
+    pub fn provider(&self) -> ProviderSettings {
+        let needs_email = self.stewards.values().any(|person| is_email_key(person));
+        ProviderSettings { needs_email, ..self.sign_in.clone() }
+    }
+
+    /// The steward whom a subject or a verified email address names. A person whom two entries name is no steward: they would
+    /// count as two people.
+    pub fn steward_of(&self, subject: &str, email: &str) -> Option<&str> {
+        let mut named =
+            self.stewards.iter().filter(|(_, person)| names_person(person, subject, email));
+        named.next().filter(|_| named.next().is_none()).map(|(name, _)| name.as_str())
+    }
+
+    /// Checks the values; a mistake begins with the name of its key in the section.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let tls_files = (self.certificate.is_some(), self.key.is_some());
+        check_site(self.listen, tls_files, Some(&self.address))?;
+        let url = safe_address(&self.address).map_err(|problem| format!("address: {problem}"))?;
+        if url.domain().is_none() {
+            return Err(
+                "address: a host name, since browsers make no passkey for an IP address".into()
+            );
+        }
+        let origin = url.origin().ascii_serialization();
+        if origin != self.address {
+            return Err(format!("address: write it as browsers do, {origin}"));
+        }
+        if self.certificate.is_some() && url.scheme() != "https" {
+            return Err("address: https, since `certificate` is given".into());
+        }
+        let mut people = BTreeMap::new();
+        for (name, person) in &self.stewards {
+            check_name(name).map_err(|problem| format!("stewards: {problem}"))?;
+            if person.trim().is_empty() {
+                return Err(format!("stewards: {name}: an email address or a subject"));
+            }
+            let same =
+                if is_email_key(person) { person.to_ascii_lowercase() } else { person.clone() };
+            if let Some(other) = people.insert(same, name) {
+                return Err(format!("stewards: {other} and {name} are the same person"));
+            }
+        }
+        self.sign_in.check()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOOD: &str = r#"
+        listen = "127.0.0.1:8445"
+        address = "https://desk.example.gov"
+        stewards = { jane = "Jane@example.gov", joe = "17" }
+        sign_in = { issuer = "https://login.example.gov", client = "desk" }
+    "#;
+
+    fn parse(text: &str) -> Result<DeskConfig, String> {
+        let config: DeskConfig = toml::from_str(text).map_err(|error| error.to_string())?;
+        config.check().map(|()| config)
+    }
+
+    #[test]
+    fn mistakes_in_the_section_are_named() {
+        for (from, to, says) in [
+            ("127.0.0.1:8445", "0.0.0.0:8445", "a proxy in front"),
+            ("https://desk", "http://desk", "address: https"),
+            ("desk.example.gov", "192.0.2.1", "a host name"),
+            (
+                "desk.example.gov",
+                "Desk.example.gov:443",
+                "as browsers do, https://desk.example.gov",
+            ),
+            ("\"17\"", "\"jane@example.gov\"", "the same person"),
+            ("\"17\"", "\"\"", "joe: an email address"),
+            ("https://login", "http://login", "sign_in.issuer"),
+        ] {
+            let error = parse(&GOOD.replace(from, to)).unwrap_err();
+            assert!(error.contains(says), "{to}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_person_is_one_steward_or_none() {
+        let config = parse(GOOD).unwrap();
+        assert_eq!(config.steward_of("1", "jane@example.gov"), Some("jane"));
+        assert_eq!(config.steward_of("17", ""), Some("joe"));
+        assert_eq!(config.steward_of("Jane@example.gov", ""), None, "a subject is no address");
+        assert_eq!(config.steward_of("17", "jane@example.gov"), None);
+    }
+}

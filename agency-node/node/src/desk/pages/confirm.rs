@@ -1,0 +1,51 @@
+//! `/confirm`: takes the answer of a steward's authenticator, and carries out what it was asked for.
+
+use std::time::Instant;
+
+use axum::Extension;
+use axum::extract::Form;
+
+use super::{Answer, Here, at_once, card, decision};
+use crate::commands::support::context::note;
+use crate::desk::gate::refused;
+use crate::desk::service::ceremony::Purpose;
+use crate::desk::service::passkey::{self, Reply, unconfirmed};
+use crate::state::audit::Event;
+
+/// The page after the answer.
+pub async fn confirm(Extension(here): Here, Form(reply): Form<Reply>) -> Answer {
+    at_once(async {
+        let (steward, mut challenge) = (here.signed_in()?, [0; 32]);
+        let purpose = hex::decode_to_slice(&reply.challenge, &mut challenge).ok();
+        let purpose = purpose.and_then(|()| steward.ceremonies.take(&challenge, Instant::now()));
+        match purpose.ok_or_else(|| unconfirmed("This step has expired or was answered before"))? {
+            Purpose::Creation => passkey::created(&here, &challenge, &reply).await,
+            Purpose::Approval { statement, last_refusal } => {
+                let signed = statement.with_assertion(reply.signed_data()?, reply.signature);
+                decision::submit(&here, (&statement.job, &last_refusal), signed.map_err(refused)?)
+                    .await
+            }
+            Purpose::Card { dataset, text, before } => {
+                let context = here.context().await?;
+                here.check_dataset(&context, &dataset)?;
+                let key = passkey::usable(&here, context.consent.passkeys.get(&steward.name))?;
+                key.verify(&challenge, &reply.signed_data()?, &reply.signature)
+                    .map_err(unconfirmed)?;
+                if context.cards.get(&dataset).map_or("", String::as_str) != before {
+                    return Err(unconfirmed("The card has changed since you looked at it"));
+                }
+                let outcome = format!(
+                    "{dataset}: a change of the card is confirmed by the passkey {}",
+                    key.fingerprint()
+                );
+                let event = Event::Operator {
+                    command: "desk".to_owned(),
+                    outcome,
+                    by: steward.in_record(),
+                };
+                note(&context.storage, &event).await.map_err(refused)?;
+                card::apply_confirmed(&here, &dataset, text).await
+            }
+        }
+    })
+}

@@ -1,0 +1,94 @@
+//! Requests to a steward's authenticator that wait for their answer. Each belongs to one session and is answered once, so
+//! an assertion that was seen elsewhere, as in the audit record, cannot be used again.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::anyhow;
+
+use crate::consent::Approval;
+
+/// How long a steward has to answer. An approval is dated by the beginning.
+const LIFETIME: Duration = Duration::from_secs(600);
+
+/// Ceremonies of one session that may wait, one for each open tab. One more ends the oldest.
+const MAX_WAITING: usize = 8;
+
+/// What the answer of the authenticator is for.
+pub enum Purpose {
+    /// A new passkey.
+    Creation,
+    /// An approval, whose hash is the challenge.
+    Approval {
+        /// The statement.
+        statement: Box<Approval>,
+        /// The request's last refusal when the statement was drafted, as the decision's form has it.
+        last_refusal: String,
+    },
+    /// A change of a dataset's card.
+    Card {
+        /// The dataset.
+        dataset: String,
+        /// The new card as a file; `None` withdraws it.
+        text: Option<String>,
+        /// The published card with which the steward has compared it; empty without one.
+        before: String,
+    },
+}
+
+struct Ceremony {
+    challenge: [u8; 32],
+    purpose: Purpose,
+    began: Instant,
+}
+
+/// The waiting ceremonies of one session.
+#[derive(Default)]
+pub struct Ceremonies(Mutex<VecDeque<Ceremony>>);
+
+impl Ceremonies {
+    /// Begins one and returns its challenge. An approval gets a nonce first, so that every challenge is unpredictable.
+    pub fn begin(&self, mut purpose: Purpose, now: Instant) -> anyhow::Result<[u8; 32]> {
+        let mut challenge = [0; 32];
+        aws_lc_rs::rand::fill(&mut challenge).map_err(|_| anyhow!("there is no randomness"))?;
+        if let Purpose::Approval { statement, .. } = &mut purpose {
+            statement.nonce = Some(hex::encode(challenge));
+            challenge = statement.challenge()?;
+        }
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.truncate(MAX_WAITING - 1);
+        all.push_front(Ceremony { challenge, purpose, began: now });
+        Ok(challenge)
+    }
+
+    /// Ends the ceremony with this challenge, and returns its purpose unless it has expired.
+    pub fn take(&self, challenge: &[u8; 32], now: Instant) -> Option<Purpose> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let place = all.iter().position(|ceremony| ceremony.challenge == *challenge)?;
+        let ceremony = all.remove(place).filter(|ceremony| now < ceremony.began + LIFETIME)?;
+        Some(ceremony.purpose)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_challenge_is_fresh_and_is_answered_once_and_in_time() {
+        let (ceremonies, now) = (Ceremonies::default(), Instant::now());
+        let begin = || {
+            let statement = Box::new(Approval::new(("a", "j"), ("d", "v"), "jane", ("1", "2")));
+            ceremonies
+                .begin(Purpose::Approval { statement, last_refusal: String::new() }, now)
+                .unwrap()
+        };
+        let (first, second) = (begin(), begin());
+        assert_ne!(first, second, "the same statement in the same second");
+        assert!(ceremonies.take(&first, now).is_some() && ceremonies.take(&first, now).is_none());
+        assert!(ceremonies.take(&second, now + LIFETIME).is_none());
+        let all: Vec<_> = (0..=MAX_WAITING).map(|_| begin()).collect();
+        assert!(ceremonies.take(&all[0], now).is_none() && ceremonies.take(&all[1], now).is_some());
+    }
+}

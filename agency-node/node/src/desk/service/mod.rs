@@ -1,0 +1,129 @@
+//! The desk as a service: stewards sign in by the agency's OpenID Connect provider, and confirm with a passkey.
+//!
+//! A sign-in lets a steward read and refuse. Everything that lets more run, which is an approval or a change of a card, also
+//! needs a passkey that the node's operator has registered. So the people who run the provider cannot approve.
+
+pub(super) mod ceremony;
+pub(super) mod passkey;
+pub(super) mod sign_in;
+#[cfg(test)]
+mod tests;
+
+use anyhow::{Context, anyhow};
+use axum::Router;
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::{get, post};
+use tributary_daemon::sign_in::{BACK, BACK_CHANNEL_LOGOUT, BEGIN, RelyingParty};
+use tributary_daemon::web::{self, Cookie, Tls};
+
+use self::ceremony::Ceremonies;
+use super::Desk;
+use crate::config::{Config, DeskConfig};
+use crate::data_dir::DataDir;
+
+/// The only script of the desk.
+pub(super) const SCRIPT_PATH: &str = "/passkey.js";
+
+/// What the service has besides the pages of every desk.
+pub(super) struct Service {
+    /// The desk's address, which is the origin of its passkeys.
+    pub(super) address: String,
+    /// The issuer of the provider at the start; another one needs a restart.
+    issuer: String,
+    provider: RelyingParty,
+    /// Holds a sign-in that has begun. Lax: it has to come back from the provider's site.
+    begun: Cookie,
+    /// Marks a browser in which the last person signed out.
+    pub(super) signed_out: Cookie,
+}
+
+/// A steward who is signed in.
+pub(super) struct Steward {
+    /// The name in the policy.
+    pub(super) name: String,
+    subject: String,
+    /// The verified email address; empty without one.
+    email: String,
+    /// When the session began, Unix seconds.
+    since: i64,
+    pub(super) ceremonies: Ceremonies,
+}
+
+impl Service {
+    /// Reads the files that the settings name, and calls nobody yet.
+    pub(super) fn new(dir: &DataDir, config: &DeskConfig) -> anyhow::Result<(Self, Option<Tls>)> {
+        let files = config.certificate.as_ref().zip(config.key.as_ref());
+        let tls = files.map(|(certificate, key)| {
+            web::tls_of(&dir.path().join(certificate), &dir.path().join(key))
+        });
+        let tls = tls.transpose().map_err(|problem| anyhow!("[desk]: {problem}"))?;
+        let (address, issuer) = (config.address.clone(), config.sign_in.issuer.clone());
+        let provider =
+            RelyingParty::new(&config.provider(), dir.path(), address.clone()).context("[desk]")?;
+        let cookie = |name| Cookie::new(name, "Lax", address.starts_with("https:"));
+        let (begun, signed_out) =
+            (cookie("tributary-desk-sign-in"), cookie("tributary-desk-signed-out"));
+        Ok((Self { address, issuer, provider, begun, signed_out }, tls))
+    }
+
+    /// The steward whom the settings name for a person now. They are read each time, so that a removal ends a session.
+    fn steward_of(
+        &self,
+        dir: &DataDir,
+        subject: &str,
+        email: &str,
+    ) -> anyhow::Result<Option<String>> {
+        let desk = dir.config()?.desk.filter(|desk| desk.sign_in.issuer == self.issuer);
+        Ok(desk.and_then(|desk| desk.steward_of(subject, email).map(str::to_owned)))
+    }
+
+    /// Whether the settings still name a signed-in person as the same steward.
+    pub(super) fn still_admits(&self, dir: &DataDir, steward: &Steward) -> bool {
+        let now = self.steward_of(dir, &steward.subject, &steward.email);
+        now.is_ok_and(|name| name.as_ref() == Some(&steward.name))
+    }
+}
+
+impl Steward {
+    /// How the audit record names the steward for what they do here.
+    pub(super) fn in_record(&self) -> String {
+        format!("{} at the desk, signed in as subject {}", self.name, self.subject)
+    }
+}
+
+/// The pages that only the service has.
+pub(super) fn routes() -> Router<std::sync::Arc<Desk>> {
+    let script = ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], include_str!("passkey.js"));
+    Router::new()
+        .route(SCRIPT_PATH, get(move || async move { script }))
+        .route(BEGIN, get(sign_in::begin))
+        .route(BACK, get(sign_in::back))
+        .route(BACK_CHANNEL_LOGOUT, post(sign_in::logout_by_provider))
+        .route(passkey::PAGE, get(passkey::page))
+}
+
+/// What keeps stewards from the desk that `[desk]` describes; nothing without that section. Calls the provider.
+pub(crate) async fn check(dir: &DataDir, config: &Config) -> Vec<String> {
+    let Some(desk) = &config.desk else { return Vec::new() };
+    let policy = dir.policy(config).ok();
+    let is_unnamed = |name: &&String| {
+        policy.as_ref().is_some_and(|policy| !policy.approval.stewards.contains_key(*name))
+    };
+    let mut problems: Vec<String> = desk
+        .stewards
+        .keys()
+        .filter(is_unnamed)
+        .map(|name| {
+            format!("desk.stewards: the policy does not name {name} under approval.stewards")
+        })
+        .collect();
+    match Service::new(dir, desk) {
+        Ok((service, _)) => {
+            let tried = tokio::task::spawn_blocking(move || service.provider.try_provider()).await;
+            problems
+                .extend(tried.ok().and_then(Result::err).map(|why| format!("desk.sign_in: {why}")));
+        }
+        Err(problem) => problems.push(format!("{problem:#}")),
+    }
+    problems
+}

@@ -1,0 +1,153 @@
+//! `/passkey`: a steward creates a passkey for the operator to register. Also the form with which other pages ask for it.
+
+use std::time::Instant;
+
+use axum::Extension;
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::SCRIPT_PATH;
+use super::ceremony::Purpose;
+use crate::consent::Passkey;
+use crate::consent::passkey::{ALGORITHMS, PasskeyError, SignedData, relying_party_id};
+use crate::desk::PageContent;
+use crate::desk::gate::{Visit, problem, refused};
+
+/// The page's address.
+pub const PAGE: &str = "/passkey";
+
+/// Where the answers of authenticators go.
+pub const CONFIRM: &str = "/confirm";
+
+/// An authenticator's answer as `passkey.js` sends it. Binary values are hex.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Reply {
+    pub challenge: String,
+    authenticator_data: String,
+    client_data: String,
+    /// Of an assertion.
+    pub signature: String,
+    /// Of a new passkey, as are the following.
+    credential_id: String,
+    public_key: String,
+    algorithm: String,
+}
+
+impl Reply {
+    /// What the authenticator has signed.
+    pub fn signed_data(&self) -> Result<SignedData, PageContent> {
+        let client_data =
+            hex::decode(&self.client_data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        let client_data = client_data.filter(|text| !text.is_empty()).ok_or_else(|| {
+            unconfirmed("The browser has sent no answer of a passkey. This step needs JavaScript")
+        })?;
+        Ok(SignedData { authenticator_data: self.authenticator_data.clone(), client_data })
+    }
+}
+
+/// The page.
+pub async fn page(Extension(here): Extension<Visit>) -> Result<PageContent, PageContent> {
+    let (steward, storage) = (here.signed_in()?, here.storage().await?);
+    let registered = storage.passkeys().await.map_err(refused)?;
+    if let Some(row) = registered.iter().find(|row| row.steward == steward.name) {
+        let main = html! {
+            p.lead { "Your passkey has been registered since " (row.added) ", for " (row.passkey.origin) "." }
+            p { "Its fingerprint is " code.hash { (row.passkey.fingerprint()) } "." }
+            p { "If you lose it or need another, ask the node's operator to run:" }
+            p { code.hash { "tributary node steward remove " (steward.name) " --passkey" } }
+        };
+        return Ok(PageContent::new("Your passkey", main));
+    }
+    let is_waiting = !storage.pending_passkeys(&steward.name).await.map_err(refused)?.is_empty();
+    let main = html! {
+        p.lead { "You approve with a passkey: a key on your device or security key, which only you can unlock." }
+        // A waiting passkey may have been created by another person under this sign-in, so its fingerprint is not shown.
+        @if is_waiting {
+            p { "A passkey under your name waits for the node's operator. If you do not have its fingerprint, create another." }
+        }
+        (form(&here, Purpose::Creation, None, "Create a passkey")?)
+    };
+    Ok(PageContent::new("Your passkey", main))
+}
+
+/// Keeps a new passkey for the operator, and shows its fingerprint this once.
+pub async fn created(
+    here: &Visit,
+    challenge: &[u8; 32],
+    reply: &Reply,
+) -> Result<PageContent, PageContent> {
+    let passkey = Passkey {
+        origin: here.desk.service()?.address.clone(),
+        credential_id: reply.credential_id.to_ascii_lowercase(),
+        algorithm: reply.algorithm.parse().map_err(|_| unconfirmed(PasskeyError::Key))?,
+        public_key: reply.public_key.to_ascii_lowercase(),
+    };
+    passkey.check_creation(challenge, &reply.signed_data()?).map_err(unconfirmed)?;
+    let (name, fingerprint) = (&here.signed_in()?.name, passkey.fingerprint());
+    here.storage().await?.add_pending_passkey(name, &passkey).await.map_err(refused)?;
+    tracing::info!(steward = %name, "a new passkey waits for the operator");
+    let main = html! {
+        p.lead { "It approves nothing until the node's operator has registered it. Its fingerprint is shown only now:" }
+        p { strong { code.hash id="fingerprint" { (fingerprint) } } }
+        p {
+            "Give it to the operator in person or by telephone, not by mail or chat that depends on the same sign-in. "
+            "The operator then runs:"
+        }
+        p { code.hash { "tributary node steward add " (name) " --passkey " (fingerprint) } }
+    };
+    Ok(PageContent::new("Your passkey is created", main))
+}
+
+/// The registered passkey of the steward who is signed in, if this desk can ask for it.
+pub fn usable<'a>(here: &Visit, passkey: Option<&'a Passkey>) -> Result<&'a Passkey, PageContent> {
+    let main = match passkey {
+        Some(passkey) if passkey.origin == here.desk.service()?.address => return Ok(passkey),
+        Some(passkey) => html! {
+            p.problem { "Your passkey is for " (passkey.origin) ", and the desk has another address now." }
+            p { a href=(PAGE) { "Replace your passkey" } }
+        },
+        None => html! {
+            p.problem { "This takes a passkey that the node's operator has registered. A sign-in alone is not enough." }
+            p { a href=(PAGE) { "Set up your passkey" } }
+        },
+    };
+    Err(PageContent {
+        status: StatusCode::FORBIDDEN,
+        ..PageContent::new("Nothing was changed", main)
+    })
+}
+
+/// Begins a ceremony, and returns the form that answers it: by signing with `passkey`, or else by creating one.
+pub fn form(
+    here: &Visit,
+    purpose: Purpose,
+    passkey: Option<&Passkey>,
+    button: &str,
+) -> Result<Markup, PageContent> {
+    let (steward, site) = (here.signed_in()?, relying_party_id(&here.desk.service()?.address));
+    let challenge = steward.ceremonies.begin(purpose, Instant::now()).map_err(refused)?;
+    let algorithms = ALGORITHMS.map(|algorithm| algorithm.to_string()).join(" ");
+    Ok(html! {
+        form method="post" action=(CONFIRM) data-passkey=(if passkey.is_some() { "get" } else { "create" })
+            data-relying-party=(site) data-steward=(steward.name) data-algorithms=(algorithms)
+            data-credential=[passkey.map(|passkey| &passkey.credential_id)] {
+            input type="hidden" name="token" value=(here.token);
+            input type="hidden" name="challenge" value=(hex::encode(challenge));
+            p.problem role="alert" hidden {}
+            noscript { p.problem { "A passkey needs JavaScript: allow it for this site." } }
+            button type="submit" { (button) }
+        }
+        script src=(SCRIPT_PATH) {}
+    })
+}
+
+/// The page for an answer of an authenticator that is not accepted.
+pub fn unconfirmed(why: impl std::fmt::Display) -> PageContent {
+    problem(
+        StatusCode::FORBIDDEN,
+        "Nothing was changed",
+        &format!("{why}. Open the page again to repeat it."),
+    )
+}

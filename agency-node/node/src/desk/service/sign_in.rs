@@ -1,0 +1,123 @@
+//! `/sign-in`, `/sign-in/back` and `/sign-in/logout`: to the agency's provider, and back with a session.
+//!
+//! A sign-in that has begun is in the browser's cookie alone, as `SECRET:NEXT`, so strangers make the desk store nothing.
+
+use std::sync::Arc;
+
+use axum::extract::{Form, Query, State};
+use axum::http::header::REFRESH;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::{Markup, html};
+use serde::Deserialize;
+use time::OffsetDateTime;
+use tributary_daemon::sign_in::{
+    BEGIN, Claims, Refusal, Returned, SECONDS_AT_PROVIDER, Secret, own_page, subject_key,
+};
+
+use super::ceremony::Ceremonies;
+use super::{Service, Steward};
+use crate::desk::{Desk, PageContent};
+
+/// The page that a person wants to see after signing in.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Wanted {
+    next: String,
+}
+
+/// What the provider posts when a person has signed out there.
+#[derive(Deserialize)]
+pub struct Logout {
+    logout_token: String,
+}
+
+/// The link to the provider, for a person who wants the page at `next`. Browsers let our forms lead to no other site.
+pub fn invitation(next: &str) -> Markup {
+    html! { p { strong { a href={ (BEGIN) "?next=" (own_page(next)) } { "Sign in with your organisation" } } } }
+}
+
+/// Sends the browser to the provider.
+pub(super) async fn begin(
+    State(desk): State<Arc<Desk>>,
+    headers: HeaderMap,
+    Query(wanted): Query<Wanted>,
+) -> Result<Response, PageContent> {
+    let (service, next) = (desk.service()?, own_page(&wanted.next));
+    let secret = Secret::draw().map_err(|why| stays_out(service, &Refusal::Here(why), next))?;
+    let cookie = Secret::of(format!("{}:{next}", secret.reveal()));
+    let has_signed_out = service.signed_out.read(&headers).is_some();
+    let provider = service.provider.begin(Secret::of(cookie.reveal()), has_signed_out).await;
+    let provider = provider.map_err(|refusal| stays_out(service, &refusal, next))?;
+    Ok(service.begun.set(cookie.reveal(), SECONDS_AT_PROVIDER, Redirect::to(&provider)))
+}
+
+/// Signs in the steward whom the provider has sent back.
+pub(super) async fn back(
+    State(desk): State<Arc<Desk>>,
+    headers: HeaderMap,
+    Query(returned): Query<Returned>,
+) -> Result<Response, PageContent> {
+    let service = desk.service()?;
+    let cookie = service.begun.read(&headers).map(Secret::of);
+    let cookie = cookie.ok_or_else(|| stays_out(service, &Refusal::NotBegun, "/"))?;
+    let next = own_page(cookie.reveal().split_once(':').map_or("", |(_, next)| next)).to_owned();
+    let signed_in = service.provider.finish(cookie, returned).await;
+    let steward = signed_in.and_then(|(claims, _)| admit(&desk, service, claims));
+    let steward = steward.map_err(|refusal| stays_out(service, &refusal, &next))?;
+    tracing::info!(steward = %steward.name, subject = %steward.subject, "signed in by the provider");
+    // After a redirection the browser would count the next page as opened by the provider, and withhold the session's cookie.
+    let main =
+        html! { p { "You are signed in as " (steward.name) "." } p { a href=(next) { "Go on" } } };
+    let page = ([(REFRESH, format!("0; url={next}"))], PageContent::new("Signed in", main));
+    let answer = desk.sessions.enter_with(&headers, Some(Arc::new(steward)), page.into_response());
+    let answer = answer.map_err(|why| stays_out(service, &Refusal::Here(why), &next))?;
+    Ok(service.signed_out.forget(service.begun.forget(answer)))
+}
+
+/// Ends the sessions of the person whom a logout token names (OpenID Connect Back-Channel Logout).
+pub(super) async fn logout_by_provider(
+    State(desk): State<Arc<Desk>>,
+    Form(logout): Form<Logout>,
+) -> Result<StatusCode, PageContent> {
+    let provider = &desk.service()?.provider;
+    let (subject, until) = match provider.check_logout(logout.logout_token).await {
+        Ok(verified) => verified,
+        Err(refusal) => {
+            provider.log(&refusal, None);
+            let status = refusal.status();
+            return Ok(if status.is_server_error() { status } else { StatusCode::BAD_REQUEST });
+        }
+    };
+    desk.sessions.end_all(|who| {
+        who.as_ref().is_some_and(|who| who.subject == subject && who.since <= until)
+    });
+    Ok(StatusCode::OK)
+}
+
+fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refusal> {
+    let Claims { subject, email, user_info_failure, .. } = claims;
+    let name = service.steward_of(&desk.dir, &subject, &email);
+    let Some(name) = name.map_err(|error| Refusal::Here(format!("{error:#}")))? else {
+        let address = if email.is_empty() { "no verified address" } else { &email };
+        return Err(user_info_failure.unwrap_or_else(|| {
+            Refusal::NotAdmitted(format!(
+                "Your organisation knows you as the subject {} with {address}. The node's operator has to name you as exactly \
+                 one data steward under desk.stewards in node.toml.",
+                subject_key(&subject)
+            ))
+        }));
+    };
+    let since = OffsetDateTime::now_utc().unix_timestamp();
+    Ok(Steward { name, subject, email, since, ceremonies: Ceremonies::default() })
+}
+
+/// The page that says why a person is not signed in.
+fn stays_out(service: &Service, refusal: &Refusal, next: &str) -> PageContent {
+    // An answer that this browser has not asked for tells an operator nothing.
+    if *refusal != Refusal::NotBegun {
+        service.provider.log(refusal, None);
+    }
+    let main = html! { p.problem { (refusal.to_string()) } (invitation(next)) };
+    PageContent { status: refusal.status(), ..PageContent::new("You are not signed in", main) }
+}

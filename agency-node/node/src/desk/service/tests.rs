@@ -1,0 +1,210 @@
+//! What a session of the service can do with and without a passkey. The sessions are opened directly; the end-to-end tests
+//! sign in by a real provider.
+
+use std::sync::Arc;
+
+use axum::http::HeaderMap;
+use axum::http::header::SET_COOKIE;
+
+use super::*;
+use crate::commands::requests::decide::record_refusal;
+use crate::commands::steward::{add_passkey, remove_passkey};
+use crate::consent::Verdict;
+use crate::desk::Listening;
+use crate::desk::tests::{Site, check_form, header, read, status};
+use crate::fixtures::authenticator::Authenticator;
+use crate::fixtures::steward::{offer, waiting};
+use crate::state::audit;
+
+const ADDRESS: &str = "https://desk.example.gov";
+
+const SECTION: &str = r#"
+[desk]
+listen = "127.0.0.1:0"
+address = "https://desk.example.gov"
+stewards = { jane = "subject-of-jane", joe = "subject-of-joe" }
+sign_in = { issuer = "https://login.example.gov", client = "desk" }
+"#;
+
+/// Starts a service, and signs a steward in.
+async fn signed_in(dir: &DataDir, name: &str) -> Site {
+    if dir.config().unwrap().desk.is_none() {
+        let settings = std::fs::read_to_string(dir.config_file()).unwrap();
+        std::fs::write(dir.config_file(), settings + SECTION).unwrap();
+    }
+    let listening =
+        Listening::service(dir.clone(), &dir.config().unwrap().desk.unwrap()).await.unwrap();
+    let (name, subject) = (name.to_owned(), format!("subject-of-{name}"));
+    let steward = Steward {
+        name,
+        subject,
+        email: String::new(),
+        since: 0,
+        ceremonies: Ceremonies::default(),
+    };
+    let answer = listening.desk.sessions.enter(&HeaderMap::new(), Some(Arc::new(steward))).unwrap();
+    let cookie =
+        answer.headers()[SET_COOKIE].to_str().unwrap().split(';').next().unwrap().to_owned();
+    let (host, socket) = (listening.desk.host.clone(), listening.listener.local_addr().unwrap());
+    tokio::spawn(listening.serve());
+    Site { host, socket, link: String::new(), cookie }
+}
+
+fn challenge_in(page: &str) -> [u8; 32] {
+    let rest = page.split("name=\"challenge\" value=\"").nth(1);
+    assert!(rest.is_some(), "{page}");
+    hex::decode(&rest.unwrap()[..64]).unwrap().try_into().unwrap()
+}
+
+/// Creates a passkey at the desk, which then waits for the operator.
+async fn create(site: &Site) -> Authenticator {
+    let (challenge, new) = (challenge_in(&site.get("/passkey").await), Authenticator::new(ADDRESS));
+    let data = new.data("webauthn.create", &challenge);
+    let (challenge, client_data) = (hex::encode(challenge), hex::encode(data.client_data));
+    let fields = [
+        ("challenge", challenge.as_str()),
+        ("client_data", &client_data),
+        ("authenticator_data", &data.authenticator_data),
+        ("credential_id", &new.passkey.credential_id),
+        ("public_key", &new.passkey.public_key),
+        ("algorithm", "-7"),
+    ];
+    let page = site.form("/confirm", &fields).await;
+    assert!(page.contains(&new.passkey.fingerprint()), "{page}");
+    new
+}
+
+async fn registered(dir: &DataDir, site: &Site) -> Authenticator {
+    let own = create(site).await;
+    add_passkey(&read(dir).await, "jane", &own.passkey.fingerprint()).await.unwrap();
+    own
+}
+
+/// Answers the ceremony on a page.
+async fn confirm(site: &Site, page: &str, authenticator: &Authenticator) -> String {
+    let challenge = challenge_in(page);
+    let (data, signature) = authenticator.sign(&challenge);
+    let (challenge, client_data) = (hex::encode(challenge), hex::encode(data.client_data));
+    let fields = [
+        ("challenge", challenge.as_str()),
+        ("client_data", &client_data),
+        ("authenticator_data", &data.authenticator_data),
+        ("signature", &signature),
+    ];
+    site.form("/confirm", &fields).await
+}
+
+async fn ask_to_approve(site: &Site, dir: &DataDir, hash: &str) -> String {
+    let version = read(dir).await.version("d").unwrap();
+    let fields = [("what", "approve"), ("valid", "30d"), ("version", version.as_str())];
+    site.form(&format!("/requests/{hash}"), &fields).await
+}
+
+async fn is_granted(dir: &DataDir, job: &str) -> bool {
+    let context = read(dir).await;
+    let job = context.read(&context.request(job).await.unwrap()).unwrap();
+    matches!(context.verdict(&job, &context.consent), Verdict::Granted(_))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_registered() {
+    let (_root, dir, job) = waiting().await;
+    let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
+    let (own, foreign) = (create(&jane).await, create(&impostor).await);
+    let page = jane.get("/passkey").await;
+    assert!(!page.contains(&foreign.passkey.fingerprint()), "she would pass it on as hers");
+    assert_eq!(status(&ask_to_approve(&impostor, &dir, &job).await), 403);
+    add_passkey(&read(&dir).await, "jane", "0000").await.unwrap_err();
+    add_passkey(&read(&dir).await, "joe", &own.passkey.fingerprint()).await.unwrap_err();
+    add_passkey(&read(&dir).await, "jane", &own.passkey.fingerprint()).await.unwrap();
+
+    let page = ask_to_approve(&impostor, &dir, &job).await;
+    assert!(
+        confirm(&impostor, &page, &foreign).await.contains("not that of the registered passkey")
+    );
+    assert!(!is_granted(&dir, &job).await);
+    let page = ask_to_approve(&jane, &dir, &job).await;
+    check_form(&page, "confirmation");
+    assert!(header(&page, "content-security-policy").contains("script-src 'self';"));
+    assert_eq!(status(&confirm(&impostor, &page, &own).await), 403, "another session");
+    assert!(confirm(&jane, &page, &own).await.contains("jane approved"));
+    assert!(is_granted(&dir, &job).await);
+    let lines = read(&dir).await.storage.audit_lines().await.unwrap();
+    assert!(lines.last().unwrap().contains("authenticator_data"));
+    audit::check(&lines, &dir.identity().unwrap().verifying_key(), None).unwrap();
+
+    let fields = [("what", "take-back"), ("take_back_reason", "too early")];
+    assert_eq!(status(&jane.form(&format!("/requests/{job}"), &fields).await), 200);
+    assert!(confirm(&jane, &page, &own).await.contains("answered before"));
+    assert!(!is_granted(&dir, &job).await);
+
+    confirm(&jane, &ask_to_approve(&jane, &dir, &job).await, &own).await;
+    assert!(is_granted(&dir, &job).await);
+    remove_passkey(&read(&dir).await, "jane").await.unwrap();
+    assert_eq!(read(&dir).await.consent.approvals_of(&job).count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_changes_between_the_draft_and_the_signature_stops_the_approval() {
+    let (root, dir, job) = waiting().await;
+    let (study, jane) = (offer(&dir, |_| {}).await, signed_in(&dir, "jane").await);
+    let own = registered(&dir, &jane).await;
+    let page = ask_to_approve(&jane, &dir, &study).await;
+    record_refusal(&read(&dir).await, &study, "not now", false).await.unwrap();
+    assert!(confirm(&jane, &page, &own).await.contains("Since this page was opened"));
+    let page = ask_to_approve(&jane, &dir, &job).await;
+    std::fs::write(root.path().join("t.csv"), format!("{}\n", crate::fixtures::TABLE)).unwrap();
+    assert!(confirm(&jane, &page, &own).await.contains("has changed"));
+    assert!(read(&dir).await.consent.approvals.values().all(|all| all.is_empty()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_card_changes_only_with_the_passkey() {
+    let (_root, dir, _) = waiting().await;
+    let card =
+        crate::fixtures::questions::card("x = { about = \"a number\" }").remove("d").unwrap();
+    read(&dir).await.storage.publish_card("d", 1, &card).await.unwrap();
+    let jane = signed_in(&dir, "jane").await;
+    let withdraw = async || jane.form("/cards/d", &[("what", "withdraw")]).await;
+    assert!(withdraw().await.contains("A sign-in alone is not enough"));
+    let text =
+        tributary_job::catalogue::DatasetCard::from_canonical(&card).unwrap().to_toml().unwrap();
+    let fields = [("what", "publish"), ("text", &*text.replace("a number", "another"))]
+        .map(|(name, value)| (name, value.to_owned()));
+    let publish = async || {
+        jane.form("/cards/d", &fields.each_ref().map(|(name, value)| (*name, value.as_str()))).await
+    };
+    assert!(publish().await.contains("A sign-in alone is not enough"));
+    let own = registered(&dir, &jane).await;
+    assert_eq!(status(&confirm(&jane, &publish().await, &Authenticator::new(ADDRESS)).await), 403);
+    assert_eq!(read(&dir).await.cards["d"], card);
+    let stale = withdraw().await;
+    assert_eq!(status(&confirm(&jane, &publish().await, &own).await), 200);
+    assert!(read(&dir).await.cards["d"].contains("another"));
+    assert!(confirm(&jane, &stale, &own).await.contains("has changed since"));
+    confirm(&jane, &withdraw().await, &own).await;
+    assert!(read(&dir).await.cards.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_steward_refuses_for_their_own_datasets_and_only_while_the_settings_name_them() {
+    let (_root, dir, job) = waiting().await;
+    let (jane, joe) = (signed_in(&dir, "jane").await, signed_in(&dir, "joe").await);
+    let path = format!("/requests/{job}");
+    let deny = |message| [("what", "deny"), ("reason", "internal"), ("message", message)];
+    assert_eq!(status(&joe.form(&path, &deny("")).await), 403);
+    assert!(jane.get(&path).await.contains("This text LEAVES the agency"));
+    let long = "é".repeat(201);
+    assert_eq!(status(&jane.form(&path, &deny(&long)).await), 403);
+    assert_eq!(status(&jane.form(&path, &deny("Ask\n<b>later</b>")).await), 200);
+    assert_eq!(read(&dir).await.consent.refusal_message(&job), "Ask <b>later</b>");
+    assert!(jane.get(&path).await.contains("Ask &lt;b&gt;later"));
+
+    assert_eq!(status(&jane.send("GET", "login.example.gov", "/", "").await), 421);
+    assert_eq!(status(&jane.send("POST", &jane.host, "/enter/00", "").await), 404);
+    let settings = std::fs::read_to_string(dir.config_file()).unwrap();
+    std::fs::write(dir.config_file(), settings.replace("subject-of-jane", "a successor")).unwrap();
+    let page = jane.get(&path).await;
+    assert!(status(&page) == 401 && page.contains(&format!("/sign-in?next={path}")), "{page}");
+    assert_eq!(status(&joe.get(&path).await), 200);
+}

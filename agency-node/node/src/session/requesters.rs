@@ -1,0 +1,45 @@
+//! Remembers who asks for the jobs and studies on offer, and stores it with those that become requests.
+//!
+//! A job may become a request long after its offer, when an approval ends. Writing at every offer would cost each question
+//! that needs no steward one more synced transaction.
+
+use std::collections::VecDeque;
+
+use tributary_job::JobHash;
+use tributary_job::catalogue::study_digest;
+use tributary_wire::session::ToNode;
+
+use crate::consent::{MAX_WAITING, Requester};
+use crate::state::storage::{Storage, StorageError};
+
+/// Offers that are remembered. A forgotten one is offered again in the next session.
+const MAX_REMEMBERED: usize = 10 * MAX_WAITING;
+
+/// The requesters of the newest offers, by the hash of the job or study in hex; the newest first.
+#[derive(Debug, Default)]
+pub(super) struct Requesters(VecDeque<(String, Requester)>);
+
+impl Requesters {
+    /// Takes the requester from an offer. The end of a study keeps what was said before.
+    pub(super) fn remember(&mut self, frame: &ToNode) {
+        let (hash, requester) = match frame {
+            ToNode::JobOffer(offer) => (JobHash::of(&offer.manifest).to_string(), &offer.requester),
+            ToNode::StudyOffer(offer) if offer.ended.is_none() => {
+                (study_digest(&offer.study).to_string(), &offer.requester)
+            }
+            _ => return,
+        };
+        let Some(requester) = requester else { return };
+        self.0.retain(|(known, _)| *known != hash);
+        self.0.truncate(MAX_REMEMBERED - 1);
+        self.0.push_front((hash, requester.into()));
+    }
+
+    /// Stores the requester of a job or a study, if one is remembered.
+    pub(super) async fn store(&self, storage: &Storage, hash: &str) -> Result<(), StorageError> {
+        match self.0.iter().find(|(known, _)| known == hash) {
+            Some((_, requester)) => storage.set_requester(hash, requester).await,
+            None => Ok(()),
+        }
+    }
+}

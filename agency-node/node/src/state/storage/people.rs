@@ -1,0 +1,108 @@
+//! Data stewards' passkeys, and who asks for each request: rows in, rows out.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Storage, StorageError};
+use crate::consent::{Passkey, Requester};
+
+/// Passkeys of one steward that may wait for the operator. One more replaces the oldest.
+const MAX_PENDING: i64 = 10;
+
+/// A passkey that the operator has registered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PasskeyRow {
+    /// Whose it is.
+    pub steward: String,
+    /// The passkey.
+    pub passkey: Passkey,
+    /// When it was registered, RFC 3339.
+    pub added: String,
+}
+
+impl Storage {
+    /// The registered passkeys, by steward.
+    ///
+    /// # Errors
+    /// From the database, or if a row was not written by this software.
+    pub async fn passkeys(&self) -> Result<Vec<PasskeyRow>, StorageError> {
+        let select =
+            "SELECT steward, passkey, added FROM passkey WHERE added IS NOT NULL ORDER BY steward";
+        let rows: Vec<(String, String, String)> =
+            sqlx::query_as(select).fetch_all(&self.pool).await?;
+        let row = |(steward, text, added): (String, String, String)| {
+            Ok(PasskeyRow { steward, passkey: from_json(&text)?, added })
+        };
+        rows.into_iter().map(row).collect()
+    }
+
+    /// Keeps a passkey that was created at the desk until the operator registers it. It approves nothing yet.
+    ///
+    /// # Errors
+    /// From the database.
+    pub async fn add_pending_passkey(
+        &self,
+        steward: &str,
+        passkey: &Passkey,
+    ) -> Result<(), StorageError> {
+        let insert = "INSERT INTO passkey (steward, fingerprint, passkey) VALUES (?, ?, ?) ON CONFLICT DO NOTHING";
+        let insert = sqlx::query(insert).bind(steward).bind(passkey.fingerprint());
+        insert.bind(to_json(passkey)?).execute(&self.pool).await?;
+        let delete = "DELETE FROM passkey WHERE rowid IN (SELECT rowid FROM passkey \
+                      WHERE steward = ? AND added IS NULL ORDER BY rowid DESC LIMIT -1 OFFSET ?)";
+        sqlx::query(delete).bind(steward).bind(MAX_PENDING).execute(&self.pool).await?;
+        Ok(())
+    }
+
+    /// A steward's passkeys that wait for the operator.
+    ///
+    /// # Errors
+    /// From the database, or if a row was not written by this software.
+    pub async fn pending_passkeys(&self, steward: &str) -> Result<Vec<Passkey>, StorageError> {
+        let select = "SELECT passkey FROM passkey WHERE steward = ? AND added IS NULL";
+        let rows: Vec<String> =
+            sqlx::query_scalar(select).bind(steward).fetch_all(&self.pool).await?;
+        rows.iter().map(|text| from_json(text)).collect()
+    }
+
+    /// Stores who asks for a job or a study, if that is among the requests. Nothing is written where it is known already.
+    ///
+    /// # Errors
+    /// From the database.
+    pub async fn set_requester(
+        &self,
+        hash: &str,
+        requester: &Requester,
+    ) -> Result<(), StorageError> {
+        let text = to_json(requester)?;
+        for update in [
+            "UPDATE request SET requester = ?1 WHERE job = ?2 AND requester IS NOT ?1",
+            "UPDATE study SET requester = ?1 WHERE hash = ?2 AND requester IS NOT ?1",
+        ] {
+            sqlx::query(update).bind(&text).bind(hash).execute(&self.pool).await?;
+        }
+        Ok(())
+    }
+
+    /// Who asks, by the hash of the job or study.
+    ///
+    /// # Errors
+    /// From the database, or if a row was not written by this software.
+    pub async fn requesters(&self) -> Result<BTreeMap<String, Requester>, StorageError> {
+        let select = "SELECT job, requester FROM request WHERE requester IS NOT NULL \
+                      UNION ALL SELECT hash, requester FROM study WHERE requester IS NOT NULL";
+        let rows: Vec<(String, String)> = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        rows.into_iter().map(|(hash, text)| Ok((hash, from_json(&text)?))).collect()
+    }
+}
+
+fn to_json(value: &impl Serialize) -> Result<String, StorageError> {
+    serde_json::to_string(value).map_err(|error| StorageError::Corrupt(error.to_string()))
+}
+
+fn from_json<T: DeserializeOwned>(text: &str) -> Result<T, StorageError> {
+    let corrupt = |error| StorageError::Corrupt(format!("passkey or requester: {error}"));
+    serde_json::from_str(text).map_err(corrupt)
+}

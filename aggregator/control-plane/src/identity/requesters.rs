@@ -1,0 +1,132 @@
+//! Who asks, as data stewards are told it: the member's name, and what the provider and the operators say about the person.
+
+use tributary_store::access::details::{OPERATOR, PersonDetails};
+use tributary_store::{Store, StoreError};
+use tributary_value::terminal::is_printable;
+use tributary_wire::Text;
+use tributary_wire::limits::{MAX_PERSON_DETAILS, MAX_TEXT_CHARS};
+use tributary_wire::session::{self, Requester};
+
+use crate::audit::{Act, Actor};
+use crate::error::OperationError;
+use crate::view::LOCAL;
+
+/// The fields that an operator changes. `None` keeps a field, and an empty text deletes it.
+#[derive(Debug, Default)]
+pub struct Description {
+    /// The full name.
+    pub full_name: Option<String>,
+    /// The organisation.
+    pub organisation: Option<String>,
+    /// The email address.
+    pub email: Option<String>,
+}
+
+/// A member with those of the `known` details that describe them.
+pub fn requester(member: &str, known: &[PersonDetails]) -> Requester {
+    let for_wire = |details: &PersonDetails| session::PersonDetails {
+        provider: Text::clipped(if details.source == OPERATOR { "" } else { &details.source }),
+        full_name: Text::clipped(&details.full_name),
+        organisation: Text::clipped(&details.organisation),
+        email: Text::clipped(&details.email),
+    };
+    let own = known.iter().filter(|details| details.describes(member)).take(MAX_PERSON_DETAILS);
+    Requester { member: Text::clipped(member), details: own.map(for_wire).collect() }
+}
+
+/// The submitter of a job; `None` if there is no such job.
+///
+/// # Errors
+/// From the store.
+pub async fn of_job(store: &Store, job: &str) -> Result<Option<Requester>, StoreError> {
+    let Some(submitter) = store.job_submitter(job).await? else { return Ok(None) };
+    Ok(Some(requester(&submitter, &store.details_of(&submitter).await?)))
+}
+
+/// Stores what an operator says about a member or about `local`, and returns the whole entry.
+///
+/// # Errors
+/// [`OperationError::Invalid`] for a text that cannot be shown, [`OperationError::Unknown`] for a member without access.
+pub async fn describe(
+    store: &Store,
+    member: &str,
+    change: Description,
+    actor: &Actor,
+) -> Result<PersonDetails, OperationError> {
+    let persons = store.persons().await?;
+    let has_access = persons.iter().any(|one| one.member == member && one.revoked_at.is_none());
+    if !has_access && member != LOCAL {
+        return Err(OperationError::Unknown(format!(
+            "{member} has no access here. Describe a person after they have connected or signed in (`aggregator role \
+             list`), or describe `{LOCAL}`, the name of requests from this machine"
+        )));
+    }
+    let earlier = store.details_of(member).await?.into_iter().find(|one| one.source == OPERATOR);
+    let earlier = earlier.unwrap_or_default();
+    let details = PersonDetails {
+        subject: member.to_owned(),
+        source: OPERATOR.to_owned(),
+        full_name: checked("--full-name", change.full_name)?.unwrap_or(earlier.full_name),
+        organisation: checked("--organisation", change.organisation)?
+            .unwrap_or(earlier.organisation),
+        email: checked("--email", change.email)?.unwrap_or(earlier.email),
+    };
+    if !details.email.is_empty() && !is_email_address(&details.email) {
+        return Err(OperationError::Invalid("--email: one address, as in name@example.gov".into()));
+    }
+    store.put_details(&details).await?;
+    let PersonDetails { subject: member, full_name, organisation, email, .. } = details.clone();
+    actor.note(store, Act::PersonDescribed { member, full_name, organisation, email }).await?;
+    Ok(details)
+}
+
+fn checked(option: &str, text: Option<String>) -> Result<Option<String>, OperationError> {
+    let Some(text) = text else { return Ok(None) };
+    if text.chars().count() > MAX_TEXT_CHARS || !text.chars().all(is_printable) {
+        return Err(OperationError::Invalid(format!(
+            "{option}: one line of at most {MAX_TEXT_CHARS} printable characters"
+        )));
+    }
+    Ok(Some(text.trim().to_owned()))
+}
+
+fn is_email_address(text: &str) -> bool {
+    let is_part = |part: &str| {
+        !part.is_empty() && !part.contains(|c: char| c.is_whitespace() || "@<>,;".contains(c))
+    };
+    text.split_once('@').is_some_and(|(local, domain)| is_part(local) && is_part(domain))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tributary_secagg::Identity;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_operator_changes_single_fields_and_bad_texts_change_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+        let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
+        let name = |text: &str| Description { full_name: Some(text.into()), ..Default::default() };
+        let email = |text: &str| Description { email: Some(text.into()), ..Default::default() };
+        describe(&store, LOCAL, name("Central team"), &actor).await.unwrap();
+        describe(&store, LOCAL, email("team@example.gov"), &actor).await.unwrap();
+        for bad in [name("a\nb"), name("a\u{202e}b"), name(&"a".repeat(257)), email("a@b, c@d")] {
+            let error = describe(&store, LOCAL, bad, &actor).await.unwrap_err();
+            assert!(matches!(error, OperationError::Invalid(_)), "{error}");
+        }
+        let stranger = describe(&store, "researcher/ada", name("Ada"), &actor).await;
+        assert!(matches!(stranger, Err(OperationError::Unknown(_))));
+
+        store.submit("j", "toy", "", LOCAL, 1, None).await.unwrap();
+        let details = of_job(&store, "j").await.unwrap().unwrap().details;
+        let [said] = &details[..] else { panic!("{details:?}") };
+        let said = [&said.provider, &said.full_name, &said.email].map(Text::as_str);
+        assert_eq!(said, ["", "Central team", "team@example.gov"]);
+        // A person who is called `local` does not get the machine's description.
+        assert_eq!(store.details_of("researcher/local").await.unwrap(), []);
+    }
+}

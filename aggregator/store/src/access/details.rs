@@ -1,0 +1,78 @@
+//! Full names, organisations and email addresses of people, each with the party that asserts them.
+//!
+//! Must not know: who is shown them.
+
+use super::accounts::name_of;
+use crate::Store;
+use crate::model::StoreError;
+use crate::sql::{each, query, query_scalar};
+
+/// The `source` of what an operator has entered. It is stored: never reword it.
+pub const OPERATOR: &str = "operator";
+
+/// What one party says about a person. Fields that it does not know are empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PersonDetails {
+    /// A member or `local` if the source is [`OPERATOR`]; otherwise the name of an account, which covers all its roles.
+    pub subject: String,
+    /// [`OPERATOR`], or the issuer of the provider.
+    pub source: String,
+    /// The full name.
+    pub full_name: String,
+    /// The organisation.
+    pub organisation: String,
+    /// The email address.
+    pub email: String,
+}
+
+impl PersonDetails {
+    /// Whether this describes a member, as in `researcher/ada`, or `local`.
+    pub fn describes(&self, member: &str) -> bool {
+        self.subject == if self.source == OPERATOR { member } else { name_of(member) }
+    }
+}
+
+impl Store {
+    /// Replaces what a source has said about a person. If all three fields are empty, it is deleted.
+    pub async fn put_details(&self, details: &PersonDetails) -> Result<(), StoreError> {
+        let PersonDetails { subject, source, full_name, organisation, email } = details;
+        if [full_name, organisation, email].iter().all(|text| text.is_empty()) {
+            let delete = query("DELETE FROM person_details WHERE subject = $1 AND source = $2");
+            return delete.bind(subject).bind(source).execute(&self.pool).await.map(drop);
+        }
+        let upsert = "INSERT INTO person_details (subject, source, full_name, organisation, email)
+             VALUES ($1, $2, $3, $4, $5)
+             ON CONFLICT (subject, source) DO UPDATE SET full_name = excluded.full_name,
+                 organisation = excluded.organisation, email = excluded.email";
+        let upsert = query(upsert).bind(subject).bind(source).bind(full_name);
+        upsert.bind(organisation).bind(email).execute(&self.pool).await.map(drop)
+    }
+
+    /// What is known about a member, as in `researcher/ada`, or about `local`.
+    pub async fn details_of(&self, member: &str) -> Result<Vec<PersonDetails>, StoreError> {
+        let select = "SELECT subject, source, full_name, organisation, email FROM person_details
+             WHERE subject = $1 OR subject = $2 ORDER BY source";
+        let rows = query(select).bind(member).bind(name_of(member)).fetch_all(&self.pool).await?;
+        let mut details = each(&rows, from_row)?;
+        details.retain(|details| details.describes(member));
+        Ok(details)
+    }
+
+    /// What is known about all people.
+    pub async fn all_details(&self) -> Result<Vec<PersonDetails>, StoreError> {
+        let select = "SELECT subject, source, full_name, organisation, email FROM person_details
+             ORDER BY source, subject";
+        each(&query(select).fetch_all(&self.pool).await?, from_row)
+    }
+
+    /// Who has submitted a job; `None` if there is no such job.
+    pub async fn job_submitter(&self, job: &str) -> Result<Option<String>, StoreError> {
+        let select = query_scalar("SELECT submitter FROM job WHERE id = $1");
+        select.bind(job).fetch_optional(&self.pool).await
+    }
+}
+
+fn from_row(row: (String, String, String, String, String)) -> Result<PersonDetails, StoreError> {
+    let (subject, source, full_name, organisation, email) = row;
+    Ok(PersonDetails { subject, source, full_name, organisation, email })
+}

@@ -1,0 +1,167 @@
+//! How a site reaches its provider, and how settings name a person there.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::https::safe_address;
+
+/// Marks a person's name in the settings as a subject, whatever it looks like.
+const SUBJECT_PREFIX: &str = "sub:";
+
+/// Values of `prompt` with which a person can sign in (OpenID Connect Core, 3.1.2.1).
+const PROMPTS: [&str; 3] = ["login", "select_account", "consent"];
+
+/// The OpenID Connect provider. Paths are relative to the data directory.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProviderSettings {
+    /// The provider, exactly as its tokens name it.
+    pub issuer: String,
+    /// The client ID of this site there. Its redirect URI is the site's address with `/sign-in/back`.
+    pub client: String,
+    /// File with the client secret, for the service's user alone; read at each sign-in. A public client has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_secret_file: Option<PathBuf>,
+    /// File with the client's private key, in place of a secret (`private_key_jwt`): PEM, RSA, P-256 or P-384.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_key_file: Option<PathBuf>,
+    /// The `kid` under which the provider knows that key, if it has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_key_id: Option<String>,
+    /// Authorities that are trusted for the provider beside the system's, PEM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_file: Option<PathBuf>,
+    /// Scopes to ask for besides `openid`.
+    #[serde(default = "default_scopes")]
+    pub scopes: Vec<String>,
+    /// Assurance levels to ask for. The ID token's `acr` has to be one of them, unless `required_claims` lists others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "list_or_words")]
+    #[schemars(with = "Vec<String>")]
+    pub acr_values: Vec<String>,
+    /// Claims that the ID token has to have, each with the accepted values, as in `{ amr = ["mfa"] }`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub required_claims: BTreeMap<String, Vec<String>>,
+    /// The `prompt` of every sign-in: `login`, `select_account` or `consent`. Left out: `login` after a sign-out in the same
+    /// browser, and none otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prompt: Option<String>,
+    /// Whether the provider's UserInfo endpoint is asked if the ID token lacks a claim that is needed.
+    #[serde(default = "default_userinfo")]
+    pub userinfo: bool,
+    /// How signing out reaches the provider. The site sets this field and the following ones.
+    #[serde(skip)]
+    pub sign_out: SignOutMethod,
+    /// The claim that lists a person's groups, if the site needs them.
+    #[serde(skip)]
+    pub groups_claim: Option<String>,
+    /// The claim with a person's organisation, if the site shows it.
+    #[serde(skip)]
+    pub organisation_claim: Option<String>,
+    /// Whether the site admits people by their verified email address.
+    #[serde(skip)]
+    pub needs_email: bool,
+}
+
+/// What the provider is told when a person signs out (OpenID Connect RP-Initiated Logout).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum SignOutMethod {
+    /// The client ID and the ID token. The browser stays at the provider, so nothing has to be registered there.
+    #[default]
+    IdToken,
+    /// The client ID and the portal's address with `/`, which has to be registered as a redirect URI. For Login.gov.
+    ClientId,
+    /// Nothing: the session at the provider goes on.
+    Local,
+}
+
+/// Accepts a list, or one text with spaces between the values, as providers' guides write it.
+///
+/// # Errors
+/// For a value of another type.
+pub fn list_or_words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Written {
+        List(Vec<String>),
+        Words(String),
+    }
+    Ok(match Written::deserialize(deserializer)? {
+        Written::List(values) => values,
+        Written::Words(text) => text.split_whitespace().map(str::to_owned).collect(),
+    })
+}
+
+/// Whether a setting that names a person is an email address. It never matches a subject, which some providers let people choose.
+pub fn is_email_key(key: &str) -> bool {
+    key.contains('@') && !key.starts_with(SUBJECT_PREFIX)
+}
+
+/// Whether a setting names this person: by `email`, which is verified or empty, or by their subject.
+pub fn names_person(key: &str, subject: &str, email: &str) -> bool {
+    if is_email_key(key) {
+        key.eq_ignore_ascii_case(email)
+    } else {
+        key.strip_prefix(SUBJECT_PREFIX).unwrap_or(key) == subject
+    }
+}
+
+/// How a setting names a subject.
+pub fn subject_key(subject: &str) -> String {
+    let needs_prefix = subject.contains('@') || subject.starts_with(SUBJECT_PREFIX);
+    format!("{}{subject}", if needs_prefix { SUBJECT_PREFIX } else { "" })
+}
+
+fn default_scopes() -> Vec<String> {
+    vec!["profile".to_owned(), "email".to_owned()]
+}
+
+fn default_userinfo() -> bool {
+    true
+}
+
+impl ProviderSettings {
+    /// Checks the values.
+    ///
+    /// # Errors
+    /// The first mistake, beginning with `sign_in`.
+    pub fn check(&self) -> Result<(), String> {
+        let issuer = safe_address(&self.issuer).map_err(|e| format!("sign_in.issuer: {e}"))?;
+        if issuer.query().is_some() || self.issuer.contains("/.well-known/") {
+            return Err(
+                "sign_in.issuer: the provider's address alone, without `?` or /.well-known/".into(),
+            );
+        }
+        for (key, text) in
+            [("client", Some(&self.client)), ("client_key_id", self.client_key_id.as_ref())]
+        {
+            if text.is_some_and(|text| text.trim().is_empty()) {
+                return Err(format!("sign_in.{key}: is empty"));
+            }
+        }
+        let is_word = |scope: &String| !scope.is_empty() && !scope.contains(char::is_whitespace);
+        if !self.scopes.iter().all(is_word) {
+            return Err("sign_in.scopes: one word each, as in [\"profile\", \"groups\"]".into());
+        }
+        if !self.acr_values.iter().all(is_word) {
+            return Err("sign_in.acr_values: one value each, without spaces".into());
+        }
+        if let Some((claim, _)) = self.required_claims.iter().find(|(_, values)| values.is_empty())
+        {
+            return Err(format!("sign_in.required_claims: {claim}: at least one accepted value"));
+        }
+        if self.prompt.as_deref().is_some_and(|prompt| !PROMPTS.contains(&prompt)) {
+            return Err(format!("sign_in.prompt: one of {}", PROMPTS.join(", ")));
+        }
+        if self.client_key_file.is_some() && self.client_secret_file.is_some() {
+            return Err("sign_in: either client_secret_file or client_key_file".into());
+        }
+        if self.client_key_id.is_some() && self.client_key_file.is_none() {
+            return Err("sign_in.client_key_id: needs client_key_file".into());
+        }
+        Ok(())
+    }
+}
