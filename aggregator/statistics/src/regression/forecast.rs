@@ -1,0 +1,54 @@
+//! The expected widths of a regression's intervals, for `--plan`.
+
+use anyhow::Result;
+use serde_json::json;
+use tributary_analyses::Method;
+use tributary_analyses::distributions::Z_95;
+use tributary_analyses::regression::{Precision, Regression};
+use tributary_render::{Section, Table};
+
+use super::report::{format_number, to_csv};
+use crate::descriptive::display::{format_count, into_fields};
+use crate::{Forecast, Report};
+
+pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> {
+    let terms = model.forecast(&forecast.context, forecast.rows as f64, forecast.noise)?;
+    let total = |term: &Precision| term.sampling_error.hypot(term.noise_error);
+    let rows = terms.iter().map(|term| {
+        let widths = [Z_95 * total(term), Z_95 * term.sampling_error]
+            .map(|width| format!("± {}", format_number(width, width)));
+        [term.name.clone()]
+            .into_iter()
+            .chain(widths)
+            .chain([format!("{:.2}", total(term) / term.sampling_error)])
+    });
+    let table = Table::of_numbers(
+        "Expected 95 % intervals",
+        ["term", "expected", "without noise", "ratio"],
+    )
+    .rows(rows);
+    let assumptions = format!(
+        "These widths are for coefficients, which are the logarithms of any ratios. They assume {} usable rows of different \
+         persons, independent columns, a standard deviation of a sixth of each number's range, equally frequent levels, and \
+         events in a fifth of the rows or counts with a mean of 1. Rare levels and rare events give wider intervals.",
+        format_count(forecast.rows as f64)
+    );
+    let objects: Vec<_> = terms
+        .iter()
+        .map(|term| json!({"term": term.name, "half_width": Z_95 * total(term), "noise_half_width": Z_95 * term.noise_error}))
+        .collect();
+    let is_noisy = terms.iter().any(|term| term.noise_error > 3.0 * term.sampling_error);
+    let warning = "Noise will far exceed the sampling error, and terms may be withheld. Use fewer terms or a larger epsilon.";
+    Ok(Report {
+        sections: vec![Section::new(model.title()).table(table).say(assumptions)],
+        csv: to_csv(&["term", "half_width", "noise_half_width"], &objects),
+        json: into_fields(json!({
+            "analysis": "regression",
+            "family": model.response.family().name(),
+            "formula": model.formula(),
+            "terms": objects,
+        })),
+        figure: None,
+        warnings: is_noisy.then(|| warning.to_owned()).into_iter().collect(),
+    })
+}

@@ -1,0 +1,238 @@
+//! Resolves the parts of a formula that stand for one column: transformations, categories and binary outcomes.
+
+use anyhow::{Result, bail, ensure};
+use tributary_analyses::regression::{Input, MAX_EXACT_TERMS, Operation, Quantity};
+use tributary_value::matching::truth;
+
+use super::syntax::{Expression, Node};
+use crate::{ColumnKind, Schema, unknown_column};
+
+pub(super) fn column_kind<'a>(schema: &'a Schema, name: &str) -> Result<&'a ColumnKind> {
+    let known = schema.columns.iter().map(|column| column.name.as_str());
+    schema
+        .column(name)
+        .map(|column| &column.kind)
+        .map_err(|_| unknown_column(&schema.dataset, name, known))
+}
+
+fn constant(expression: &Expression) -> Option<f64> {
+    match &expression.node {
+        Node::Number(number) => Some(*number),
+        Node::Negation(inner) => constant(inner).map(|number| -number),
+        _ => None,
+    }
+}
+
+/// Returns a level as the formula writes it.
+fn literal(expression: &Expression) -> Result<String> {
+    match (&expression.node, constant(expression)) {
+        (Node::Text(text), _) => Ok(text.clone()),
+        (_, Some(number)) => Ok(number.to_string()),
+        _ => Err(expression.error("expected a number, or a value in quotes")),
+    }
+}
+
+/// Finds the level that the formula means; `1` also finds `1.0`.
+fn find_level(levels: &[String], wanted: &str, column: &str) -> Result<usize> {
+    let is_same_number =
+        |level: &String| level.parse::<f64>().is_ok_and(|number| wanted.parse() == Ok(number));
+    match levels
+        .iter()
+        .position(|level| level == wanted)
+        .or_else(|| levels.iter().position(is_same_number))
+    {
+        Some(index) => Ok(index),
+        None => bail!("{column} has no level {wanted:?}; its levels are: {}", levels.join(", ")),
+    }
+}
+
+/// Resolves arithmetic on one column, such as `log(pay + 1)` or `status == "dead"`.
+pub(super) fn quantity(expression: &Expression, schema: &Schema) -> Result<Quantity> {
+    let extend = |inner: &Expression, operations: &[Operation]| -> Result<Quantity> {
+        let mut quantity = quantity(inner, schema)?;
+        quantity.operations.extend_from_slice(operations);
+        Ok(quantity)
+    };
+    let unsupported = || {
+        expression.error(
+            "arithmetic must combine one column with constants; write a:b for a product of columns",
+        )
+    };
+    match &expression.node {
+        Node::Name(name) => column_kind(schema, name).map(|_| Quantity::from_column(name)),
+        Node::Negation(inner) => extend(inner, &[Operation::Multiply(-1.0)]),
+        Node::Call(function, arguments) => {
+            let operations: &[Operation] = match function.trim_start_matches("np.") {
+                "I" => &[],
+                "log" => &[Operation::Log],
+                "log1p" => &[Operation::Add(1.0), Operation::Log],
+                "log2" => &[Operation::Log2],
+                "log10" => &[Operation::Log10],
+                "sqrt" => &[Operation::Sqrt],
+                _ => {
+                    let known = "I, log, log1p, log2, log10 and sqrt, and for terms C, factor, relevel and offset";
+                    return Err(expression.error(format!(
+                        "{function}() cannot be used here; the functions are {known}"
+                    )));
+                }
+            };
+            match arguments.as_slice() {
+                [(None, inner)] => extend(inner, operations),
+                _ => Err(expression.error(format!("{function}() takes one argument"))),
+            }
+        }
+        Node::Binary(symbol, left, right) => {
+            if let (Node::Name(column), "==" | "!=") = (&left.node, *symbol)
+                && let ColumnKind::Category { values } = column_kind(schema, column)?
+            {
+                let value = values[find_level(values, &literal(right)?, column)?].clone();
+                return extend(
+                    left,
+                    &[if *symbol == "==" { Operation::Is(value) } else { Operation::IsNot(value) }],
+                );
+            }
+            match (*symbol, constant(left), constant(right)) {
+                ("+", None, Some(value)) => extend(left, &[Operation::Add(value)]),
+                ("-", None, Some(value)) => extend(left, &[Operation::Add(-value)]),
+                ("*", None, Some(value)) => extend(left, &[Operation::Multiply(value)]),
+                ("/", None, Some(value)) => extend(left, &[Operation::Divide(value)]),
+                ("^", None, Some(value)) => extend(left, &[Operation::Power(value)]),
+                ("<", None, Some(value)) => extend(left, &[Operation::Below(value)]),
+                ("<=", None, Some(value)) => extend(left, &[Operation::AtMost(value)]),
+                (">", None, Some(value)) => extend(left, &[Operation::Above(value)]),
+                (">=", None, Some(value)) => extend(left, &[Operation::AtLeast(value)]),
+                ("==", None, Some(value)) => extend(left, &[Operation::Equals(value)]),
+                ("!=", None, Some(value)) => extend(left, &[Operation::Differs(value)]),
+                ("+", Some(value), None) => extend(right, &[Operation::Add(value)]),
+                ("-", Some(value), None) => {
+                    extend(right, &[Operation::Multiply(-1.0), Operation::Add(value)])
+                }
+                ("*", Some(value), None) => extend(right, &[Operation::Multiply(value)]),
+                ("/", Some(value), None) => {
+                    extend(right, &[Operation::Power(-1.0), Operation::Multiply(value)])
+                }
+                _ => Err(unsupported()),
+            }
+        }
+        Node::Number(_) | Node::Text(_) | Node::Dot => {
+            Err(expression.error("expected a column; put unusual column names in `backquotes`"))
+        }
+    }
+}
+
+/// Resolves an outcome. Of a category's two values, the one that means "yes" counts as 1, or else the later in the
+/// alphabet, as in R. If `is_binary`, the larger of two numeric codes counts as 1.
+pub(super) fn outcome(
+    expression: &Expression,
+    schema: &Schema,
+    is_binary: bool,
+) -> Result<Quantity> {
+    let mut quantity = quantity(expression, schema)?;
+    let name = &quantity.column;
+    let operation = match column_kind(schema, name)? {
+        _ if !quantity.operations.is_empty() => None,
+        ColumnKind::Category { values } => {
+            let event =
+                values.iter().max_by_key(|value| (truth(value.as_bytes()) == Some(true), *value));
+            let example = event.map_or("", String::as_str);
+            ensure!(
+                values.len() == 2,
+                "{name} must be a number or have two values, but it has {}; name the event, as in I({name} == {example:?})",
+                values.len()
+            );
+            event.cloned().map(Operation::Is)
+        }
+        ColumnKind::Number { min, max, values: Some(values), .. }
+            if is_binary && (*min < 0.0 || *max > 1.0) =>
+        {
+            match values[..] {
+                [_, larger] => Some(Operation::Equals(larger)),
+                _ => None,
+            }
+        }
+        _ => None,
+    };
+    quantity.operations.extend(operation);
+    Ok(quantity)
+}
+
+/// Resolves a number or a category on the right side of a formula.
+pub(super) fn input(expression: &Expression, schema: &Schema) -> Result<Input> {
+    if let Node::Call(function, arguments) = &expression.node
+        && matches!(function.as_str(), "C" | "factor" | "as.factor" | "relevel")
+        && let Some(((None, inner), options)) = arguments.split_first()
+    {
+        return category(input(inner, schema)?, options, schema);
+    }
+    let quantity = quantity(expression, schema)?;
+    let levels = match column_kind(schema, &quantity.column)? {
+        ColumnKind::Category { values } if quantity.operations.is_empty() => values.clone(),
+        _ => Vec::new(),
+    };
+    Ok(Input { quantity, levels })
+}
+
+/// Applies the options of `C(...)`: a list of levels, and a reference level.
+fn category(
+    mut input: Input,
+    options: &[(Option<String>, Expression)],
+    schema: &Schema,
+) -> Result<Input> {
+    let label = input.quantity.label();
+    let (mut listed, mut reference) = (None, None);
+    for (name, option) in options {
+        match (name.as_deref(), &option.node) {
+            (Some("levels"), Node::Call(function, levels)) if function == "c" => {
+                listed = Some(
+                    levels.iter().map(|(_, level)| literal(level)).collect::<Result<Vec<_>>>()?,
+                );
+            }
+            (None, Node::Call(function, arguments))
+                if function == "Treatment" && arguments.len() == 1 =>
+            {
+                reference = Some(literal(&arguments[0].1)?);
+            }
+            (None | Some("ref" | "reference"), _) => reference = Some(literal(option)?),
+            _ => return Err(option.error("expected ref=\"level\" or levels=c(\"a\", \"b\")")),
+        }
+    }
+    input.levels = match listed {
+        Some(listed) if input.levels.is_empty() => listed,
+        Some(listed) => {
+            let resolve = |level: &String| {
+                Ok(input.levels[find_level(&input.levels, level, &label)?].clone())
+            };
+            listed.iter().map(resolve).collect::<Result<_>>()?
+        }
+        None if input.levels.is_empty() => numeric_levels(&input.quantity, schema)?,
+        None => input.levels,
+    };
+    if let Some(reference) = reference {
+        let index = find_level(&input.levels, &reference, &label)?;
+        input.levels[..=index].rotate_right(1);
+    }
+    Ok(input)
+}
+
+/// Returns the known values of a numeric column, or else the whole numbers within its bounds.
+fn numeric_levels(quantity: &Quantity, schema: &Schema) -> Result<Vec<String>> {
+    let label = quantity.label();
+    let values = match column_kind(schema, &quantity.column)? {
+        _ if !quantity.operations.is_empty() => Vec::new(),
+        ColumnKind::Number { values: Some(values), .. } => values.clone(),
+        ColumnKind::Number { min, max, is_whole: None | Some(true), .. }
+            if max - min <= MAX_EXACT_TERMS as f64 =>
+        {
+            (0..=MAX_EXACT_TERMS)
+                .map(|step| min.ceil() + step as f64)
+                .filter(|value| value <= max)
+                .collect()
+        }
+        _ => Vec::new(),
+    };
+    ensure!(
+        !values.is_empty(),
+        "{label} has too many or unknown values to be a category; use it as a number, or list them: C({label}, levels=c(1, 2, 3))"
+    );
+    Ok(values.iter().map(f64::to_string).collect())
+}

@@ -1,0 +1,181 @@
+//! `tributary regress`: compiles a formula into a regression model, and reports its estimates.
+
+mod forecast;
+mod inputs;
+mod preflight;
+mod report;
+mod syntax;
+mod terms;
+#[cfg(test)]
+mod tests;
+
+use anyhow::{Result, bail, ensure};
+use tributary_analyses::Analysis;
+use tributary_analyses::regression::{Quantity, Regression, Response};
+
+pub(crate) use self::report::report;
+use self::syntax::{Expression, Node};
+use crate::{Forecast, Outcome, Report, Request, Schema};
+
+/// The options of `tributary regress`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct RegressArgs {
+    /// The model in R's notation, such as "rich ~ age + sex + age:sex" or "Surv(time, event) ~ C(stage, ref=2)".
+    #[arg(value_name = "FORMULA")]
+    formula: String,
+    /// The table, or the dataset's name in the catalogue.
+    #[arg(value_name = "TABLE")]
+    table: String,
+    /// The kind of model [default: cox for Surv(time, event), otherwise linear].
+    #[arg(long, value_enum)]
+    family: Option<FamilyOption>,
+    /// The column with each row's time or population at risk, for a Poisson model.
+    #[arg(long, value_name = "COLUMN")]
+    exposure: Option<String>,
+    /// A column of survey weights.
+    #[arg(long, value_name = "COLUMN")]
+    weight: Option<String>,
+    /// Add a term for every agency but the first. The agencies' policies must allow it.
+    #[arg(long)]
+    agency_effects: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum FamilyOption {
+    /// Least squares, for a numeric outcome.
+    #[value(alias = "gaussian")]
+    Linear,
+    /// Odds ratios, for an outcome with two values.
+    #[value(alias = "binomial")]
+    Logistic,
+    /// Rate ratios, for counts.
+    Poisson,
+    /// Hazard ratios, for Surv(time, event).
+    Cox,
+}
+
+/// A parsed formula whose left side suits its family.
+struct Formula {
+    family: FamilyOption,
+    outcome: Expression,
+    time: Option<Expression>,
+    right: Expression,
+}
+
+impl RegressArgs {
+    fn parse_formula(&self) -> Result<Formula> {
+        let (left, right) = syntax::parse(&self.formula)?;
+        let (outcome, time) = match &left.node {
+            Node::Call(function, arguments) if function == "Surv" => match arguments.as_slice() {
+                [(first, time), (second, event)]
+                    if matches!(
+                        (first.as_deref(), second.as_deref()),
+                        (None | Some("time"), None | Some("event"))
+                    ) =>
+                {
+                    (event.clone(), Some(time.clone()))
+                }
+                _ => return Err(left.error("expected Surv(time, event)")),
+            },
+            _ => (left, None),
+        };
+        let family = self.family.unwrap_or(if time.is_some() {
+            FamilyOption::Cox
+        } else {
+            FamilyOption::Linear
+        });
+        ensure!(
+            time.is_some() || family != FamilyOption::Cox,
+            "--family cox needs Surv(time, event) to the left of ~"
+        );
+        ensure!(
+            time.is_none() || family == FamilyOption::Cox,
+            "Surv(time, event) needs --family cox"
+        );
+        Ok(Formula { family, outcome, time, right })
+    }
+
+    /// Returns the columns of the left side and of the options.
+    fn reserved_columns(&self, formula: &Formula) -> Vec<String> {
+        let mut names: Vec<String> = self.exposure.iter().chain(&self.weight).cloned().collect();
+        names.dedup();
+        for side in formula.time.iter().chain([&formula.outcome]) {
+            side.collect_columns(&mut names);
+        }
+        names
+    }
+}
+
+impl Request for RegressArgs {
+    fn dataset(&self) -> &str {
+        &self.table
+    }
+
+    fn columns(&self) -> Result<Option<Vec<String>>> {
+        let formula = self.parse_formula()?;
+        let mut names = self.reserved_columns(&formula);
+        let takes_all = formula.right.collect_columns(&mut names);
+        Ok((!takes_all).then_some(names))
+    }
+
+    fn compile(&self, schema: &Schema) -> Result<Analysis> {
+        let formula = self.parse_formula()?;
+        let is_binary = matches!(formula.family, FamilyOption::Logistic | FamilyOption::Cox);
+        let outcome = inputs::outcome(&formula.outcome, schema, is_binary)?;
+        let time = formula.time.as_ref().map(|time| inputs::quantity(time, schema)).transpose()?;
+        let right = terms::expand(
+            &formula.right,
+            schema,
+            &self.reserved_columns(&formula),
+            time.is_some(),
+        )?;
+        for explained in time.iter().chain([&outcome]).map(|quantity| &quantity.column) {
+            let is_input = right.inputs.iter().any(|input| input.quantity.column == *explained);
+            ensure!(!is_input, "{explained} is on both sides of ~; remove it from the right side");
+        }
+        ensure!(
+            self.exposure.is_none() || right.exposure.is_none(),
+            "give either --exposure or offset(), not both"
+        );
+        let exposure = right.exposure.or(self.exposure.as_deref().map(Quantity::from_column));
+        ensure!(
+            exposure.is_none() || formula.family == FamilyOption::Poisson,
+            "an exposure or offset needs --family poisson"
+        );
+        let response = match (formula.family, time) {
+            (_, Some(time)) => Response::Cox { time, event: outcome },
+            (FamilyOption::Poisson, None) => Response::Poisson { outcome, exposure },
+            (FamilyOption::Logistic, None) => Response::Logistic { outcome },
+            (FamilyOption::Linear | FamilyOption::Cox, None) => Response::Linear { outcome },
+        };
+        let model = Regression {
+            response,
+            inputs: right.inputs,
+            terms: right.terms,
+            intercept: right.intercept,
+            weight: self.weight.clone(),
+            agency_effects: self.agency_effects,
+        };
+        preflight::check(&model, schema)?;
+        Ok(Analysis::Regression(model))
+    }
+
+    fn forecast(&self, schema: &Schema, forecast: &Forecast) -> Result<Report> {
+        let model = regression_of(&forecast.analysis)?;
+        let mut report = forecast::report(model, forecast)?;
+        report.warnings.extend(preflight::warn_about_codes(model, schema));
+        Ok(report)
+    }
+
+    fn finish(&self, schema: &Schema, outcome: &Outcome) -> Result<Report> {
+        let model = regression_of(&outcome.analysis)?;
+        let mut report = report(model, outcome)?;
+        report.warnings.extend(preflight::warn_about_codes(model, schema));
+        Ok(report)
+    }
+}
+
+fn regression_of(analysis: &Analysis) -> Result<&Regression> {
+    let Analysis::Regression(model) = analysis else { bail!("this analysis is not a regression") };
+    Ok(model)
+}

@@ -1,0 +1,93 @@
+//! Finds the mistakes in a model that the public description of the columns shows, before any budget is spent.
+
+use anyhow::Result;
+use tributary_analyses::regression::{Operation, Regression};
+use tributary_analyses::{Context, Method, Table, Variable, VariableKind};
+
+use super::inputs::column_kind;
+use crate::{ColumnKind, Schema};
+
+/// Enough made-up rows for every cell of the largest model to get dozens.
+const MADE_UP_ROWS: usize = 4000;
+
+pub(super) fn context(model: &Regression, schema: &Schema) -> Result<Context> {
+    let variable = |name: String| {
+        let kind = match column_kind(schema, &name)? {
+            ColumnKind::Number { min, max, .. } | ColumnKind::Date { min, max } => {
+                VariableKind::Number { min: *min, max: *max }
+            }
+            ColumnKind::Category { values } => VariableKind::Category { values: values.clone() },
+        };
+        Ok(Variable { name, kind })
+    };
+    Ok(Context {
+        variables: model.columns().into_iter().map(variable).collect::<Result<_>>()?,
+        agencies: schema.agencies.iter().map(|(name, _)| name.clone()).collect(),
+        records_per_person: None,
+        is_exact: schema.is_exact,
+    })
+}
+
+/// Checks the model's limits, and looks for terms that are collinear whatever the data are.
+pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
+    let context = context(model, schema)?;
+    model.shape(&context)?;
+    // Made-up rows can miss the narrow range in which a comparison holds, and would then show a constant.
+    let is_comparison = |operation: &Operation| {
+        use Operation::{Above, AtLeast, AtMost, Below, Differs, Equals, Is, IsNot};
+        matches!(
+            operation,
+            Above(_)
+                | AtLeast(_)
+                | AtMost(_)
+                | Below(_)
+                | Differs(_)
+                | Equals(_)
+                | Is(_)
+                | IsNot(_)
+        )
+    };
+    if model.inputs.iter().any(|input| input.quantity.operations.iter().any(is_comparison)) {
+        return Ok(());
+    }
+    let choices = |variable: &Variable| -> Vec<f64> {
+        let inputs = model.inputs.iter().filter(|input| input.quantity.column == variable.name);
+        let levels = inputs.flat_map(|input| &input.levels);
+        match &variable.kind {
+            VariableKind::Number { .. } => levels.filter_map(|level| level.parse().ok()).collect(),
+            VariableKind::Category { values } => levels
+                .filter_map(|level| values.iter().position(|value| value == level))
+                .map(|index| index as f64)
+                .collect(),
+        }
+    };
+    let choices: Vec<Vec<f64>> = context.variables.iter().map(choices).collect();
+    let mut state = 1_u64;
+    let mut table = Table::new(0, choices.len());
+    for _ in 0..MADE_UP_ROWS {
+        let cells = context.variables.iter().zip(&choices).map(|(variable, choices)| {
+            // Knuth's linear congruential generator; the check must give the same answer every time.
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
+            let share = (state >> 12) as f64 / (1_u64 << 52) as f64;
+            match (choices.get((share * choices.len() as f64) as usize), &variable.kind) {
+                (Some(choice), _) => *choice,
+                (None, VariableKind::Number { min, max }) => min + share * (max - min),
+                (None, VariableKind::Category { .. }) => 0.0,
+            }
+        });
+        table.push_unit(&cells.collect::<Vec<f64>>());
+    }
+    Ok(model.check_terms(&context, &table)?)
+}
+
+/// Warns about columns that a card lists as codes but that the model uses as numbers.
+pub(super) fn warn_about_codes(model: &Regression, schema: &Schema) -> Vec<String> {
+    let numbers = model.inputs.iter().filter(|input| {
+        !schema.is_local && input.levels.is_empty() && input.quantity.operations.is_empty()
+    });
+    let has_codes = |name: &&String| matches!(column_kind(schema, name), Ok(ColumnKind::Number { values: Some(codes), .. }) if codes.len() > 2);
+    let names = numbers.map(|input| &input.quantity.column).filter(has_codes);
+    names.map(|name| format!("The cards list {name} as codes, but the model uses it as a number. Write C({name}) for a category.")).collect()
+}

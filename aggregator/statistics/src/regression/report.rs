@@ -1,0 +1,254 @@
+//! A fitted regression as a table, JSON, CSV and a forest plot.
+
+use anyhow::Result;
+use serde_json::{Map, Value, json};
+use tributary_analyses::Method;
+use tributary_analyses::distributions::{Z_95, normal_p_value};
+use tributary_analyses::regression::{Counts, Family, Fit, INTERCEPT, Regression, Withheld};
+use tributary_render::{Section, Table};
+
+use crate::descriptive::display::{decimals_for, format_count, format_fixed, into_fields};
+use crate::plot::{Forest, ForestRow, forest};
+use crate::{Outcome, Report};
+
+const CSV_COLUMNS: [&str; 10] = [
+    "term",
+    "estimate",
+    "std_error",
+    "low",
+    "high",
+    "p_value",
+    "ratio",
+    "ratio_low",
+    "ratio_high",
+    "withheld",
+];
+
+/// Below this many events per term and per unit of one round's noise, the normal approximation becomes doubtful.
+const EVENTS_PER_TERM_AND_NOISE: f64 = 4.5;
+
+/// One row of the result.
+struct Term<'a> {
+    name: &'a str,
+    /// The estimate and its standard error, or why they are withheld.
+    result: Result<(f64, f64), &'static str>,
+}
+
+impl Term<'_> {
+    /// Returns the estimate and the ends of its interval, as ratios if `is_ratio`.
+    fn interval(&self, is_ratio: bool) -> Option<[f64; 3]> {
+        let (estimate, error) = self.result.ok()?;
+        let interval = [estimate, estimate - Z_95 * error, estimate + Z_95 * error];
+        Some(if is_ratio { interval.map(f64::exp) } else { interval })
+    }
+
+    fn p_value(&self) -> Option<f64> {
+        self.result
+            .ok()
+            .map(|(estimate, error)| normal_p_value(estimate / error))
+            .filter(|value| value.is_finite())
+    }
+
+    fn to_json(&self, has_ratio: bool) -> Value {
+        let linear = |index: usize| self.interval(false).map(|interval| interval[index]);
+        let ratio = |index: usize| {
+            self.interval(true).filter(|_| has_ratio).map(|interval| interval[index])
+        };
+        json!({
+            "term": self.name,
+            "estimate": linear(0),
+            "std_error": self.result.ok().map(|(_, error)| error),
+            "low": linear(1),
+            "high": linear(2),
+            "p_value": self.p_value(),
+            "ratio": ratio(0),
+            "ratio_low": ratio(1),
+            "ratio_high": ratio(2),
+            "withheld": self.result.err(),
+        })
+    }
+
+    fn cells(&self, is_ratio: bool) -> [String; 4] {
+        let Some([estimate, low, high]) = self.interval(is_ratio) else {
+            return [self.name.to_owned(), "withheld".to_owned(), String::new(), String::new()];
+        };
+        let width = if high > low {
+            (high - low).min(if is_ratio { estimate } else { f64::MAX })
+        } else {
+            estimate.abs()
+        };
+        let [estimate, low, high] = [estimate, low, high].map(|value| format_number(value, width));
+        let p_value = self
+            .p_value()
+            .map(|value| if value < 0.001 { "< 0.001".to_owned() } else { format!("{value:.3}") });
+        [self.name.to_owned(), estimate, format!("{low} to {high}"), p_value.unwrap_or_default()]
+    }
+}
+
+/// Writes a number with enough decimals to show three digits of `width`.
+pub(super) fn format_number(value: f64, width: f64) -> String {
+    if value != 0.0 && !(1e-6..1e12).contains(&value.abs()) {
+        format!("{value:.3e}")
+    } else {
+        format_fixed(value, decimals_for(width, 3))
+    }
+}
+
+/// Returns the header and the named fields of each object.
+pub(super) fn to_csv(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {
+    let cell = |value: &Value| match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        number => number.to_string(),
+    };
+    let rows =
+        objects.iter().map(|object| columns.iter().map(|column| cell(&object[*column])).collect());
+    std::iter::once(columns.iter().map(|column| (*column).to_owned()).collect())
+        .chain(rows)
+        .collect()
+}
+
+fn terms_of(fit: &Fit) -> Vec<Term<'_>> {
+    let terms = fit.terms.iter().enumerate().map(|(index, term)| {
+        let error = fit.covariance[(index, index)].max(0.0).sqrt();
+        let result = match term.withheld {
+            None if term.value.is_finite() && error.is_finite() => Ok((term.value, error)),
+            Some(Withheld::NoiseDominates) => {
+                Err("noise dominates it: too few records or events, collinear terms, or separation")
+            }
+            Some(Withheld::NotConverged) | None => {
+                Err("its estimate did not converge: separation, or bounds far wider than the data")
+            }
+        };
+        Term { name: &term.name, result }
+    });
+    terms.collect()
+}
+
+pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
+    let fit = model.fit(&outcome.context, &outcome.sums)?;
+    let (family, context) = (model.response.family(), &outcome.context);
+    let ratio_name = match family {
+        Family::Linear => None,
+        Family::Logistic => Some("odds ratio"),
+        Family::Poisson => Some("rate ratio"),
+        Family::Cox => Some("hazard ratio"),
+    };
+    let (heading, is_ratio) = (ratio_name.unwrap_or("coefficient"), ratio_name.is_some());
+    let terms = terms_of(&fit);
+    let categories = model
+        .inputs
+        .iter()
+        .filter_map(|input| Some((input.quantity.label(), input.levels.first()?)));
+    let agency = context
+        .agencies
+        .first()
+        .filter(|_| model.agency_effects)
+        .map(|name| ("agency".to_owned(), name));
+    let has_no_term = |(column, level): &(String, &String)| {
+        terms.iter().all(|term| term.name != format!("{column}={level}"))
+    };
+    let references: Vec<(String, &String)> = categories.chain(agency).filter(has_no_term).collect();
+    let persons = context.records_per_person.map(|_| fit.counts.units);
+
+    let count = |value: Option<f64>| {
+        value
+            .map(|value| {
+                format!("{}{}", if context.is_exact { "" } else { "about " }, format_count(value))
+            })
+            .unwrap_or_default()
+    };
+    let errors = format!(
+        "robust{}{}",
+        if persons.is_some() { ", clustered by person" } else { "" },
+        if context.is_exact { "" } else { "; they cover sampling error and noise" }
+    );
+    let facts = [
+        ("records used", count(fit.counts.records)),
+        ("persons", count(persons)),
+        ("events", count(fit.counts.events.filter(|_| family == Family::Cox))),
+        (
+            "reference",
+            references
+                .iter()
+                .map(|(column, level)| format!("{column}={level}"))
+                .collect::<Vec<_>>()
+                .join(", "),
+        ),
+        ("weight", model.weight.clone().unwrap_or_default()),
+        ("standard errors", errors),
+    ];
+    let table = Table::of_numbers("Estimates", ["term", heading, "95 % interval", "p-value"]);
+    let section = Section::new(model.title())
+        .table(table.rows(terms.iter().map(|term| term.cells(is_ratio))))
+        .facts(facts);
+
+    let row = |term: &Term<'_>| ForestRow {
+        label: term.name.to_owned(),
+        interval: term.interval(is_ratio),
+        note: "withheld".to_owned(),
+    };
+    let rows =
+        terms.iter().filter(|term| term.name != INTERCEPT || terms.len() == 1).map(row).collect();
+    let figure = forest(&Forest {
+        title: model.title(),
+        axis_label: format!("{heading} with 95 % interval"),
+        is_ratio,
+        rows,
+    });
+
+    let objects: Vec<Value> = terms.iter().map(|term| term.to_json(is_ratio)).collect();
+    let entry = |a: usize, b: usize| {
+        (terms[a].result.is_ok() && terms[b].result.is_ok()).then(|| fit.covariance[(a, b)])
+    };
+    let covariance: Vec<Vec<Option<f64>>> =
+        (0..terms.len()).map(|a| (0..terms.len()).map(|b| entry(a, b)).collect()).collect();
+    let whole = |value: Option<f64>| value.map(|value| value.max(0.0).round() as u64);
+    let json = json!({
+        "analysis": "regression",
+        "family": family.name(),
+        "formula": model.formula(),
+        "ratio_name": ratio_name,
+        "records": whole(fit.counts.records),
+        "persons": whole(persons),
+        "terms": objects,
+        "covariance": covariance,
+        "references": references.into_iter().map(|(column, level)| (column, json!(level))).collect::<Map<_, _>>(),
+    });
+    Ok(Report {
+        sections: vec![section],
+        json: into_fields(json),
+        csv: to_csv(&CSV_COLUMNS, &objects),
+        figure: Some(figure),
+        warnings: warnings(&terms, fit.counts, outcome),
+    })
+}
+
+fn warnings(terms: &[Term<'_>], counts: Counts, outcome: &Outcome) -> Vec<String> {
+    let noise = outcome.sums.first().map_or(0.0, |sum| sum.noise);
+    let mut warnings = Vec::new();
+    let reasons: std::collections::BTreeSet<&str> =
+        terms.iter().filter_map(|term| term.result.err()).collect();
+    for reason in reasons {
+        let names: Vec<&str> =
+            terms.iter().filter(|term| term.result == Err(reason)).map(|term| term.name).collect();
+        warnings.push(format!("Withheld: {}. In each case {reason}.", names.join(", ")));
+    }
+    if counts.left_out > 5.0 * noise {
+        warnings.push(format!(
+            "Left out for a missing, unlisted or invalid value: {}{} {}.",
+            if outcome.context.is_exact { "" } else { "about " },
+            format_count(counts.left_out),
+            if counts.records.is_some() { "of the rows" } else { "of the persons" }
+        ));
+    }
+    if counts.events.unwrap_or(counts.units)
+        < EVENTS_PER_TERM_AND_NOISE * noise * terms.len() as f64
+    {
+        let scarce = if counts.events.is_some() { "events" } else { "records" };
+        warnings.push(format!(
+            "There are few {scarce} for this many terms at this epsilon, so the intervals may cover less often than 95 %."
+        ));
+    }
+    warnings
+}

@@ -1,0 +1,239 @@
+//! Parses a formula into a syntax tree, with R's operators and their precedence. It knows no columns.
+
+use anyhow::{Error, Result, anyhow, ensure};
+
+/// These limits bound the depth of recursion over a tree.
+const MAX_TOKENS: usize = 600;
+const MAX_NESTING: usize = 24;
+
+/// Longer symbols come first, so that they win.
+const SYMBOLS: [&str; 18] =
+    ["**", "==", "!=", "<=", ">=", "<", ">", "=", "~", "+", "-", "*", "/", ":", "^", "(", ")", ","];
+
+/// A node of the tree, with the position of its token, in characters from 1.
+#[derive(Debug, Clone)]
+pub(super) struct Expression {
+    pub position: usize,
+    pub node: Node,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Node {
+    Name(String),
+    Number(f64),
+    Text(String),
+    /// `.`, which stands for all other columns.
+    Dot,
+    Negation(Box<Expression>),
+    Binary(&'static str, Box<Expression>, Box<Expression>),
+    /// A function and its arguments, which may have names.
+    Call(String, Vec<(Option<String>, Expression)>),
+}
+
+#[derive(Debug, Clone)]
+enum Token {
+    Operand(Node),
+    Symbol(&'static str),
+    End,
+}
+
+fn error_at(position: usize, problem: impl std::fmt::Display) -> Error {
+    anyhow!("the formula is malformed at character {position}: {problem}")
+}
+
+impl Expression {
+    /// Returns an error that points at this expression.
+    pub fn error(&self, problem: impl std::fmt::Display) -> Error {
+        error_at(self.position, problem)
+    }
+
+    /// Appends the names of the columns in the expression, and returns whether it contains a `.`.
+    pub fn collect_columns(&self, names: &mut Vec<String>) -> bool {
+        match &self.node {
+            Node::Name(name) if !names.contains(name) => names.push(name.clone()),
+            Node::Name(_) | Node::Number(_) | Node::Text(_) => {}
+            Node::Dot => return true,
+            Node::Negation(inner) => return inner.collect_columns(names),
+            Node::Binary(_, left, right) => {
+                return left.collect_columns(names) | right.collect_columns(names);
+            }
+            Node::Call(_, arguments) => {
+                return arguments
+                    .iter()
+                    .filter(|(_, argument)| argument.collect_columns(names))
+                    .count()
+                    > 0;
+            }
+        }
+        false
+    }
+}
+
+/// Returns the left and the right side of a formula.
+pub(super) fn parse(formula: &str) -> Result<(Expression, Expression)> {
+    let tokens = tokenise(formula)?;
+    ensure!(
+        tokens.iter().any(|(_, token)| matches!(token, Token::Symbol("~"))),
+        "the formula has no ~; write the outcome to its left and the terms to its right, as in \"y ~ age + sex\""
+    );
+    let mut parser = Parser { tokens, next: 0 };
+    let left = parser.expression(0, 0)?;
+    parser.expect("~")?;
+    let right = parser.expression(0, 0)?;
+    match parser.peek(0) {
+        (_, Token::End) => Ok((left, right)),
+        _ => Err(parser.unexpected("an operator such as +")),
+    }
+}
+
+fn tokenise(formula: &str) -> Result<Vec<(usize, Token)>> {
+    let (mut tokens, mut rest) = (Vec::new(), formula.trim_start());
+    while let Some(first) = rest.chars().next() {
+        ensure!(
+            tokens.len() < MAX_TOKENS,
+            "the formula is too long: it has more than {MAX_TOKENS} names and operators"
+        );
+        let position = formula[..formula.len() - rest.len()].chars().count() + 1;
+        let (token, length) = if let Some(symbol) =
+            SYMBOLS.into_iter().find(|symbol| rest.starts_with(symbol))
+        {
+            (Token::Symbol(if symbol == "**" { "^" } else { symbol }), symbol.len())
+        } else if matches!(first, '`' | '"' | '\'') {
+            let (text, _) = rest[1..]
+                .split_once(first)
+                .ok_or_else(|| error_at(position, format!("this {first} is not closed")))?;
+            let node = if first == '`' {
+                Node::Name(text.to_owned())
+            } else {
+                Node::Text(text.to_owned())
+            };
+            (Token::Operand(node), text.len() + 2)
+        } else {
+            let is_part = |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '.');
+            let word = rest.split(|letter| !is_part(letter)).next().unwrap_or_default();
+            let number = word
+                .parse()
+                .ok()
+                .filter(|number: &f64| !first.is_alphabetic() && number.is_finite());
+            let node = match (word, number) {
+                ("", _) => {
+                    return Err(error_at(
+                        position,
+                        format!(
+                            "{first:?} is no operator; put unusual column names in `backquotes`"
+                        ),
+                    ));
+                }
+                (".", _) => Node::Dot,
+                (_, Some(number)) => Node::Number(number),
+                (_, None) => Node::Name(word.to_owned()),
+            };
+            (Token::Operand(node), word.len())
+        };
+        tokens.push((position, token));
+        rest = rest[length..].trim_start();
+    }
+    tokens.push((formula.chars().count() + 1, Token::End));
+    Ok(tokens)
+}
+
+fn precedence(symbol: &str) -> Option<u8> {
+    match symbol {
+        "==" | "!=" | "<" | "<=" | ">" | ">=" => Some(1),
+        "+" | "-" => Some(2),
+        "*" | "/" => Some(3),
+        ":" => Some(4),
+        "^" => Some(5),
+        _ => None,
+    }
+}
+
+struct Parser {
+    tokens: Vec<(usize, Token)>,
+    next: usize,
+}
+
+impl Parser {
+    fn peek(&self, ahead: usize) -> (usize, Token) {
+        self.tokens.get(self.next + ahead).cloned().unwrap_or((0, Token::End))
+    }
+
+    fn accept(&mut self, symbol: &str) -> bool {
+        let is_next = matches!(self.peek(0).1, Token::Symbol(next) if next == symbol);
+        self.next += usize::from(is_next);
+        is_next
+    }
+
+    fn expect(&mut self, symbol: &str) -> Result<()> {
+        if self.accept(symbol) { Ok(()) } else { Err(self.unexpected(symbol)) }
+    }
+
+    fn unexpected(&self, expected: &str) -> Error {
+        let (position, token) = self.peek(0);
+        let found = match token {
+            Token::Symbol(symbol) => symbol.to_owned(),
+            Token::Operand(Node::Name(name)) => format!("{name:?}"),
+            Token::Operand(_) => "a value".to_owned(),
+            Token::End => "the end".to_owned(),
+        };
+        error_at(position, format!("expected {expected}, but found {found}"))
+    }
+
+    /// Parses operands that are joined by operators of a precedence above `weakest`.
+    fn expression(&mut self, weakest: u8, depth: usize) -> Result<Expression> {
+        let mut left = self.operand(depth)?;
+        while let (position, Token::Symbol(symbol)) = self.peek(0) {
+            let Some(strength) = precedence(symbol).filter(|strength| *strength > weakest) else {
+                break;
+            };
+            self.next += 1;
+            let right = self.expression(strength, depth)?;
+            left = Expression {
+                position,
+                node: Node::Binary(symbol, Box::new(left), Box::new(right)),
+            };
+        }
+        Ok(left)
+    }
+
+    fn operand(&mut self, depth: usize) -> Result<Expression> {
+        let (position, token) = self.peek(0);
+        if depth > MAX_NESTING {
+            return Err(error_at(position, "it is nested too deeply"));
+        }
+        if self.accept("(") {
+            let inner = self.expression(0, depth + 1)?;
+            return self.expect(")").map(|()| inner);
+        }
+        if self.accept("-") {
+            return Ok(Expression {
+                position,
+                node: Node::Negation(Box::new(self.expression(4, depth + 1)?)),
+            });
+        }
+        let Token::Operand(node) = token else { return Err(self.unexpected("a column")) };
+        self.next += 1;
+        let node = match node {
+            Node::Name(function) if self.accept("(") => {
+                Node::Call(function, self.arguments(depth + 1)?)
+            }
+            other => other,
+        };
+        Ok(Expression { position, node })
+    }
+
+    fn arguments(&mut self, depth: usize) -> Result<Vec<(Option<String>, Expression)>> {
+        let mut arguments = Vec::new();
+        loop {
+            let name = match (self.peek(0).1, self.peek(1).1) {
+                (Token::Operand(Node::Name(name)), Token::Symbol("=")) => Some(name),
+                _ => None,
+            };
+            self.next += if name.is_some() { 2 } else { 0 };
+            arguments.push((name, self.expression(0, depth)?));
+            if !self.accept(",") {
+                return self.expect(")").map(|()| arguments);
+            }
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Expands the right side of a formula into the columns of the design matrix, by R's rules.
+
+use anyhow::{Result, bail, ensure};
+use tributary_analyses::regression::{
+    Factor, Input, MAX_EXACT_TERMS, MAX_INTERACTION_ORDER, MAX_NOISY_TERMS, Quantity,
+};
+
+use super::inputs;
+use super::syntax::{Expression, Node};
+use crate::Schema;
+
+/// A main effect or an interaction: ascending indices of inputs.
+type Effect = Vec<usize>;
+
+/// The right side of a formula.
+pub(super) struct RightSide {
+    pub inputs: Vec<Input>,
+    pub terms: Vec<Vec<Factor>>,
+    pub intercept: bool,
+    pub exposure: Option<Quantity>,
+}
+
+struct Expansion<'a> {
+    schema: &'a Schema,
+    /// The columns that `.` leaves out.
+    reserved: &'a [String],
+    inputs: Vec<Input>,
+    /// The inputs that were written as a summand of their own.
+    summands: Vec<usize>,
+    intercept: bool,
+    exposure: Option<Quantity>,
+}
+
+/// Expands a right side. With `has_baseline`, the model absorbs a constant even without an intercept.
+pub(super) fn expand(
+    right: &Expression,
+    schema: &Schema,
+    reserved: &[String],
+    has_baseline: bool,
+) -> Result<RightSide> {
+    let mut expansion = Expansion {
+        schema,
+        reserved,
+        inputs: Vec::new(),
+        summands: Vec::new(),
+        intercept: true,
+        exposure: None,
+    };
+    let mut effects = expansion.sum(right)?;
+    effects.sort_by_key(Vec::len);
+    let Expansion { inputs: all_inputs, intercept, exposure, .. } = expansion;
+    // An input that was subtracted must not cause rows to be left out.
+    let used: Vec<usize> = (0..all_inputs.len())
+        .filter(|input| effects.iter().any(|effect| effect.contains(input)))
+        .collect();
+    effects
+        .iter_mut()
+        .flatten()
+        .for_each(|input| *input = used.partition_point(|other| other < input));
+    let inputs: Vec<Input> = used.iter().map(|input| all_inputs[*input].clone()).collect();
+    if let Some(input) = inputs.iter().find(|input| input.levels.len() == 1) {
+        bail!(
+            "{} has only one level, so it is constant and collinear with the intercept; remove it",
+            input.quantity.label()
+        );
+    }
+    let terms = code(&effects, &inputs, intercept || has_baseline)?;
+    Ok(RightSide { inputs, terms, intercept, exposure })
+}
+
+fn check_count(count: usize) -> Result<()> {
+    ensure!(
+        count <= 10 * MAX_EXACT_TERMS,
+        "the model has too many terms; at most {MAX_NOISY_TERMS} are possible with noise and {MAX_EXACT_TERMS} without. \
+         Remove interactions or categories with many levels"
+    );
+    Ok(())
+}
+
+fn union(mut left: Vec<Effect>, right: Vec<Effect>) -> Result<Vec<Effect>> {
+    for effect in right {
+        if !left.contains(&effect) {
+            left.push(effect);
+            check_count(left.len())?;
+        }
+    }
+    Ok(left)
+}
+
+fn interact(left: &[Effect], right: &[Effect]) -> Result<Vec<Effect>> {
+    let merge = |a: &Effect, b: &Effect| {
+        a.iter().chain(b).copied().collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+    };
+    left.iter()
+        .try_fold(Vec::new(), |all, a| union(all, right.iter().map(|b| merge(a, b)).collect()))
+}
+
+impl Expansion<'_> {
+    /// Expands the outermost sum, which may also have `1`, `0` and an offset.
+    fn sum(&mut self, expression: &Expression) -> Result<Vec<Effect>> {
+        let (mut effects, sign, last) = match &expression.node {
+            Node::Binary(sign @ ("+" | "-"), left, right) => (self.sum(left)?, *sign, &**right),
+            Node::Negation(inner) => (Vec::new(), "-", &**inner),
+            _ => (Vec::new(), "+", expression),
+        };
+        match &last.node {
+            Node::Number(number) if *number == 0.0 || *number == 1.0 => {
+                self.intercept = (*number == 1.0) == (sign == "+")
+            }
+            Node::Call(function, arguments) if function == "offset" && sign == "+" => {
+                let is_log = |function: &str| function.trim_start_matches("np.") == "log";
+                let exposure = match arguments.as_slice() {
+                    [(None, Expression { node: Node::Call(function, inner), .. })]
+                        if is_log(function) && inner.len() == 1 =>
+                    {
+                        &inner[0].1
+                    }
+                    _ => {
+                        return Err(
+                            last.error("an offset must have the form offset(log(exposure))")
+                        );
+                    }
+                };
+                if self.exposure.replace(inputs::quantity(exposure, self.schema)?).is_some() {
+                    return Err(last.error("there is an offset already"));
+                }
+            }
+            _ if sign == "-" => {
+                let removed = self.effects(last)?;
+                let count = effects.len();
+                effects.retain(|effect| !removed.contains(effect));
+                if effects.len() == count {
+                    return Err(last.error("this is subtracted, but it is not in the model; put names with a hyphen in `backquotes`"));
+                }
+                self.summands.retain(|input| !removed.contains(&vec![*input]));
+            }
+            Node::Name(_) | Node::Call(..) => {
+                let input = self.register(last)?;
+                if self.summands.contains(&input) {
+                    let label = self.inputs[input].quantity.label();
+                    return Err(last.error(format!(
+                        "{label} occurs twice, and would be collinear with itself"
+                    )));
+                }
+                self.summands.push(input);
+                effects = union(effects, vec![vec![input]])?;
+            }
+            _ => effects = union(effects, self.effects(last)?)?,
+        }
+        Ok(effects)
+    }
+
+    fn effects(&mut self, expression: &Expression) -> Result<Vec<Effect>> {
+        let (symbol, left, right) = match &expression.node {
+            Node::Binary(symbol, left, right) => (*symbol, self.effects(left)?, right),
+            Node::Dot => {
+                let (schema, reserved) = (self.schema, self.reserved);
+                let others =
+                    schema.columns.iter().filter(|column| !reserved.contains(&column.name));
+                let names = others.map(|column| Expression {
+                    position: expression.position,
+                    node: Node::Name(column.name.clone()),
+                });
+                return names.map(|name| Ok(vec![self.register(&name)?])).collect();
+            }
+            Node::Negation(_) => return Err(expression.error("expected a column, but found -")),
+            _ => return Ok(vec![vec![self.register(expression)?]]),
+        };
+        if symbol == "^" {
+            return match right.node {
+                Node::Number(order)
+                    if left.len() > 1
+                        && order.fract() == 0.0
+                        && (1.0..=MAX_INTERACTION_ORDER as f64).contains(&order) =>
+                {
+                    (1..order as usize)
+                        .try_fold(left.clone(), |all, _| union(all.clone(), interact(&all, &left)?))
+                }
+                _ => Err(expression.error(
+                    "write I(x^2) for a power, or (a + b + c)^2 for all interactions of two",
+                )),
+            };
+        }
+        if !matches!(symbol, "+" | "-" | ":" | "*" | "/") || matches!(right.node, Node::Number(_)) {
+            return Err(expression
+                .error(format!("put arithmetic and comparisons into I(), as in I(x {symbol} 2)")));
+        }
+        let right = self.effects(right)?;
+        match symbol {
+            "+" => union(left, right),
+            "-" => Ok(left.into_iter().filter(|effect| !right.contains(effect)).collect()),
+            ":" => interact(&left, &right),
+            "*" => union(union(left.clone(), right.clone())?, interact(&left, &right)?),
+            _ => union(left.clone(), interact(&[left.concat()], &right)?),
+        }
+    }
+
+    /// Returns the index of an input. A bare column name takes the levels that the formula gave that category elsewhere.
+    fn register(&mut self, expression: &Expression) -> Result<usize> {
+        let input = inputs::input(expression, self.schema)?;
+        let is_same_column = |known: &Input| {
+            known.quantity == input.quantity && known.levels.is_empty() == input.levels.is_empty()
+        };
+        let Some(index) = self.inputs.iter().position(is_same_column) else {
+            self.inputs.push(input);
+            return Ok(self.inputs.len() - 1);
+        };
+        if self.inputs[index] != input && !matches!(expression.node, Node::Name(_)) {
+            let bare = Expression {
+                position: expression.position,
+                node: Node::Name(input.quantity.column.clone()),
+            };
+            if inputs::input(&bare, self.schema)? != self.inputs[index] {
+                return Err(expression.error(format!(
+                    "{} has other levels or another reference elsewhere",
+                    input.quantity.label()
+                )));
+            }
+            self.inputs[index] = input;
+        }
+        Ok(index)
+    }
+}
+
+/// Codes categories by treatment contrasts. A category keeps its reference level only in an effect whose margin, the
+/// effect without that category, is not in the model (Chambers and Hastie, Statistical Models in S, section 2.4.1).
+fn code(effects: &[Effect], inputs: &[Input], mut has_constant: bool) -> Result<Vec<Vec<Factor>>> {
+    let mut terms = Vec::new();
+    for (position, effect) in effects.iter().enumerate() {
+        let mut products = vec![Vec::new()];
+        let mut spans_constant = true;
+        for &input in effect {
+            let margin: Effect = effect.iter().copied().filter(|other| *other != input).collect();
+            let has_margin = if margin.is_empty() {
+                has_constant
+            } else {
+                effects[..position].contains(&margin)
+            };
+            let levels: Vec<Option<usize>> = match inputs[input].levels.len() {
+                0 => vec![None],
+                count => (usize::from(has_margin)..count).map(Some).collect(),
+            };
+            spans_constant &= levels.first() == Some(&Some(0));
+            check_count(terms.len() + products.len() * levels.len())?;
+            let extend = |level: Option<usize>| {
+                products.iter().map(move |product: &Vec<Factor>| {
+                    [product.as_slice(), &[Factor { input, level }]].concat()
+                })
+            };
+            products = levels.into_iter().flat_map(extend).collect();
+        }
+        terms.extend(products.into_iter().skip(usize::from(spans_constant && has_constant)));
+        has_constant |= spans_constant;
+    }
+    Ok(terms)
+}

@@ -1,0 +1,149 @@
+//! Formulas from their text to the report.
+
+use serde_json::Value;
+use tributary_analyses::{PublishedSum, Sensitivity, Table, sum_units};
+
+use super::*;
+use crate::descriptive::testing::{Random, Row, assert_close, parse, schema};
+
+fn compile(options: &[&str]) -> Result<Regression> {
+    let request: RegressArgs = parse(options)?;
+    request.columns()?;
+    regression_of(&request.compile(&schema(true))?).cloned()
+}
+
+fn names(formula: &str) -> String {
+    let model = compile(&[formula]).unwrap();
+    let terms =
+        model.forecast(&preflight::context(&model, &schema(true)).unwrap(), 1000.0, 1.0).unwrap();
+    terms.iter().map(|term| term.name.as_str()).collect::<Vec<_>>().join(" ")
+}
+
+fn run(options: &[&str], rows: &[Row], noise: f64) -> Result<Report> {
+    let (model, schema) = (compile(options)?, schema(noise == 0.0));
+    let context = preflight::context(&model, &schema)?;
+    let position =
+        |name: &String| schema.columns.iter().position(|column| column.name == *name).unwrap();
+    let mut table = Table::new(0, context.variables.len());
+    for row in rows {
+        table.push_unit(
+            &context
+                .variables
+                .iter()
+                .map(|variable| row[position(&variable.name)])
+                .collect::<Vec<_>>(),
+        );
+    }
+    let analysis = Analysis::Regression(model);
+    let (shape, mut sums, mut random) =
+        (analysis.method().shape(&context)?, Vec::<PublishedSum>::new(), Random(3));
+    let sensitivity = if context.is_exact { Sensitivity::Unbounded } else { Sensitivity::One };
+    for _ in 0..shape.rounds {
+        let mut values = sum_units(
+            &*analysis.method().round(&context, &sums),
+            &table,
+            shape.length,
+            sensitivity,
+        );
+        values.iter_mut().for_each(|value| *value += noise * random.normal());
+        sums.push(PublishedSum { values, noise });
+    }
+    Outcome { analysis, context, sums }.report()
+}
+
+/// 30 of 100 rows in arm a have the event, and 60 of 100 in arm b.
+fn two_by_two() -> Vec<Row> {
+    let row = |index: u32| {
+        [
+            1.0,
+            f64::from(index % 100 < 30 * (1 + index / 100)),
+            f64::from(index / 100),
+            f64::from(index % 2),
+            1.0,
+        ]
+    };
+    (0..200).map(row).collect()
+}
+
+#[test]
+fn formulas_expand_as_in_r() {
+    for (formula, expected) in [
+        ("event ~ time * arm", "(Intercept) time arm=b time:arm=b"),
+        ("event ~ time:arm", "(Intercept) time:arm=a time:arm=b"),
+        ("event ~ stage + arm - 1", "stage=I stage=II stage=III arm=b"),
+        ("event ~ . - weight - stage", "(Intercept) time arm=b"),
+        (
+            "event ~ (time + weight + arm)^2 - time:arm",
+            "(Intercept) time weight arm=b time:weight weight:arm=b",
+        ),
+        ("event ~ arm / time", "(Intercept) arm=b arm=a:time arm=b:time"),
+        (
+            "event ~ C(stage, ref='II') + relevel(arm, ref=\"b\")",
+            "(Intercept) stage=I stage=III arm=a",
+        ),
+        ("event ~ C(stage, Treatment(reference='III'))", "(Intercept) stage=I stage=II"),
+        ("event ~ factor(weight, levels=c(1, 3)) + `time`", "(Intercept) weight=3 time"),
+        (
+            "event ~ log(time + 1) + I((weight - 2)^2)",
+            "(Intercept) log(time + 1) I((weight - 2)^2)",
+        ),
+        ("Surv(time, stage == 'III') ~ arm", "arm=b"),
+    ] {
+        assert_eq!(names(formula), expected, "{formula}");
+    }
+}
+
+#[test]
+fn mistakes_are_found_before_any_round() {
+    let nested = format!("event ~ {}time", "(".repeat(200));
+    for (options, expected) in [
+        (&["event time"][..], "has no ~"),
+        (&["event ~ time +"], "character 15: expected a column, but found the end"),
+        (&["event ~ time arm"], "character 14: expected an operator"),
+        (&["event ~ C(arm, ref='a)"], "character 20: this ' is not closed"),
+        (&["event ~ tme"], "did you mean time?"),
+        (&["event ~ time + time"], "time occurs twice"),
+        (&["event ~ time + I(2 * time)"], "I(time * 2) is collinear with time"),
+        (&["event ~ time^2"], "write I(x^2)"),
+        (&["event ~ event"], "both sides"),
+        (&["event ~ C(arm, ref='c')"], "its levels are: a, b"),
+        (&["event ~ C(time) * C(weight)"], "at most 60"),
+        (&["stage ~ time", "--family=logistic"], "name the event"),
+        (&["time ~ arm", "--family=logistic"], "must be 0 or 1"),
+        (&["time ~ arm", "--family=cox"], "needs Surv(time, event)"),
+        (&["event ~ arm + offset(log(time))"], "needs --family poisson"),
+        (&[nested.as_str()], "nested too deeply"),
+    ] {
+        let error = compile(options).unwrap_err().to_string();
+        assert!(error.contains(expected), "{options:?}: {error}");
+    }
+}
+
+#[test]
+fn a_two_by_two_table_gives_the_odds_ratio_with_woolfs_error() {
+    let mut rows = two_by_two();
+    rows.push([1.0, f64::NAN, 0.0, 0.0, 1.0]);
+    let report = run(&["event ~ arm", "--family=logistic"], &rows, 0.0).unwrap();
+    let term = &report.json["terms"][1];
+    let variance: f64 = 1.0 / 30.0 + 1.0 / 70.0 + 1.0 / 60.0 + 1.0 / 40.0;
+    assert_close(&term["ratio"], 3.5);
+    assert_close(&term["std_error"], variance.sqrt());
+    assert_close(&report.json["covariance"][1][1], variance);
+    assert_close(&report.json["terms"][0]["ratio"], 3.0 / 7.0);
+    assert_eq!(report.json["records"], 200);
+    assert!(report.warnings[0].contains("1 of the rows"), "{:?}", report.warnings);
+    assert!(report.sections[0].to_string().contains("1.95 to 6.29"), "{}", report.sections[0]);
+    assert_eq!(report.csv[2][0], "arm=b");
+    assert!(report.figure.unwrap().svg.contains("arm=b"));
+}
+
+#[test]
+fn an_empty_level_is_an_error_without_noise_and_withheld_with_noise() {
+    let options = ["event ~ arm + stage", "--family=logistic"];
+    let error = run(&options, &two_by_two(), 0.0).unwrap_err().to_string();
+    assert!(error.contains("no usable row has stage=III"), "{error}");
+    let report = run(&options, &two_by_two().repeat(10), 1.0).unwrap();
+    let terms = &report.json["terms"];
+    assert!(terms[1]["estimate"].is_f64() && terms[3]["withheld"].is_string(), "{terms}");
+    assert_eq!([&terms[3]["estimate"], &report.json["covariance"][1][3]], [&Value::Null; 2]);
+}

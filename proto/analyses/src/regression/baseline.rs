@@ -1,0 +1,87 @@
+//! The baseline hazard of a Cox model with noise.
+//!
+//! Time is first replaced by the cumulative hazard of all records together, from a noisy histogram. On that scale the
+//! baseline hazard changes slowly however skewed the times are, so a few intervals with a constant hazard describe it.
+
+use super::design::{Design, Observation};
+use super::time_grid::{TimeBin, TimeGrid};
+
+/// The most intervals with a hazard of their own.
+pub(super) const MAX_INTERVALS: usize = 16;
+
+/// Returns the grid of the histogram, which spans 20 octaves.
+pub(super) fn histogram_grid(design: &Design) -> TimeGrid {
+    TimeGrid::geometric(design, 60, 3)
+}
+
+/// Intervals of time, each made of whole bins of the histogram.
+#[derive(Debug, Clone)]
+pub(super) struct Baseline {
+    grid: TimeGrid,
+    bins: Vec<Bin>,
+    /// Each interval's length on the scale of the cumulative hazard.
+    pub widths: Vec<f64>,
+    /// The number of events in each interval.
+    pub events: Vec<f64>,
+}
+
+#[derive(Debug, Clone)]
+struct Bin {
+    counts: TimeBin,
+    interval: usize,
+    /// The cumulative hazard from the start of the interval to the start of the bin.
+    start: f64,
+    hazard: f64,
+}
+
+impl Baseline {
+    /// Chooses intervals with equally many events: more of them where the events stand further out of the noise.
+    pub fn new(grid: TimeGrid, mut histogram: Vec<TimeBin>, noise: f64) -> Self {
+        let is_occupied = |bin: &TimeBin| bin.events.max(bin.censored) > 4.0 * noise;
+        let first = histogram.iter().position(is_occupied).unwrap_or(0);
+        let last = histogram.iter().rposition(is_occupied).unwrap_or(histogram.len());
+        for (index, bin) in histogram.iter_mut().enumerate() {
+            let is_inside = (first..=last).contains(&index);
+            bin.events = if is_inside { bin.events.max(0.25 * noise) } else { 0.1 * noise };
+            bin.censored = if is_inside { bin.censored.max(0.0) } else { 0.0 };
+        }
+        let total: f64 = histogram.iter().map(|bin| bin.events).sum();
+        let count = (((total / noise).sqrt() / 3.5) as usize).clamp(3, MAX_INTERVALS);
+        let mut at_risk: f64 = histogram.iter().map(|bin| bin.events + bin.censored).sum();
+        let (mut widths, mut events, mut bins) = (vec![0.0], vec![0.0], Vec::new());
+        let mut remaining = total;
+        for counts in histogram {
+            let (current, share) = (events[events.len() - 1], total / count as f64);
+            if current + counts.events / 2.0 > share
+                && current.min(remaining) > share / 2.0
+                && events.len() < count
+            {
+                widths.push(0.0);
+                events.push(0.0);
+            }
+            let interval = events.len() - 1;
+            let leaving = counts.events + counts.censored;
+            let hazard = counts.events / (at_risk - leaving / 2.0).max(noise);
+            bins.push(Bin { counts, interval, start: widths[interval], hazard });
+            widths[interval] += hazard;
+            events[interval] += counts.events;
+            at_risk -= leaving;
+            remaining -= counts.events;
+        }
+        Self { grid, bins, widths, events }
+    }
+
+    /// Returns the interval in which a record ends, and its exposure there. Tied events count half of their bin, which
+    /// approximates Efron's method.
+    #[inline]
+    pub fn locate(&self, observation: Observation) -> (usize, f64) {
+        let (index, position) = self.grid.locate(observation.duration);
+        let Some(bin) = self.bins.get(index) else { return (0, 0.0) };
+        let share = if observation.outcome == 1.0 {
+            (0.5 + position - bin.counts.event_position).clamp(0.01, 1.0)
+        } else {
+            f64::from(position >= bin.counts.at_risk_from)
+        };
+        (bin.interval, bin.start + share * bin.hazard)
+    }
+}

@@ -1,0 +1,353 @@
+//! Regression from sums without noise: Newton's method with a line search, then the sandwich covariance (HC0).
+//!
+//! The number of rounds is fixed beforehand. Those that remain after convergence, or after an error, are empty.
+
+mod diagnosis;
+mod risk_sets;
+mod scaling;
+
+pub(super) use diagnosis::check_rank;
+use risk_sets::{RiskRound, RiskSet};
+use scaling::{MAX_SCALING_ROUNDS, Scaling, max_time_bins};
+
+use super::design::{Design, Standardisation};
+use super::fit::Fit;
+use super::scores::{self, Bounds, Factors, MatrixKind, Point, ScoreRound, Scorer};
+use super::spec::Family;
+use super::triangle;
+use crate::linear_algebra::{Matrix, add_scaled, dot};
+use crate::{AnalysisError, PublishedSum, RoundProgram, Shape};
+
+/// Least squares is solved by one step; further ones only remove rounding errors.
+const MAX_LINEAR_STEPS: usize = 4;
+const MAX_STEPS: usize = 30;
+
+/// The iteration ends when the squared length of a step, in standard errors, is below this.
+const TOLERANCE: f64 = 1e-8;
+
+/// A step changes the coefficient of an indicator by at most this much, since a rare level can overshoot by far.
+const MAX_INDICATOR_STEP: f64 = 4.0;
+
+/// Sums at one point, in whitened coordinates.
+#[derive(Debug, Clone)]
+struct Evaluation {
+    score: Vec<f64>,
+    information: Matrix,
+    loss: f64,
+}
+
+/// The best point so far, and the Newton step from it.
+#[derive(Debug, Clone)]
+struct Accepted {
+    point: Point,
+    evaluation: Evaluation,
+    risk_sets: Vec<RiskSet>,
+    whitened_step: Vec<f64>,
+    step: Vec<f64>,
+}
+
+struct Iteration {
+    scaling: Scaling,
+    /// The point of the next round, with the risk sets that are predicted there.
+    point: Point,
+    risk_sets: Vec<RiskSet>,
+    accepted: Option<Accepted>,
+    /// The share of the accepted step that leads to `point`.
+    step_length: f64,
+    steps: usize,
+    /// Consecutive steps that have not become shorter although the likelihood has stopped growing.
+    stalled_steps: usize,
+    /// The mean variance function at the start, and the mean squared residual over it. Both keep the sums near 1 per row.
+    variance: f64,
+    dispersion: f64,
+    has_converged: bool,
+}
+
+enum Stage {
+    Scaling(Box<Scaling>),
+    Newton(Box<Iteration>),
+    Done(Result<Fit, AnalysisError>),
+}
+
+pub(super) fn shape(design: &Design) -> Shape {
+    let size = design.terms.len() + usize::from(design.has_intercept());
+    let bins = if design.family == Family::Cox {
+        max_time_bins(design) * risk_sets::values_per_bin(size)
+    } else {
+        0
+    };
+    let steps = if design.family == Family::Linear { MAX_LINEAR_STEPS } else { MAX_STEPS };
+    Shape {
+        rounds: (MAX_SCALING_ROUNDS + steps + 1) as u32,
+        length: (scores::length(size) + bins).max(Scaling::length(design)),
+    }
+}
+
+/// Returns `None` once there is nothing left to measure.
+pub(super) fn round(design: &Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
+    match replay(design, earlier) {
+        Stage::Scaling(scaling) => Some(scaling),
+        Stage::Newton(iteration) => Some(iteration.program(design)),
+        Stage::Done(_) => None,
+    }
+}
+
+pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Result<Fit, AnalysisError> {
+    match replay(design, sums) {
+        Stage::Done(result) => result,
+        Stage::Newton(iteration) => Err(iteration.failure(design)),
+        Stage::Scaling(_) => Err(diagnosis::no_convergence(design, &[])),
+    }
+}
+
+fn replay(design: &Design, sums: &[PublishedSum]) -> Stage {
+    let mut stage = Stage::Scaling(Box::new(Scaling::new(design)));
+    for sum in sums {
+        stage = match stage {
+            Stage::Scaling(mut scaling) => {
+                if !scaling.update(&sum.values) {
+                    Stage::Scaling(scaling)
+                } else if let Err(error) = diagnosis::check_moments(design, &scaling) {
+                    Stage::Done(Err(error))
+                } else {
+                    Stage::Newton(Box::new(Iteration::start(design, *scaling)))
+                }
+            }
+            Stage::Newton(iteration) if iteration.has_converged => {
+                Stage::Done(iteration.finish(design, &sum.values))
+            }
+            Stage::Newton(mut iteration) => match iteration.advance(design, &sum.values) {
+                Ok(()) => Stage::Newton(iteration),
+                Err(error) => Stage::Done(Err(error)),
+            },
+            Stage::Done(_) => break,
+        };
+    }
+    stage
+}
+
+impl Iteration {
+    fn start(design: &Design, mut scaling: Scaling) -> Self {
+        let count = design.terms.len();
+        let (mean, spread) = scaling.moments(count);
+        let (constant, variance) = match design.family {
+            Family::Linear => (mean, 1.0),
+            Family::Logistic => (libm::log(mean / (1.0 - mean)), mean * (1.0 - mean)),
+            Family::Poisson => (libm::log(mean / scaling.moments(count + 1).0), mean),
+            Family::Cox => (0.0, mean),
+        };
+        let records = scaling.counts.records.unwrap_or(0.0);
+        scaling.counts.events = match design.family {
+            Family::Logistic => Some((records * mean.min(1.0 - mean)).round()),
+            Family::Cox => Some((records * mean).round()),
+            Family::Linear | Family::Poisson => None,
+        };
+        let scales = (0..count).map(|term| {
+            let (mean, spread) = scaling.moments(term);
+            let (centre, spread) =
+                (if design.has_baseline { mean } else { 0.0 }, spread.unwrap_or(0.0));
+            (centre, 1.0 / libm::hypot(spread, mean - centre))
+        });
+        let (centres, factors) = scales.unzip();
+        let mut parameters = vec![0.0; count];
+        parameters.extend(design.has_intercept().then_some(constant));
+        let point = Point {
+            standardisation: Standardisation { centres, factors },
+            whitening: Matrix::diagonal(parameters.len(), 1.0 / variance.sqrt()),
+            parameters,
+            weight_factor: 1.0 / scaling.moments(count + 2).0,
+            offset: if design.has_baseline { 0.0 } else { constant },
+        };
+        let squared_residual = spread.map_or(variance, |spread| {
+            spread * spread + point.offset * point.offset * variance * variance
+        });
+        Self {
+            risk_sets: scaling
+                .times
+                .as_ref()
+                .map(|(_, histogram)| RiskSet::from_histogram(histogram))
+                .unwrap_or_default(),
+            scaling,
+            point,
+            accepted: None,
+            step_length: 1.0,
+            steps: 0,
+            stalled_steps: 0,
+            variance,
+            dispersion: if design.family == Family::Cox {
+                1.0
+            } else {
+                squared_residual / variance
+            },
+            has_converged: false,
+        }
+    }
+
+    fn records(&self) -> f64 {
+        self.scaling.counts.records.unwrap_or(1.0)
+    }
+
+    fn program(&self, design: &Design) -> Box<dyn RoundProgram> {
+        let kind = if self.has_converged { MatrixKind::Meat } else { MatrixKind::Information };
+        // The traces of all units add up to about the number of rows times the number of parameters.
+        let max_trace = 1000.0 * self.records() * self.point.parameters.len() as f64;
+        if let Some(times) = &self.scaling.times {
+            return Box::new(RiskRound::new(
+                design,
+                &self.point,
+                times,
+                &self.risk_sets,
+                kind,
+                max_trace,
+            ));
+        }
+        let factors = Factors {
+            score: 1.0 / self.dispersion.sqrt(),
+            matrix: if self.has_converged { 1.0 / self.dispersion } else { 1.0 },
+            dispersion: 1.0 / (self.dispersion * self.variance),
+        };
+        let bounds = Bounds::Exact { max_trace, loss_factor: 1.0 / self.variance };
+        Box::new(ScoreRound {
+            scorer: Scorer::new(design, &self.point, None),
+            kind,
+            factors,
+            bounds,
+        })
+    }
+
+    fn evaluate(&self, design: &Design, values: &[f64]) -> (Evaluation, Vec<RiskSet>) {
+        let size = self.point.parameters.len();
+        if design.family == Family::Cox {
+            return risk_sets::evaluate(values, size, &self.risk_sets);
+        }
+        let (score, information) = values[scores::SCORE..].split_at(size);
+        let evaluation = Evaluation {
+            score: score.iter().map(|value| value * self.dispersion.sqrt()).collect(),
+            information: triangle::unpack(information, size, 1.0),
+            // A start with an offset is outside the model, so the first step need not improve on it.
+            loss: if self.point.offset == 0.0 { values[scores::LOSS] } else { f64::MAX },
+        };
+        (evaluation, Vec::new())
+    }
+
+    /// Takes in one round: shortens the last step if it made the fit worse, and takes a new one otherwise.
+    fn advance(&mut self, design: &Design, values: &[f64]) -> Result<(), AnalysisError> {
+        let (evaluation, risk_sets) = self.evaluate(design, values);
+        let records = self.records();
+        let allowed_loss = self
+            .accepted
+            .as_ref()
+            .map_or(f64::INFINITY, |best| best.evaluation.loss + 0.01 + 1e-9 * records);
+        let is_better = values[scores::OVERFLOW] < 0.5 && evaluation.loss <= allowed_loss;
+        if !is_better {
+            self.move_along(self.step_length / 4.0);
+            return if self.accepted.is_some() { Ok(()) } else { Err(self.failure(design)) };
+        }
+        self.steps += 1;
+        let information = &evaluation.information;
+        if self.steps == 2 {
+            // The second whitening has magnified the weakest direction, so rounding cannot hide that it is empty.
+            check_rank(design, &self.point.whitening.invert_lower().sandwich(information), None)?;
+        }
+        let ridge = Matrix::diagonal(information.size(), 1e-7 * records + 1e-4);
+        let root =
+            information.cholesky(1e-7).or_else(|_| information.plus(1.0, &ridge).cholesky(0.0));
+        let inverse_root = root.map_err(|_| self.failure(design))?.invert_lower();
+        let half_step = inverse_root.apply(&evaluation.score);
+        let whitened_step = inverse_root.transpose().apply(&half_step);
+        let step = self.point.whitening.transpose().apply(&whitened_step);
+
+        let mut decrement = dot(&half_step, &half_step);
+        if design.family != Family::Cox {
+            self.dispersion *= (values[scores::DISPERSION] / records).max(1e-6);
+            decrement /= if design.family == Family::Linear {
+                self.dispersion
+            } else {
+                self.dispersion.max(1.0)
+            };
+        }
+        let previous =
+            self.accepted.as_ref().map_or(f64::INFINITY, |best| dot(&best.step, &best.step));
+        let is_stalled = design.family != Family::Linear
+            && decrement < 1e-3
+            && dot(&step, &step) > (0.5 * previous).max(1e-10);
+        self.stalled_steps = if is_stalled { self.stalled_steps + 1 } else { 0 };
+        if self.stalled_steps == 3 {
+            return Err(diagnosis::separation(design, &step));
+        }
+        let is_last = design.family == Family::Linear && self.steps == MAX_LINEAR_STEPS;
+        self.has_converged = self.steps >= 2 && !is_stalled && (decrement < TOLERANCE || is_last);
+        let length =
+            if design.family == Family::Linear { 1.0 } else { self.limit_step(design, &step) };
+        self.risk_sets.clone_from(&risk_sets);
+        self.accepted = Some(Accepted {
+            point: self.point.clone(),
+            evaluation,
+            risk_sets,
+            whitened_step,
+            step,
+        });
+        if self.has_converged {
+            return Ok(());
+        }
+        self.point.whitening = inverse_root.scaled(records.sqrt()).times(&self.point.whitening);
+        self.point.offset = 0.0;
+        self.move_along(length);
+        Ok(())
+    }
+
+    fn limit_step(&self, design: &Design, step: &[f64]) -> f64 {
+        let changes = design.terms.iter().zip(step).zip(&self.point.standardisation.factors);
+        let indicators =
+            changes.filter(|((term, _), _)| term.iter().all(|factor| factor.level.is_some()));
+        let largest =
+            indicators.map(|((_, step), factor)| (step * factor).abs()).fold(0.0, f64::max);
+        // Beside a numeric interaction, or without an intercept, an indicator's coefficient may rightly be large.
+        let is_plain = design.has_baseline && design.terms.iter().all(|term| term.len() == 1);
+        if is_plain && design.family != Family::Logistic {
+            (MAX_INDICATOR_STEP / largest).min(1.0)
+        } else {
+            1.0
+        }
+    }
+
+    fn move_along(&mut self, length: f64) {
+        if let Some(best) = &self.accepted {
+            self.step_length = length;
+            self.point.parameters.clone_from(&best.point.parameters);
+            add_scaled(&mut self.point.parameters, length, &best.step);
+            self.risk_sets = best
+                .risk_sets
+                .iter()
+                .map(|set| set.after_step(&best.whitened_step, length))
+                .collect();
+        }
+    }
+
+    /// Explains an iteration that cannot go on.
+    fn failure(&self, design: &Design) -> AnalysisError {
+        match &self.accepted {
+            Some(best) if self.stalled_steps > 0 => diagnosis::separation(design, &best.step),
+            Some(best) => diagnosis::no_convergence(design, &best.step),
+            None => diagnosis::no_convergence(design, &[]),
+        }
+    }
+
+    /// Combines the round that has measured the meat with the last Newton round, which had the same point.
+    fn finish(&self, design: &Design, values: &[f64]) -> Result<Fit, AnalysisError> {
+        let best = self.accepted.as_ref().ok_or_else(|| self.failure(design))?;
+        let inverse = best.evaluation.information.inverse().ok_or_else(|| self.failure(design))?;
+        let size = inverse.size();
+        let meat = triangle::unpack(&values[scores::SCORE + size..], size, self.dispersion);
+        let to_own_units = design.to_own_units(&best.point.standardisation, size);
+        let bread = to_own_units.times(&best.point.whitening.transpose()).times(&inverse);
+        let mut parameters = best.point.parameters.clone();
+        add_scaled(&mut parameters, 1.0, &best.step);
+        Ok(Fit::new(
+            design,
+            &to_own_units.apply(&parameters),
+            &bread.sandwich(&meat),
+            self.scaling.counts,
+        ))
+    }
+}

@@ -1,0 +1,254 @@
+//! Cox's partial likelihood with Efron's method for ties, on a fine grid of times.
+//!
+//! A record adds its risk `w exp(η)`, and that times its whitened terms `z`, to the last bin in which it is at risk. The
+//! risk sets are the sums over the later bins. The information also needs each record's cumulative hazard, which depends
+//! on the same round's sums; the round uses a prediction from the round before, which becomes exact on convergence.
+
+use super::Evaluation;
+use crate::linear_algebra::{Matrix, add_scaled, dot};
+use crate::regression::design::{Design, Observation};
+use crate::regression::scores::{self, MatrixKind, Point};
+use crate::regression::time_grid::{TimeBin, TimeGrid};
+use crate::regression::triangle::{self, LowerTriangle};
+use crate::{Contribution, RoundProgram, Unit};
+
+/// Efron's sum over more tied events than this is replaced by the midpoint rule.
+const MAX_TIE_STEPS: f64 = 64.0;
+
+/// A bin's values: the risk and weighted terms of its censored records, the same of its events, and the events' weight.
+pub(super) fn values_per_bin(size: usize) -> usize {
+    2 * (size + 1) + 1
+}
+
+/// The records that are at risk of one bin's events.
+#[derive(Debug, Clone, Default)]
+pub(super) struct RiskSet {
+    event_count: f64,
+    event_weight: f64,
+    /// The total risk, and the part of it that belongs to the bin's events.
+    risk: f64,
+    event_risk: f64,
+    /// The sums of risk times whitened terms; empty before the first Newton round.
+    terms: Vec<f64>,
+    event_terms: Vec<f64>,
+}
+
+impl RiskSet {
+    /// Returns the risk sets of the unweighted model without terms.
+    pub fn from_histogram(histogram: &[TimeBin]) -> Vec<Self> {
+        let mut risk = 0.0;
+        let sets = histogram.iter().rev().map(|bin| {
+            let events = bin.events.round();
+            risk += events + bin.censored;
+            Self {
+                event_count: events,
+                event_weight: events,
+                risk,
+                event_risk: events,
+                ..Self::default()
+            }
+        });
+        let mut sets: Vec<Self> = sets.collect();
+        sets.reverse();
+        sets
+    }
+
+    /// Predicts the risks after a step in whitened coordinates, to first order.
+    pub fn after_step(&self, step: &[f64], length: f64) -> Self {
+        let growth = if self.risk > 0.0 {
+            libm::exp(length * dot(&self.terms, step) / self.risk)
+        } else {
+            1.0
+        };
+        Self { risk: self.risk * growth, event_risk: self.event_risk * growth, ..self.clone() }
+    }
+
+    /// Iterates over Efron's steps: the share of the events' risk that has left, the step's weight, and the remaining risk.
+    fn steps(&self) -> impl Iterator<Item = (f64, f64, f64)> {
+        let count = self.event_count.clamp(0.0, MAX_TIE_STEPS);
+        (0..count as usize).map(move |step| {
+            let left = (step as f64 + 0.5) / count - 0.5 / self.event_count;
+            (left, self.event_weight / count, (self.risk - left * self.event_risk).max(1e-9))
+        })
+    }
+}
+
+/// Computes score, information and loss from a round that used the `predicted` risk sets. Also returns the true ones.
+pub(super) fn evaluate(
+    values: &[f64],
+    size: usize,
+    predicted: &[RiskSet],
+) -> (Evaluation, Vec<RiskSet>) {
+    let mut sets = Vec::new();
+    let (mut risk, mut terms) = (0.0, vec![0.0; size]);
+    for (bin, set) in
+        values[scores::length(size)..].chunks_exact(values_per_bin(size)).zip(predicted).rev()
+    {
+        let (censored, events) = bin.split_at(size + 1);
+        risk += censored[0] + events[0];
+        add_scaled(&mut terms, 1.0, &censored[1..]);
+        add_scaled(&mut terms, 1.0, &events[1..]);
+        let (event_weight, event_terms) = (events[size + 1], events[1..=size].to_vec());
+        sets.push(RiskSet {
+            event_count: set.event_count,
+            event_weight,
+            risk,
+            event_risk: events[0],
+            terms: terms.clone(),
+            event_terms,
+        });
+    }
+    sets.reverse();
+    let (score, second_moments) = values[scores::SCORE..].split_at(size);
+    let (mut score, mut loss) = (score.to_vec(), values[scores::LOSS]);
+    let mut information = triangle::unpack(second_moments, size, 1.0);
+    let (mut events, mut expected_events) = (0.0, 0.0);
+    for (set, predicted) in sets.iter().zip(predicted).filter(|(set, _)| set.event_count > 0.0) {
+        let (mut first, mut second) = ([0.0; 2], [0.0; 3]);
+        for ((left, weight, risk), (_, predicted_weight, predicted_risk)) in
+            set.steps().zip(predicted.steps())
+        {
+            let hazard = predicted_weight / predicted_risk;
+            loss += weight * libm::log(risk);
+            add_scaled(&mut first, weight / risk, &[1.0, -left]);
+            add_scaled(&mut second, hazard / risk, &[1.0, -left, left * left]);
+            events += weight;
+            expected_events += hazard * risk;
+        }
+        let (all, own) = (&set.terms, &set.event_terms);
+        add_scaled(&mut score, -first[0], all);
+        add_scaled(&mut score, -first[1], own);
+        let means = Matrix::from_fn(size, |a, b| {
+            second[0] * (all[a] * all[b])
+                + second[1] * (all[a] * own[b] + own[a] * all[b])
+                + second[2] * (own[a] * own[b])
+        });
+        information = information.plus(-1.0, &means);
+    }
+    (Evaluation { score, information: information.scaled(events / expected_events), loss }, sets)
+}
+
+/// What a record that ends in one bin has been exposed to.
+#[derive(Debug, Clone)]
+struct Exposure {
+    hazard: f64,
+    /// The integral of the risk sets' mean terms over that hazard.
+    mean_terms: Vec<f64>,
+}
+
+/// A round of Newton's method, or the round that sums the squares of the score residuals (Lin and Wei 1989).
+pub(super) struct RiskRound {
+    design: Design,
+    point: Point,
+    whitening: LowerTriangle,
+    grid: TimeGrid,
+    at_risk_from: Vec<f64>,
+    /// For each bin, the exposure of its censored records and that of its events.
+    exposures: Vec<[Exposure; 2]>,
+    /// For each bin, the mean terms of the risk sets of its events.
+    event_means: Vec<Vec<f64>>,
+    kind: MatrixKind,
+    max_trace: f64,
+}
+
+impl RiskRound {
+    pub fn new(
+        design: &Design,
+        point: &Point,
+        times: &(TimeGrid, Vec<TimeBin>),
+        sets: &[RiskSet],
+        kind: MatrixKind,
+        max_trace: f64,
+    ) -> Self {
+        let size = point.parameters.len();
+        let mut before = Exposure { hazard: 0.0, mean_terms: vec![0.0; size] };
+        let (mut exposures, mut event_means) = (Vec::new(), Vec::new());
+        for set in sets {
+            // The coefficients of the hazard, of the risk set's terms and of the events' terms.
+            let (mut whole, mut partial, mut mean) = ([0.0; 3], [0.0; 3], [0.0; 3]);
+            for (left, weight, risk) in set.steps() {
+                let step = [1.0, 1.0 / risk, -left / risk];
+                add_scaled(&mut whole, weight / risk, &step);
+                add_scaled(&mut partial, (1.0 - left) * weight / risk, &step);
+                add_scaled(&mut mean, 1.0 / set.event_count.min(MAX_TIE_STEPS), &step);
+            }
+            let extend = |mut exposure: Exposure, [hazard, all, own]: [f64; 3]| {
+                exposure.hazard += hazard;
+                add_scaled(&mut exposure.mean_terms, all, &set.terms);
+                add_scaled(&mut exposure.mean_terms, own, &set.event_terms);
+                exposure
+            };
+            event_means.push(
+                extend(Exposure { hazard: 0.0, mean_terms: vec![0.0; size] }, mean).mean_terms,
+            );
+            let of_events = extend(before.clone(), partial);
+            before = extend(before, whole);
+            exposures.push([before.clone(), of_events]);
+        }
+        Self {
+            design: design.clone(),
+            point: point.clone(),
+            whitening: LowerTriangle::new(&point.whitening),
+            grid: times.0.clone(),
+            at_risk_from: times.1.iter().map(|bin| bin.at_risk_from).collect(),
+            exposures,
+            event_means,
+            kind,
+            max_trace,
+        }
+    }
+
+    /// Returns the last bin in which a record is at risk, with its exposure until then.
+    fn locate(&self, observation: Observation) -> Option<(usize, &Exposure)> {
+        let (bin, position) = self.grid.locate(observation.duration);
+        let is_event = observation.outcome == 1.0;
+        let bin =
+            bin.checked_sub(usize::from(!is_event && position < *self.at_risk_from.get(bin)?))?;
+        Some((bin, &self.exposures.get(bin)?[usize::from(is_event)]))
+    }
+}
+
+impl RoundProgram for RiskRound {
+    fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
+        let (design, size) = (&self.design, self.point.parameters.len());
+        let dense_length = scores::length(size);
+        let mut bin_values = [0.0; crate::regression::MAX_EXACT_TERMS];
+        for row in unit.rows() {
+            let (values, scratch) = out.dense(dense_length, design.inputs.len() + size);
+            let (inputs, terms) = scratch.split_at_mut(design.inputs.len());
+            let Some(observation) = design.read(row, unit.agency, inputs) else { continue };
+            let Some((bin, exposure)) = self.locate(observation) else { continue };
+            let whitened = &mut bin_values[..size];
+            design.encode(inputs, &self.point.standardisation, terms);
+            self.whitening.apply(terms, whitened);
+            let predictor = dot(terms, &self.point.parameters);
+            let weight = observation.weight * self.point.weight_factor;
+            let (risk, event) =
+                (weight * libm::exp(predictor.min(200.0)), weight * observation.outcome);
+            let (header, rest) = values.split_at_mut(scores::SCORE);
+            let (score, matrix) = rest.split_at_mut(size);
+            if self.kind == MatrixKind::Meat {
+                add_scaled(score, event - risk * exposure.hazard, whitened);
+                add_scaled(score, -event, &self.event_means[bin]);
+                add_scaled(score, risk, &exposure.mean_terms);
+            } else if risk.max(risk * exposure.hazard * dot(whitened, whitened)) > self.max_trace {
+                header[scores::OVERFLOW] = 1.0;
+            } else {
+                header[scores::LOSS] -= event * predictor;
+                add_scaled(score, event, whitened);
+                triangle::add_outer(matrix, risk * exposure.hazard, whitened);
+                let start = dense_length + bin * values_per_bin(size);
+                let block = start + usize::from(event > 0.0) * (size + 1);
+                out.add(block, risk);
+                (block + 1..)
+                    .zip(whitened.iter())
+                    .for_each(|(index, value)| out.add(index, risk * value));
+                out.add(start + 2 * (size + 1), event);
+            }
+        }
+        if self.kind == MatrixKind::Meat {
+            let (score, matrix) = out.dense(dense_length, 0).0[scores::SCORE..].split_at_mut(size);
+            triangle::add_outer(matrix, 1.0, score);
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The first rounds without noise: the mean and standard deviation of every term, and a grid of times for Cox models.
+//!
+//! Sums have a fixed resolution, and public bounds may be far wider than the data. Each round therefore measures in the
+//! units that the one before has found, until every spread is resolved.
+
+use crate::regression::design::{Design, Standardisation};
+use crate::regression::fit::Counts;
+use crate::regression::reader::Reader;
+use crate::regression::spec::Family;
+use crate::regression::time_grid::{TimeBin, TimeGrid, VALUES_PER_BIN};
+use crate::{Contribution, RoundProgram, Unit};
+
+/// Each round narrows a scale by a factor of about 10^4 or more.
+pub(super) const MAX_SCALING_ROUNDS: usize = 5;
+
+/// An upper bound on the rounding error of a published sum.
+const RESOLUTION: f64 = 1e-5;
+
+/// The numbers of units, of usable rows and of other rows. Two moments follow for each column.
+const HEADER: usize = 3;
+
+/// The columns behind the terms: outcome, duration and weight.
+const OTHER_COLUMNS: usize = 3;
+
+#[derive(Debug, Clone)]
+pub(super) struct Scaling {
+    design: Design,
+    /// For the terms and the other columns.
+    scales: Standardisation,
+    is_resolved: Vec<bool>,
+    rounds: usize,
+    pub counts: Counts,
+    pub times: Option<(TimeGrid, Vec<TimeBin>)>,
+}
+
+impl Scaling {
+    pub fn new(design: &Design) -> Self {
+        let magnitude = |reader: &Reader| reader.range.0.abs().max(reader.range.1.abs());
+        let terms = design.terms.iter().map(|term| {
+            let numbers = term.iter().filter(|factor| factor.level.is_none());
+            numbers.map(|factor| magnitude(&design.inputs[factor.input])).product()
+        });
+        let others = [Some(&design.outcome), design.duration.as_ref(), design.weight.as_ref()];
+        let bounds = terms.chain(others.map(|reader| reader.map_or(1.0, magnitude)));
+        let factors: Vec<f64> =
+            bounds.map(|bound| if bound > 0.0 { 1.0 / bound } else { 1.0 }).collect();
+        Self {
+            design: design.clone(),
+            is_resolved: vec![false; factors.len()],
+            scales: Standardisation { centres: vec![0.0; factors.len()], factors },
+            rounds: 0,
+            counts: Counts::default(),
+            times: (design.family == Family::Cox)
+                .then(|| (TimeGrid::geometric(design, 512, 8), Vec::new())),
+        }
+    }
+
+    /// Returns the number of values that these rounds need.
+    pub fn length(design: &Design) -> usize {
+        let histogram =
+            if design.family == Family::Cox { VALUES_PER_BIN * max_time_bins(design) } else { 0 };
+        histogram_start(design) + histogram
+    }
+
+    /// Takes in a round, and returns whether the scales are final.
+    pub fn update(&mut self, values: &[f64]) -> bool {
+        self.rounds += 1;
+        let records = values[1].round();
+        self.counts = Counts {
+            units: values[0].round(),
+            records: Some(records),
+            left_out: values[2].round(),
+            events: None,
+        };
+        let records = records.max(1.0);
+        let columns =
+            self.scales.centres.iter_mut().zip(&mut self.scales.factors).zip(&mut self.is_resolved);
+        for (((centre, factor), is_resolved), [sum, squares]) in
+            columns.zip(values[HEADER..].as_chunks::<2>().0)
+        {
+            let (mean, square) = (sum / records, squares / records);
+            let (variance, floor) =
+                (square - mean * mean, RESOLUTION / records + 1e-11 * square.abs());
+            *is_resolved = variance > 100.0 * floor;
+            *centre += mean / *factor;
+            // The last bits of a constant must not pass for a spread.
+            *factor = 1.0 / (variance.max(floor).sqrt() / *factor).max(1e-9 * centre.abs());
+        }
+        let count = self.design.terms.len();
+        let is_needed = [true, self.design.duration.is_some(), self.design.weight.is_some()];
+        let others_are_resolved =
+            self.is_resolved[count..].iter().zip(is_needed).all(|(is, needed)| *is || !needed);
+        let is_final = self.rounds == MAX_SCALING_ROUNDS
+            || (others_are_resolved
+                && !self.is_resolved[..count].contains(&false)
+                && (self.times.is_none() || self.rounds >= 3));
+        if let Some((grid, histogram)) = &mut self.times {
+            *histogram = grid.decode(&values[histogram_start(&self.design)..], 0.0);
+            if !is_final {
+                *grid = grid.refine(histogram, target_bins(&self.design));
+            }
+        }
+        is_final
+    }
+
+    /// Returns the mean and the standard deviation of a term, or of the columns behind the terms. A constant has none.
+    pub fn moments(&self, column: usize) -> (f64, Option<f64>) {
+        (
+            self.scales.centres[column],
+            self.is_resolved[column].then(|| 1.0 / self.scales.factors[column]),
+        )
+    }
+}
+
+/// Returns the number of bins of equal mass that the grid of times aims at: fewer for large models, to limit a round's length.
+fn target_bins(design: &Design) -> usize {
+    (20_000 / (design.terms.len() + 2)).clamp(200, 600)
+}
+
+/// Returns the most bins that the grid of times can have.
+pub(super) fn max_time_bins(design: &Design) -> usize {
+    3 * target_bins(design) + 1
+}
+
+fn histogram_start(design: &Design) -> usize {
+    HEADER + 2 * (design.terms.len() + OTHER_COLUMNS)
+}
+
+impl RoundProgram for Scaling {
+    fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
+        let (design, start) = (&self.design, histogram_start(&self.design));
+        let count = design.terms.len();
+        for row in unit.rows() {
+            let (values, scratch) = out.dense(start, design.inputs.len() + count + OTHER_COLUMNS);
+            let Some(([units, records, left_out], moments)) =
+                values.split_first_chunk_mut::<HEADER>()
+            else {
+                return;
+            };
+            let (inputs, columns) = scratch.split_at_mut(design.inputs.len());
+            let Some(observation) = design.read(row, unit.agency, inputs) else {
+                *left_out += 1.0;
+                continue;
+            };
+            (*units, *records) = (1.0, *records + 1.0);
+            design.encode(inputs, &self.scales, columns);
+            for (column, value) in
+                (count..).zip([observation.outcome, observation.duration, observation.weight])
+            {
+                columns[column] =
+                    (value - self.scales.centres[column]) * self.scales.factors[column];
+            }
+            for ([sum, squares], value) in
+                moments.as_chunks_mut::<2>().0.iter_mut().zip(columns.iter())
+            {
+                *sum += value;
+                *squares += value * value;
+            }
+            if let Some((grid, _)) = &self.times {
+                grid.count(observation, 1.0, start, out);
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The result of a regression, in the columns' own units.
+
+use super::design::Design;
+use crate::linear_algebra::Matrix;
+
+/// Estimates with their covariance, which covers sampling error and noise.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Fit {
+    /// The terms, beginning with the intercept if there is one.
+    pub terms: Vec<Estimate>,
+    /// The sandwich covariance, in the order of `terms`.
+    pub covariance: Matrix,
+    /// How much data the model used.
+    pub counts: Counts,
+}
+
+/// One coefficient, on the scale of the linear predictor.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Estimate {
+    /// The term's name.
+    pub name: String,
+    /// Its value.
+    pub value: f64,
+    /// Why the value and its covariances must not be shown.
+    pub withheld: Option<Withheld>,
+}
+
+/// Why a term has no trustworthy estimate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Withheld {
+    /// Noise makes up more than a quarter of the term's information.
+    NoiseDominates,
+    /// The estimate was still moving in the last rounds.
+    NotConverged,
+}
+
+/// Counts of the data that a model used. They are noisy unless the sums are exact.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Counts {
+    /// The privacy units with at least one usable row.
+    pub units: f64,
+    /// The usable rows. Their number is unknown for persons with noise.
+    pub records: Option<f64>,
+    /// The rows that were left out; for persons with noise, the persons without a usable row.
+    pub left_out: f64,
+    /// The events of a Cox model, or the rarer outcome of a logistic model.
+    pub events: Option<f64>,
+}
+
+/// The expected standard errors of one term, from assumptions about the data instead of the data.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Precision {
+    /// The term's name.
+    pub name: String,
+    /// The standard error without noise.
+    pub sampling_error: f64,
+    /// The standard deviation that the noise adds.
+    pub noise_error: f64,
+}
+
+impl Fit {
+    /// Keeps the first values, which are the results; those behind them belong to the baseline hazard.
+    pub(super) fn new(
+        design: &Design,
+        values: &[f64],
+        covariance: &Matrix,
+        counts: Counts,
+    ) -> Self {
+        let estimate =
+            |(name, value): (String, &f64)| Estimate { name, value: *value, withheld: None };
+        let terms: Vec<Estimate> =
+            design.result_names().into_iter().zip(values).map(estimate).collect();
+        let covariance = Matrix::from_fn(terms.len(), |a, b| covariance[(a, b)]);
+        Self { terms, covariance, counts }
+    }
+}

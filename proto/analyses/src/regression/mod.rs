@@ -1,0 +1,214 @@
+//! Linear, logistic, Poisson and Cox regression with robust standard errors, from rounds of sums.
+//!
+//! [`Regression`] is the model that a job asks for. With noise it is fitted by `private`, and without noise by `exact`.
+//! Both derive each round by replaying the published sums, so that no party keeps any state.
+
+mod baseline;
+mod design;
+mod exact;
+mod fit;
+mod private;
+mod reader;
+mod scores;
+mod spec;
+#[cfg(test)]
+mod tests;
+mod time_grid;
+mod triangle;
+
+use design::{Design, Standardisation};
+pub use design::{INTERCEPT, MAX_EXACT_TERMS, MAX_INTERACTION_ORDER, MAX_NOISY_TERMS};
+pub use fit::{Counts, Estimate, Fit, Precision, Withheld};
+pub use spec::{Factor, Family, Input, Operation, Quantity, Regression, Response};
+
+use crate::{
+    AnalysisError, Context, Contribution, Method, PublishedSum, RoundProgram, Shape, Table, Unit,
+};
+
+/// A round in which there is nothing to measure.
+struct EmptyRound;
+
+impl RoundProgram for EmptyRound {
+    fn contribute(&self, _: Unit<'_>, _: &mut Contribution) {}
+}
+
+fn shape_of(design: &Design, context: &Context) -> Shape {
+    if context.is_exact { exact::shape(design) } else { private::shape(design) }
+}
+
+/// Returns sums that have the right length, finite values and a positive noise.
+fn sanitise(sums: &[PublishedSum], length: usize) -> Vec<PublishedSum> {
+    let finite = |value: &f64| if value.is_finite() { *value } else { 0.0 };
+    let sanitise = |sum: &PublishedSum| PublishedSum {
+        values: sum.values.iter().map(finite).chain(std::iter::repeat(0.0)).take(length).collect(),
+        noise: finite(&sum.noise).max(1e-9),
+    };
+    sums.iter().map(sanitise).collect()
+}
+
+impl Regression {
+    /// Computes the estimates from the sums of all rounds.
+    ///
+    /// # Errors
+    /// If rounds are missing, or if exact sums show separation, collinear or constant terms, or no convergence.
+    pub fn fit(&self, context: &Context, sums: &[PublishedSum]) -> Result<Fit, AnalysisError> {
+        let design = Design::new(self, context)?;
+        let shape = shape_of(&design, context);
+        let incomplete = || {
+            AnalysisError(format!(
+                "the regression needs {} rounds but has {}",
+                shape.rounds,
+                sums.len()
+            ))
+        };
+        if sums.len() != shape.rounds as usize {
+            return Err(incomplete());
+        }
+        let sums = sanitise(sums, shape.length);
+        if context.is_exact {
+            exact::fit(&design, &sums)
+        } else {
+            private::fit(&design, &sums).ok_or_else(incomplete)
+        }
+    }
+
+    /// Forecasts the standard errors for `rows` records and this noise in each round. It assumes independent inputs,
+    /// standard deviations of a sixth of each range, equally frequent levels, events in a fifth of the records, and counts
+    /// with a mean of 1.
+    ///
+    /// # Errors
+    /// If the model does not suit the context.
+    pub fn forecast(
+        &self,
+        context: &Context,
+        rows: f64,
+        noise: f64,
+    ) -> Result<Vec<Precision>, AnalysisError> {
+        Ok(private::forecast(&Design::new(self, context)?, rows, noise))
+    }
+
+    /// Checks that the terms are linearly independent over some made-up rows that cover the columns' ranges. Terms that
+    /// fail are collinear whatever the data are.
+    ///
+    /// # Errors
+    /// If the model does not suit the context, or has constant or collinear terms.
+    pub fn check_terms(&self, context: &Context, table: &Table) -> Result<(), AnalysisError> {
+        let design = Design::new(self, context)?;
+        let count = design.terms.len();
+        let size = count + usize::from(design.has_baseline);
+        let identity = Standardisation { centres: vec![0.0; count], factors: vec![1.0; count] };
+        let (mut inputs, mut rows) = (vec![0.0; design.inputs.len()], Vec::new());
+        for (index, row) in table.units().flat_map(|unit| unit.rows()).enumerate() {
+            let mut values = design.inputs.iter().zip(&mut inputs);
+            let agency = index % context.agencies.len().max(1);
+            if values.all(|(reader, input)| {
+                reader.read(row, agency).map(|value| *input = value).is_some()
+            }) {
+                let mut terms = vec![1.0; size];
+                design.encode(&inputs, &identity, &mut terms);
+                rows.push(terms);
+            }
+        }
+        // Too few of the rows may have the listed levels for the check to prove anything.
+        let Some(first) = rows.first().filter(|_| rows.len() >= 30 * size).cloned() else {
+            return Ok(());
+        };
+        let mut products = vec![0.0; triangle::length(size)];
+        for mut row in rows {
+            if design.has_baseline {
+                crate::linear_algebra::add_scaled(&mut row[..count], -1.0, &first);
+            }
+            triangle::add_outer(&mut products, 1.0, &row);
+        }
+        exact::check_rank(&design, &triangle::unpack(&products, size, 1.0), Some(1e-12))
+    }
+}
+
+impl Method for Regression {
+    fn columns(&self) -> Vec<String> {
+        let (outcome, duration) = self.response.quantities();
+        let quantities = duration
+            .into_iter()
+            .chain([outcome])
+            .chain(self.inputs.iter().map(|input| &input.quantity));
+        let mut seen = std::collections::BTreeSet::new();
+        let names = quantities.map(|quantity| &quantity.column).chain(&self.weight);
+        names.filter(|name| seen.insert(*name)).cloned().collect()
+    }
+
+    fn shape(&self, context: &Context) -> Result<Shape, AnalysisError> {
+        Ok(shape_of(&Design::new(self, context)?, context))
+    }
+
+    fn round<'a>(
+        &'a self,
+        context: &'a Context,
+        earlier: &[PublishedSum],
+    ) -> Box<dyn RoundProgram + 'a> {
+        let program = Design::new(self, context).ok().and_then(|design| {
+            let earlier = sanitise(earlier, shape_of(&design, context).length);
+            if context.is_exact {
+                exact::round(&design, &earlier)
+            } else {
+                private::round(design, &earlier)
+            }
+        });
+        program.unwrap_or_else(|| Box::new(EmptyRound))
+    }
+
+    fn title(&self) -> String {
+        let family = match self.response.family() {
+            Family::Linear => "Linear",
+            Family::Logistic => "Logistic",
+            Family::Poisson => "Poisson",
+            Family::Cox => "Cox",
+        };
+        format!("{family} regression: {}", self.formula())
+    }
+
+    fn describe(&self, context: &Context) -> Vec<String> {
+        let is_cox = self.response.family() == Family::Cox;
+        let mut sentences = vec![
+            format!(
+                "The researcher fits the model {} and gets one coefficient for each term, with its standard error.",
+                self.formula()
+            ),
+            "The released sums, over all agencies together, are the number of usable records, the mean and spread of each \
+             column, the count of each level, and sums of products of the terms with each other and with the model's errors."
+                .to_owned(),
+        ];
+        let mut add =
+            |applies: bool, sentence: &str| sentences.extend(applies.then(|| sentence.to_owned()));
+        add(
+            !context.is_exact,
+            "One round counts the records by how strongly they influence the model, to limit that influence.",
+        );
+        add(
+            is_cox && !context.is_exact,
+            "One round counts events and censored records in 60 intervals of time.",
+        );
+        add(
+            is_cox && context.is_exact,
+            "Counts and sums of the terms are also released for up to 1,801 short intervals of time. Where an interval has \
+             a single record, they show that record's time and its values in the model's columns.",
+        );
+        add(
+            context.is_exact,
+            "The sums have no noise: for a level with a single record, they show that record's values.",
+        );
+        add(
+            self.agency_effects,
+            "Each agency has a term of its own, which shows its number of records, its column means and how its outcomes differ from the others'.",
+        );
+        sentences.extend(
+            self.weight
+                .iter()
+                .map(|column| format!("Records are weighted by the column {column}.")),
+        );
+        sentences
+    }
+
+    fn singles_out_agencies(&self) -> bool {
+        self.agency_effects
+    }
+}

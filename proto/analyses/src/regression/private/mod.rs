@@ -1,0 +1,188 @@
+//! Regression from noisy sums: noisy Newton steps with a sandwich covariance (Avella-Medina, Bradshaw and Loh 2023),
+//! repeated whitening (Biswas and others 2020) and a privately chosen clip norm (Amin and others 2019).
+//!
+//! All rounds cost the same, so the number of rounds in each phase is its share of the budget.
+
+mod moments;
+mod newton;
+mod sandwich;
+
+use moments::{Layout, MomentRound, Moments, TimeRound};
+use newton::{Newton, Shares};
+
+use super::baseline::{self, Baseline};
+use super::design::Design;
+use super::fit::{Counts, Fit, Precision};
+use super::scores::{self, MatrixKind, NormRound, ScoreRound, Scorer};
+use super::spec::Family;
+use super::time_grid::VALUES_PER_BIN;
+use crate::linear_algebra::Matrix;
+use crate::{PublishedSum, RoundProgram, Shape};
+
+/// The rounds that approach the estimate and renew the whitening.
+const APPROACH_ROUNDS: usize = 3;
+
+/// The pooled rounds that send the information beside the score, and those that send the meat.
+const INFORMATION_ROUNDS: usize = 7;
+const MEAT_ROUNDS: usize = 2;
+
+/// The matrix's share of a pooled round's squared sensitivity.
+const POOLED_MATRIX_SHARE: f64 = 0.35;
+
+/// What one round measures.
+#[derive(Debug, Clone, Copy)]
+enum Phase {
+    Moments,
+    Times,
+    /// A full Newton step, after which the whitening is renewed.
+    Approach,
+    Norms,
+    /// A shrinking step with frozen whitening and clip norms.
+    Pooled(MatrixKind),
+}
+
+fn schedule(design: &Design) -> Vec<Phase> {
+    let mut phases = vec![Phase::Moments];
+    phases.extend((design.family == Family::Cox).then_some(Phase::Times));
+    phases.extend(vec![Phase::Approach; APPROACH_ROUNDS]);
+    phases.push(Phase::Norms);
+    phases.extend(vec![Phase::Pooled(MatrixKind::Information); INFORMATION_ROUNDS]);
+    phases.extend(vec![Phase::Pooled(MatrixKind::Meat); MEAT_ROUNDS]);
+    phases
+}
+
+fn shares(phase: Phase, newton: &Newton) -> Shares {
+    match phase {
+        Phase::Pooled(kind) => Shares { kind, matrix: POOLED_MATRIX_SHARE, dispersion: 0.0 },
+        _ => Shares {
+            kind: MatrixKind::Information,
+            matrix: 0.45,
+            dispersion: if newton.is_dispersed { 0.05 } else { 0.0 },
+        },
+    }
+}
+
+pub(super) fn shape(design: &Design) -> Shape {
+    let (baseline, histogram) = match design.family {
+        Family::Cox => {
+            (baseline::MAX_INTERVALS, VALUES_PER_BIN * baseline::histogram_grid(design).bin_count())
+        }
+        _ => (usize::from(design.has_baseline), scores::NORM_BINS),
+    };
+    let length = scores::length(design.terms.len() + baseline)
+        .max(Layout::new(design).length)
+        .max(histogram);
+    Shape { rounds: schedule(design).len() as u32, length }
+}
+
+/// What follows from the published sums once Newton's method has started.
+struct State {
+    moments: Moments,
+    baseline: Option<Baseline>,
+    newton: Newton,
+    pooled: Vec<newton::Measurement>,
+}
+
+/// Returns `None` before the first Newton round.
+fn replay(design: &Design, sums: &[PublishedSum]) -> Option<State> {
+    let first = sums.first()?;
+    let moments = Moments::decode(design, &first.values, first.noise);
+    let baseline = if design.family == Family::Cox {
+        let (times, grid) = (sums.get(1)?, baseline::histogram_grid(design));
+        let histogram = grid.decode(&times.values, times.noise);
+        Some(Baseline::new(grid, histogram, times.noise))
+    } else {
+        None
+    };
+    let events = baseline.as_ref().map_or(&[][..], |baseline| &baseline.events);
+    let mut newton = Newton::start(design, &moments, events, first.noise);
+    let mut pooled = Vec::new();
+    for (phase, sum) in schedule(design).into_iter().zip(sums) {
+        let shares = shares(phase, &newton);
+        match phase {
+            Phase::Moments | Phase::Times => {}
+            Phase::Approach => {
+                newton.step(shares, &sum.values, sum.noise, 1.0);
+                newton.whiten();
+            }
+            Phase::Norms => newton.raise_clip_norm(&sum.values, sum.noise),
+            Phase::Pooled(_) => {
+                pooled.push(newton.step(shares, &sum.values, sum.noise, pooled.len() as f64 + 1.0))
+            }
+        }
+    }
+    Some(State { moments, baseline, newton, pooled })
+}
+
+pub(super) fn round(design: Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
+    let phase = *schedule(&design).get(earlier.len())?;
+    match phase {
+        Phase::Moments => {
+            return Some(Box::new(MomentRound { layout: Layout::new(&design), design }));
+        }
+        Phase::Times => {
+            return Some(Box::new(TimeRound { grid: baseline::histogram_grid(&design), design }));
+        }
+        Phase::Approach | Phase::Norms | Phase::Pooled(_) => {}
+    }
+    let State { baseline, newton, .. } = replay(&design, earlier)?;
+    let scorer = Scorer::new(&design, &newton.point, baseline.as_ref());
+    if matches!(phase, Phase::Norms) {
+        return Some(Box::new(NormRound::new(scorer, newton.clip_norm)));
+    }
+    let shares = shares(phase, &newton);
+    Some(Box::new(ScoreRound {
+        scorer,
+        kind: shares.kind,
+        factors: newton.factors(shares),
+        bounds: newton.bounds(),
+    }))
+}
+
+/// Computes the result from the sums of all rounds.
+pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Option<Fit> {
+    let State { moments, newton, pooled, .. } = replay(design, sums)?;
+    let event_share = match design.family {
+        Family::Logistic => Some(moments.outcome_mean.min(1.0 - moments.outcome_mean)),
+        Family::Cox => Some(moments.outcome_mean),
+        Family::Linear | Family::Poisson => None,
+    };
+    let counts = Counts {
+        units: moments.units,
+        records: design.records_per_person.is_none().then_some(moments.units),
+        left_out: moments.unusable_units,
+        events: event_share.map(|share| share * moments.units * moments.rows_per_unit),
+    };
+    Some(sandwich::estimate(design, &newton, &pooled, counts))
+}
+
+/// Forecasts the standard errors for `units` records that follow [`Moments::assume`].
+pub(super) fn forecast(design: &Design, units: f64, noise: f64) -> Vec<Precision> {
+    let moments = Moments::assume(design, units.max(1.0));
+    let newton = Newton::start(
+        design,
+        &moments,
+        &[moments.outcome_mean * moments.units / 4.0; 4],
+        noise.max(1e-9),
+    );
+    let whitening = &newton.point.whitening;
+    let information = whitening.sandwich(&newton.information);
+    let unwhiten = design
+        .to_own_units(&newton.point.standardisation, whitening.size())
+        .times(&whitening.transpose());
+    let bread = unwhiten.times(&information.map_eigenvalues(|value| 1.0 / value.max(1e-9)));
+    let sampling = bread.sandwich(&information.scaled(newton.dispersion / moments.units));
+    // The histogram of norms typically raises the first clip norm by half.
+    let score_noise = if noise > 0.0 {
+        1.5 * newton.clip_norm * newton.pooled_score_noise() / moments.units
+    } else {
+        0.0
+    };
+    let added = bread.sandwich(&Matrix::diagonal(whitening.size(), score_noise * score_noise));
+    let precision = |(index, name)| Precision {
+        name,
+        sampling_error: sampling[(index, index)].sqrt(),
+        noise_error: added[(index, index)].sqrt(),
+    };
+    design.result_names().into_iter().enumerate().map(precision).collect()
+}

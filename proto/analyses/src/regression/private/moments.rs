@@ -1,0 +1,324 @@
+//! The first round with noise: the number of units and the moments of each input, from which the fit starts.
+
+use crate::linear_algebra::Matrix;
+use crate::regression::design::{Design, Standardisation};
+use crate::regression::reader::Reader;
+use crate::regression::spec::{Factor, Family};
+use crate::regression::time_grid::TimeGrid;
+use crate::{Contribution, RoundProgram, Unit};
+
+/// The indices of the number of usable units and of the others. The blocks of [`Layout`] follow.
+const USABLE: usize = 0;
+const UNUSABLE: usize = 1;
+
+/// A positive quantity is measured twice: over its whole range, and over this share of it, in case the bound is generous.
+const FINE_RANGE: f64 = 1.0 / 32.0;
+
+/// The most rows of a person that the mean number of rows counts.
+const MAX_COUNTED_ROWS: u32 = 256;
+
+/// Where each block begins. A number has two values in [-1, 1], and a category has one indicator for each level.
+pub(super) struct Layout {
+    inputs: Vec<usize>,
+    outcome: usize,
+    exposure: Option<usize>,
+    weight: Option<usize>,
+    rows: Option<usize>,
+    pub length: usize,
+    /// The largest norm of a unit's values.
+    norm: f64,
+}
+
+/// What the first round tells about the data.
+#[derive(Debug, Clone)]
+pub(super) struct Moments {
+    pub units: f64,
+    pub unusable_units: f64,
+    inputs: Vec<InputMoments>,
+    pub outcome_mean: f64,
+    /// Only linear models measure it.
+    pub outcome_variance: f64,
+    pub exposure_mean: f64,
+    pub weight_mean: f64,
+    pub rows_per_unit: f64,
+}
+
+#[derive(Debug, Clone)]
+enum InputMoments {
+    Number { mean: f64, variance: f64 },
+    Category { shares: Vec<f64> },
+}
+
+impl Layout {
+    pub fn new(design: &Design) -> Self {
+        let (mut length, mut squared_norm) = (UNUSABLE + 1, 1.0_f64);
+        let mut block = |values: usize, squares: f64| {
+            length += values;
+            squared_norm += squares;
+            length - values
+        };
+        let inputs = design.inputs.iter().map(|input| input.codes.len());
+        let inputs = inputs
+            .map(|levels| if levels == 0 { block(2, 2.0) } else { block(levels, 1.0) })
+            .collect();
+        let outcome = block(
+            2,
+            if matches!(design.family, Family::Linear | Family::Poisson) { 2.0 } else { 1.0 },
+        );
+        let exposure =
+            (design.family == Family::Poisson && design.duration.is_some()).then(|| block(2, 2.0));
+        let weight = design.weight.as_ref().map(|_| block(2, 2.0));
+        let rows = design.records_per_person.map(|_| block(2, 2.0));
+        Self { inputs, outcome, exposure, weight, rows, length, norm: squared_norm.sqrt() }
+    }
+}
+
+/// Returns the first two Chebyshev polynomials of a number's position in its range.
+fn encode_number(reader: &Reader, value: f64) -> [f64; 2] {
+    let (middle, radius) = reader.middle_and_radius();
+    let position = ((value - middle) / radius).clamp(-1.0, 1.0);
+    [position, 2.0 * position * position - 1.0]
+}
+
+fn encode_positive(value: f64, bound: f64) -> [f64; 2] {
+    [bound, bound * FINE_RANGE].map(|bound| 2.0 * (value / bound).min(1.0) - 1.0)
+}
+
+fn upper_bound(reader: Option<&Reader>) -> f64 {
+    reader.map_or(1.0, |reader| reader.range.1)
+}
+
+fn row_bound(design: &Design) -> f64 {
+    f64::from(design.records_per_person.unwrap_or(1).clamp(1, MAX_COUNTED_ROWS))
+}
+
+/// The round in which a unit sends the mean of its rows' values.
+pub(super) struct MomentRound {
+    pub design: Design,
+    pub layout: Layout,
+}
+
+impl RoundProgram for MomentRound {
+    fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
+        let (design, layout) = (&self.design, &self.layout);
+        let (values, inputs) = out.dense(layout.length, design.inputs.len());
+        let mut add = |start: usize, amounts: &[f64]| {
+            values.iter_mut().skip(start).zip(amounts).for_each(|(value, amount)| *value += amount);
+        };
+        let mut rows = 0.0;
+        for row in unit.rows() {
+            let Some(observation) = design.read(row, unit.agency, inputs) else { continue };
+            rows += 1.0;
+            add(USABLE, &[1.0]);
+            for ((reader, start), value) in
+                design.inputs.iter().zip(&layout.inputs).zip(inputs.iter())
+            {
+                if reader.codes.is_empty() {
+                    add(*start, &encode_number(reader, *value));
+                } else {
+                    add(start + *value as usize, &[1.0]);
+                }
+            }
+            let outcome = match design.family {
+                Family::Linear => encode_number(&design.outcome, observation.outcome),
+                Family::Poisson => encode_positive(observation.outcome, design.outcome.range.1),
+                Family::Logistic | Family::Cox => [2.0 * observation.outcome - 1.0, 0.0],
+            };
+            add(layout.outcome, &outcome);
+            if let Some(start) = layout.exposure {
+                add(
+                    start,
+                    &encode_positive(observation.duration, upper_bound(design.duration.as_ref())),
+                );
+            }
+            if let Some(start) = layout.weight {
+                add(
+                    start,
+                    &encode_positive(observation.weight, upper_bound(design.weight.as_ref())),
+                );
+            }
+        }
+        if rows == 0.0 {
+            return add(UNUSABLE, &[1.0]);
+        }
+        if let Some(start) = layout.rows {
+            add(start, &encode_positive(rows, row_bound(design)).map(|value| rows * value));
+        }
+        let factor = 1.0 / (rows * layout.norm);
+        values.iter_mut().for_each(|value| *value *= factor);
+    }
+}
+
+/// The round in which the usable rows of a unit share one count in the histogram of times.
+pub(super) struct TimeRound {
+    pub design: Design,
+    pub grid: TimeGrid,
+}
+
+impl RoundProgram for TimeRound {
+    fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
+        let read = |row: &[f64], out: &mut Contribution| {
+            self.design.read(row, unit.agency, out.dense(0, self.design.inputs.len()).1)
+        };
+        let rows = unit.rows().filter(|row| read(row, out).is_some()).count();
+        for row in unit.rows() {
+            if let Some(observation) = read(row, out) {
+                self.grid.count(observation, 1.0 / rows as f64, 0, out);
+            }
+        }
+    }
+}
+
+impl Moments {
+    /// Decodes the first round. Variances and shares are at least as large as their noise.
+    pub fn decode(design: &Design, values: &[f64], noise: f64) -> Self {
+        let layout = Layout::new(design);
+        let units = (values[USABLE] * layout.norm).max(1.0);
+        let floor = (noise * layout.norm / units).clamp(1e-9, 0.25);
+        let mean = |index: usize| (values[index] * layout.norm / units).clamp(-1.0, 1.0);
+        let share = |index: usize| (mean(index) + 1.0) / 2.0;
+        let number = |reader: &Reader, start: usize| {
+            let (middle, radius) = reader.middle_and_radius();
+            let variance = (share(start + 1) - mean(start) * mean(start)).max(floor);
+            (middle + radius * mean(start), radius * radius * variance)
+        };
+        let positive = |start: usize, bound: f64| {
+            let (coarse, fine) = (share(start), FINE_RANGE * share(start + 1).max(floor));
+            bound * if coarse - fine > 2.0 * floor { coarse } else { fine }
+        };
+        let inputs = design.inputs.iter().zip(&layout.inputs).map(|(reader, &start)| {
+            if reader.codes.is_empty() {
+                let (mean, variance) = number(reader, start);
+                return InputMoments::Number { mean, variance };
+            }
+            let shares: Vec<f64> =
+                (start..start + reader.codes.len()).map(|index| mean(index).max(floor)).collect();
+            let total: f64 = shares.iter().sum();
+            InputMoments::Category { shares: shares.iter().map(|share| share / total).collect() }
+        });
+        let (outcome_mean, outcome_variance) = match design.family {
+            Family::Linear => number(&design.outcome, layout.outcome),
+            Family::Poisson => (positive(layout.outcome, design.outcome.range.1), 1.0),
+            Family::Logistic | Family::Cox => {
+                (share(layout.outcome).max(floor).min(1.0 - floor), 1.0)
+            }
+        };
+        let optional =
+            |start: Option<usize>, bound: f64| start.map_or(1.0, |start| positive(start, bound));
+        Self {
+            units,
+            unusable_units: values[UNUSABLE],
+            inputs: inputs.collect(),
+            outcome_mean,
+            outcome_variance,
+            exposure_mean: optional(layout.exposure, upper_bound(design.duration.as_ref())),
+            weight_mean: optional(layout.weight, upper_bound(design.weight.as_ref())),
+            rows_per_unit: optional(layout.rows, row_bound(design)).max(1.0),
+        }
+    }
+
+    /// Returns the moments that forecasts assume: every number has a standard deviation of a sixth of its range, levels
+    /// are equally frequent, a fifth of the records have the event, and counts have a mean of 1.
+    pub fn assume(design: &Design, units: f64) -> Self {
+        let number = |reader: &Reader| {
+            let (middle, radius) = reader.middle_and_radius();
+            (middle, radius * radius / 9.0)
+        };
+        let inputs =
+            design.inputs.iter().map(|reader| match (reader.codes.len(), number(reader)) {
+                (0, (mean, variance)) => InputMoments::Number { mean, variance },
+                (levels, _) => InputMoments::Category { shares: vec![1.0 / levels as f64; levels] },
+            });
+        let (outcome_mean, outcome_variance) = match design.family {
+            Family::Linear => number(&design.outcome),
+            Family::Poisson => (1.0, 1.0),
+            Family::Logistic | Family::Cox => (0.2, 1.0),
+        };
+        let inputs = inputs.collect();
+        let (exposure_mean, weight_mean, rows_per_unit) = (1.0, 1.0, 1.0);
+        Self {
+            units,
+            unusable_units: 0.0,
+            inputs,
+            outcome_mean,
+            outcome_variance,
+            exposure_mean,
+            weight_mean,
+            rows_per_unit,
+        }
+    }
+
+    /// Returns the mean of the product of two terms if the inputs were independent, as its numeric and categorical parts.
+    fn product_mean(&self, left: &[Factor], right: &[Factor]) -> (f64, f64) {
+        let (mut numeric, mut categorical) = (1.0, 1.0);
+        let only_right =
+            right.iter().filter(|factor| left.iter().all(|other| other.input != factor.input));
+        let pairs = left
+            .iter()
+            .map(|factor| (factor, right.iter().find(|other| other.input == factor.input)));
+        for (factor, twin) in pairs.chain(only_right.map(|factor| (factor, None))) {
+            match &self.inputs[factor.input] {
+                InputMoments::Number { mean, variance } if twin.is_some() => {
+                    numeric *= mean * mean + variance
+                }
+                InputMoments::Number { mean, .. } => numeric *= mean,
+                InputMoments::Category { .. } if twin.is_some_and(|twin| twin != factor) => {
+                    categorical = 0.0
+                }
+                InputMoments::Category { shares } => {
+                    categorical *= shares[factor.level.unwrap_or(0)]
+                }
+            }
+        }
+        (numeric, categorical)
+    }
+
+    /// Guesses the terms' means and covariance by treating the inputs as independent.
+    pub fn guess_terms(&self, design: &Design) -> TermMoments {
+        let terms = &design.terms;
+        let product = |left: &[Factor], right: &[Factor]| {
+            let (numeric, categorical) = self.product_mean(left, right);
+            numeric * categorical
+        };
+        let means: Vec<f64> = terms.iter().map(|term| product(term, &[])).collect();
+        let centres = if design.has_baseline { means.clone() } else { vec![0.0; terms.len()] };
+        let second = Matrix::from_fn(terms.len(), |a, b| {
+            product(&terms[a], &terms[b]) - centres[a] * centres[b]
+        });
+        let deviation = |term: usize| {
+            second[(term, term)].max(1e-15 * means[term] * means[term]).max(1e-200).sqrt()
+        };
+        let factors: Vec<f64> = (0..terms.len()).map(|term| 1.0 / deviation(term)).collect();
+        let levels = |term: usize| terms[term].iter().filter(|factor| factor.level.is_some());
+        let ridge = Matrix::from_fn(terms.len(), |a, b| {
+            let is_same_cell = levels(a).next().is_some() && levels(a).eq(levels(b));
+            f64::from(is_same_cell)
+                * self.product_mean(&terms[a], &terms[b]).0
+                * factors[a]
+                * factors[b]
+        });
+        TermMoments {
+            means: means
+                .iter()
+                .zip(&centres)
+                .zip(&factors)
+                .map(|((mean, centre), factor)| (mean - centre) * factor)
+                .collect(),
+            second: Matrix::from_fn(terms.len(), |a, b| {
+                if a == b { 1.0 } else { second[(a, b)] * factors[a] * factors[b] }
+            }),
+            ridge,
+            standardisation: Standardisation { centres, factors },
+        }
+    }
+}
+
+/// The guessed moments of the standardised terms.
+pub(super) struct TermMoments {
+    pub standardisation: Standardisation,
+    pub means: Vec<f64>,
+    /// The means of their products.
+    pub second: Matrix,
+    /// For terms with the same indicators, the mean of their product among the rows that have these levels; 0 elsewhere.
+    pub ridge: Matrix,
+}

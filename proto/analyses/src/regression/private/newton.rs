@@ -1,0 +1,249 @@
+//! The state of the noisy Newton iteration: the current point, the information so far, and the clip norms.
+
+use super::moments::Moments;
+use super::{INFORMATION_ROUNDS, MEAT_ROUNDS, POOLED_MATRIX_SHARE};
+use crate::linear_algebra::{Matrix, add_scaled, dot};
+use crate::regression::design::Design;
+use crate::regression::scores::{self, Bounds, Factors, MatrixKind, Point};
+use crate::regression::spec::Family;
+use crate::regression::triangle;
+
+/// One step changes the linear predictor of a nonlinear model by at most this much, as a root mean square.
+const MAX_PREDICTOR_STEP: f64 = 1.5;
+
+/// The shares of one round's squared sensitivity. The score gets the rest.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shares {
+    pub kind: MatrixKind,
+    pub matrix: f64,
+    pub dispersion: f64,
+}
+
+/// The means per unit that one round has published, in whitened coordinates, with the standard deviations of their noise.
+#[derive(Debug, Clone)]
+pub(super) struct Measurement {
+    pub parameters: Vec<f64>,
+    pub kind: MatrixKind,
+    pub score: Vec<f64>,
+    pub score_noise: f64,
+    pub matrix: Matrix,
+    pub matrix_noise: f64,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Newton {
+    pub point: Point,
+    family: Family,
+    /// Whether the scores may vary more than the model says: with overdispersion, weights or clusters.
+    pub is_dispersed: bool,
+    pub units: f64,
+    /// The standard deviation of the noise in the first round, from which the clip norms are chosen.
+    noise: f64,
+    /// The information per unit, in standardised coordinates.
+    pub information: Matrix,
+    /// The inverse of the whitening matrix.
+    root: Matrix,
+    ridge: Matrix,
+    term_count: usize,
+    /// The mean of the variance function, summed over a unit's rows.
+    variance: f64,
+    pub dispersion: f64,
+    pub clip_norm: f64,
+    trace_clip: f64,
+}
+
+impl Newton {
+    /// Starts from the model without terms. `interval_events` has the events of a Cox model by interval.
+    pub fn start(design: &Design, moments: &Moments, interval_events: &[f64], noise: f64) -> Self {
+        let mean = moments.outcome_mean;
+        let (constant, variances) = match design.family {
+            Family::Linear => (mean, vec![1.0]),
+            Family::Logistic => (libm::log(mean / (1.0 - mean)), vec![mean * (1.0 - mean)]),
+            Family::Poisson => (libm::log(mean / moments.exposure_mean), vec![mean]),
+            Family::Cox => {
+                (0.0, interval_events.iter().map(|events| events / moments.units).collect())
+            }
+        };
+        let variance = variances.iter().sum::<f64>() * moments.rows_per_unit;
+        let terms = moments.guess_terms(design);
+        let term_count = design.terms.len();
+        let size = term_count + if design.has_baseline { variances.len() } else { 0 };
+        let information = Matrix::from_fn(size, |a, b| match a.max(b).checked_sub(term_count) {
+            None => variance * terms.second[(a, b)],
+            Some(interval) => f64::from(a == b) * variances[interval] * moments.rows_per_unit,
+        });
+        let mut parameters = vec![0.0; size];
+        if design.has_baseline {
+            parameters[term_count..].fill(constant);
+        } else {
+            // The combination of terms that is closest to the constant.
+            let inverse = terms.second.map_eigenvalues(|value| 1.0 / value.max(1e-6));
+            add_scaled(&mut parameters, constant, &inverse.apply(&terms.means));
+        }
+        let information_noise = noise / (INFORMATION_ROUNDS as f64 * POOLED_MATRIX_SHARE).sqrt();
+        let twice_size = 2.0 * size as f64;
+        let identity = Matrix::diagonal(size, 1.0);
+        let mut newton = Self {
+            point: Point {
+                standardisation: terms.standardisation,
+                parameters,
+                whitening: identity.clone(),
+                weight_factor: 1.0 / moments.weight_mean,
+                offset: 0.0,
+            },
+            family: design.family,
+            is_dispersed: matches!(design.family, Family::Linear | Family::Poisson)
+                || design.weight.is_some()
+                || design.records_per_person.is_some(),
+            units: moments.units,
+            noise,
+            information,
+            root: identity,
+            ridge: Matrix::from_fn(size, |a, b| {
+                if a.max(b) < term_count { terms.ridge[(a, b)] } else { 0.0 }
+            }),
+            term_count,
+            variance,
+            dispersion: moments.outcome_variance,
+            clip_norm: 1.0,
+            trace_clip: twice_size
+                .max((0.2 * twice_size.sqrt() * moments.units / information_noise).sqrt()),
+        };
+        newton.whiten();
+        newton
+    }
+
+    fn size(&self) -> f64 {
+        self.point.parameters.len() as f64
+    }
+
+    /// Returns the noise of the pooled score, for a clip norm of 1 and one unit.
+    pub fn pooled_score_noise(&self) -> f64 {
+        self.noise
+            / ((INFORMATION_ROUNDS + MEAT_ROUNDS) as f64 * (1.0 - POOLED_MATRIX_SHARE)).sqrt()
+    }
+
+    /// Chooses the clip norm and the whitening matrix from the information so far.
+    pub fn whiten(&mut self) {
+        let size = self.size();
+        let is_unbounded = matches!(self.family, Family::Linear | Family::Poisson);
+        let spread = if is_unbounded { 2.0 * self.dispersion.sqrt() } else { 0.0 };
+        let single_event =
+            if self.family == Family::Linear { 0.0 } else { 1.0 / self.variance.sqrt() };
+        let typical = size.sqrt() * (spread + single_event).max(self.dispersion.sqrt());
+        // A clip norm up to this one is almost free: it widens the intervals by 4 % and adds 3 % of noise to the meat.
+        let meat_noise = self.noise / (MEAT_ROUNDS as f64 * POOLED_MATRIX_SHARE).sqrt();
+        let free = (0.3 / self.pooled_score_noise()).min((0.03 / meat_noise).sqrt())
+            * (self.units * self.dispersion).sqrt();
+        self.clip_norm = typical.max(free);
+        // The ridge keeps the records of a rare level below both clips.
+        let ratio = typical / self.clip_norm;
+        let strength = self.variance * (2.0 / self.trace_clip).max(ratio * ratio / size);
+        let mut target = self.information.plus(strength, &self.ridge);
+        for index in 0..target.size() {
+            target[(index, index)] *= 1.0 + 1e-12;
+        }
+        if let Ok(root) = target.cholesky(0.0) {
+            self.point.whitening = root.invert_lower();
+            self.root = root;
+        }
+    }
+
+    /// Raises the clip norm beyond the last bin of norms that stands out of the noise, so that few units are clipped.
+    pub fn raise_clip_norm(&mut self, histogram: &[f64], noise: f64) {
+        let bins = &histogram[..scores::NORM_BINS];
+        let mut last = bins.iter().rposition(|count| *count > 3.5 * noise).unwrap_or(0);
+        last += usize::from(bins.get(last + 1).is_some_and(|count| *count > 1.5 * noise));
+        let end = self.clip_norm * scores::norm_bin_end(last);
+        // An unbounded outcome can have a tail that is too thin to show in the histogram, and clipping it causes bias.
+        // It gets a wider margin as long as the noise stays near the sampling error.
+        let wide_margin = match self.family {
+            Family::Linear => 1.6,
+            Family::Poisson => 1.45,
+            Family::Logistic | Family::Cox => 0.0,
+        };
+        let affordable = 1.1 * (self.units * self.dispersion).sqrt() / self.pooled_score_noise();
+        self.clip_norm = self.clip_norm.max(1.2 * end).max(affordable.min(wide_margin * end));
+    }
+
+    pub fn bounds(&self) -> Bounds {
+        Bounds::Clipped {
+            score: self.clip_norm,
+            trace: self.trace_clip,
+            dispersion: self.dispersion,
+        }
+    }
+
+    pub fn factors(&self, shares: Shares) -> Factors {
+        let matrix_clip = match shares.kind {
+            MatrixKind::Information => self.trace_clip,
+            MatrixKind::Meat => self.clip_norm * self.clip_norm,
+        };
+        Factors {
+            score: (1.0 - shares.matrix - shares.dispersion).sqrt() / self.clip_norm,
+            matrix: shares.matrix.sqrt() / matrix_clip,
+            dispersion: shares.dispersion.sqrt() / scores::DISPERSION_CLIP,
+        }
+    }
+
+    /// Decodes a round and takes `1 / divisor` of its Newton step.
+    pub fn step(
+        &mut self,
+        shares: Shares,
+        values: &[f64],
+        noise: f64,
+        divisor: f64,
+    ) -> Measurement {
+        let (size, factors) = (self.point.parameters.len(), self.factors(shares));
+        let (score, matrix) = values[scores::SCORE..].split_at(size);
+        let measurement = Measurement {
+            parameters: self.point.parameters.clone(),
+            kind: shares.kind,
+            score: score.iter().map(|value| value / (factors.score * self.units)).collect(),
+            score_noise: noise / (factors.score * self.units),
+            matrix: triangle::unpack(matrix, size, 1.0 / (factors.matrix * self.units)),
+            matrix_noise: noise / (factors.matrix * self.units),
+        };
+        if shares.dispersion > 0.0 {
+            let ratio =
+                values[scores::DISPERSION].max(2.0 * noise) / (factors.dispersion * self.units);
+            let least = if self.family == Family::Linear { f64::MIN_POSITIVE } else { 1.0 };
+            self.dispersion = (self.dispersion * ratio.max(0.01)).max(least);
+        }
+        let mut information = self.point.whitening.sandwich(&self.information);
+        let mut information_noise = noise * self.trace_clip / (shares.matrix.sqrt() * self.units);
+        if shares.kind == MatrixKind::Information {
+            information_noise = measurement.matrix_noise;
+            let seen = shrink(&measurement.matrix, &information, information_noise);
+            information = information.scaled(1.0 - 1.0 / divisor).plus(1.0 / divisor, &seen);
+        }
+        let floor = (information_noise * (self.size() / 2.0).sqrt()).clamp(1e-9, 0.5);
+        let step =
+            information.map_eigenvalues(|value| 1.0 / value.max(floor)).apply(&measurement.score);
+        let mut length = 1.0 / divisor;
+        if self.family != Family::Linear {
+            length = length.min(MAX_PREDICTOR_STEP * (self.variance / dot(&step, &step)).sqrt());
+        }
+        add_scaled(
+            &mut self.point.parameters,
+            length,
+            &self.point.whitening.transpose().apply(&step),
+        );
+        self.information =
+            self.root.sandwich(&information.map_eigenvalues(|value| value.max(floor / 4.0)));
+        if size > self.term_count {
+            let baseline: f64 =
+                (self.term_count..size).map(|index| self.information[(index, index)]).sum();
+            self.variance = baseline.max(self.variance / 4.0);
+        }
+        measurement
+    }
+}
+
+/// Moves from `guess` towards `seen` by the share of their distance that noise does not explain (James and Stein).
+pub(super) fn shrink(seen: &Matrix, guess: &Matrix, noise: f64) -> Matrix {
+    let difference = seen.plus(-1.0, guess);
+    let explained =
+        noise * noise * triangle::length(seen.size()) as f64 / difference.squared_norm();
+    guess.plus((1.0 - explained).max(0.0), &difference)
+}

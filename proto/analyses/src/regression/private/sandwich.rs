@@ -1,0 +1,93 @@
+//! Pools the last rounds into estimates and a covariance that covers both sampling error and noise.
+//!
+//! With the pooled parameters θ, score g, information J and meat M, and the whitening matrix W:
+//! the estimate is `θ + W' J⁻¹ g`, and its covariance is `W' J⁻¹ (M / n + noise of g + noise of J in that step) J⁻¹ W`.
+
+use super::newton::{Measurement, Newton, shrink};
+use crate::linear_algebra::{Matrix, add_scaled, dot};
+use crate::regression::design::Design;
+use crate::regression::fit::{Counts, Fit, Withheld};
+use crate::regression::scores::MatrixKind;
+
+/// A term is withheld if the noise in its information exceeds this share of it.
+const MAX_RELATIVE_NOISE: f64 = 0.25;
+
+/// A term is withheld if the later half of the pooled rounds moves it by more than this many standard errors.
+const MAX_DRIFT: f64 = 4.5;
+
+pub(super) fn estimate(
+    design: &Design,
+    newton: &Newton,
+    pooled: &[Measurement],
+    counts: Counts,
+) -> Fit {
+    let size = newton.point.parameters.len();
+    let (information, information_noise) = pool_matrices(pooled, MatrixKind::Information, size);
+    let (meat, meat_noise) = pool_matrices(pooled, MatrixKind::Meat, size);
+    // A direction without information ends at this floor, which must be low enough for its terms to be withheld.
+    let floor = (information_noise * (size as f64 / 2.0).sqrt().min(3.0)).max(1e-9);
+    let information = information.map_eigenvalues(|value| value.max(floor));
+    let inverse = information.map_eigenvalues(|value| 1.0 / value.max(floor));
+    let to_own_units = design.to_own_units(&newton.point.standardisation, size);
+    let unwhiten = to_own_units.times(&newton.point.whitening.transpose());
+    let solve = |rounds: &[Measurement]| {
+        let step = inverse.apply(&average(rounds.iter().map(|round| &round.score), size));
+        let mut values =
+            to_own_units.apply(&average(rounds.iter().map(|round| &round.parameters), size));
+        add_scaled(&mut values, 1.0, &unwhiten.apply(&step));
+        (values, step)
+    };
+    let (values, step) = solve(pooled);
+    let (later_values, _) = solve(&pooled[pooled.len() / 2..]);
+
+    let dispersion = if newton.is_dispersed {
+        (meat.trace() / information.trace()).max(newton.dispersion)
+    } else {
+        1.0
+    };
+    let meat = shrink(&meat, &information.scaled(dispersion), meat_noise)
+        .map_eigenvalues(|value| value.max(0.0));
+    let rounds = pooled.len() as f64;
+    let score_variance =
+        pooled.iter().map(|round| round.score_noise * round.score_noise).sum::<f64>()
+            / (rounds * rounds);
+    let (step_variance, squared_step) =
+        (information_noise * information_noise / 2.0, dot(&step, &step));
+    let noise = Matrix::from_fn(size, |a, b| {
+        f64::from(a == b) * (score_variance + step_variance * squared_step)
+            + step_variance * step[a] * step[b]
+    });
+    let bread = unwhiten.times(&inverse);
+    let covariance = bread.sandwich(&noise.plus(1.0 / newton.units, &meat));
+
+    let mut fit = Fit::new(design, &values, &covariance, counts);
+    for (index, term) in fit.terms.iter_mut().enumerate() {
+        let row = bread.row(index);
+        let relative_noise = information_noise * dot(row, row) / dot(row, unwhiten.row(index));
+        let drift = (later_values[index] - term.value).abs() / covariance[(index, index)].sqrt();
+        term.withheld = match (relative_noise < MAX_RELATIVE_NOISE, drift < MAX_DRIFT) {
+            (true, true) => None,
+            (true, false) => Some(Withheld::NotConverged),
+            (false, _) => Some(Withheld::NoiseDominates),
+        };
+    }
+    fit
+}
+
+fn average<'a>(vectors: impl ExactSizeIterator<Item = &'a Vec<f64>>, size: usize) -> Vec<f64> {
+    let (mut mean, share) = (vec![0.0; size], 1.0 / vectors.len() as f64);
+    vectors.for_each(|vector| add_scaled(&mut mean, share, vector));
+    mean
+}
+
+/// Returns the mean of the matrices of one kind, and the standard deviation of its noise.
+fn pool_matrices(pooled: &[Measurement], kind: MatrixKind, size: usize) -> (Matrix, f64) {
+    let rounds = || pooled.iter().filter(|round| round.kind == kind);
+    let share = 1.0 / rounds().count() as f64;
+    let mean =
+        rounds().fold(Matrix::diagonal(size, 0.0), |sum, round| sum.plus(share, &round.matrix));
+    (
+        mean,
+        share * rounds().map(|round| round.matrix_noise * round.matrix_noise).sum::<f64>().sqrt(),
+    )
+}

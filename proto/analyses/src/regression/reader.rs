@@ -1,0 +1,162 @@
+//! Computes one input of a model from a row's cells, and derives its public range.
+
+use super::spec::{Operation, Quantity};
+use crate::{AnalysisError, Context, VariableKind};
+
+const MAX_OPERATIONS: usize = 8;
+
+/// Larger bounds would overflow in the squares of products of inputs.
+const MAX_MAGNITUDE: f64 = 1e30;
+
+/// Where a transformation has no value at a bound, as `log` at 0, its range ends this share of the span inside.
+const POLE_DISTANCE: f64 = 1e-5;
+
+/// A quantity or a category, resolved against the analysis' variables.
+#[derive(Debug, Clone)]
+pub(super) struct Reader {
+    /// The index of the cell in a row, or `None` for the agency's index.
+    cell: Option<usize>,
+    operations: Vec<Operation>,
+    /// The number of values that the card lists, for a categorical column; infinite otherwise.
+    listed: f64,
+    /// The value that stands for each level; empty for a number.
+    pub codes: Vec<f64>,
+    /// The public range of a number. It only scales the first round, so a value outside it does no harm.
+    pub range: (f64, f64),
+}
+
+impl Reader {
+    pub fn new(
+        quantity: &Quantity,
+        levels: &[String],
+        context: &Context,
+    ) -> Result<Self, AnalysisError> {
+        let fail = |problem: &str| AnalysisError(format!("{}: {problem}", quantity.label()));
+        if quantity.operations.len() > MAX_OPERATIONS {
+            return Err(AnalysisError(format!(
+                "{}: use at most {MAX_OPERATIONS} operations",
+                quantity.column
+            )));
+        }
+        let mut variables = context.variables.iter().enumerate();
+        let found = variables.find(|(_, variable)| variable.name == quantity.column);
+        let (cell, variable) = found.ok_or_else(|| fail("there is no such column"))?;
+        let mut operations = quantity.operations.clone();
+        let (values, mut range) = match &variable.kind {
+            VariableKind::Number { min, max } => (None, (*min, *max)),
+            VariableKind::Category { values } => (Some(values), (0.0, values.len() as f64)),
+        };
+        let code = |text: &String| {
+            let code = match values {
+                Some(values) => {
+                    values.iter().position(|value| value == text).map(|index| index as f64)
+                }
+                None => text.parse().ok(),
+            };
+            code.ok_or_else(|| fail(&format!("{text:?} is not one of the column's values")))
+        };
+        if values.is_some() {
+            match (operations.first_mut(), levels.is_empty()) {
+                (None, false) => {}
+                (Some(first), true) => match &*first {
+                    Operation::Is(text) => *first = Operation::Equals(code(text)?),
+                    Operation::IsNot(text) => *first = Operation::Differs(code(text)?),
+                    _ => {
+                        return Err(fail(
+                            "the column is a category; compare it with one of its values in quotes",
+                        ));
+                    }
+                },
+                _ => return Err(fail("the column is a category, but a number is needed")),
+            }
+        }
+        for operation in &operations {
+            if matches!(operation, Operation::Is(_) | Operation::IsNot(_)) {
+                return Err(fail("only a category can be compared with a text"));
+            }
+            range = map_range(operation, range);
+            if !(range.0.abs() <= MAX_MAGNITUDE && range.1.abs() <= MAX_MAGNITUDE) {
+                return Err(fail("this has no finite value within the column's bounds"));
+            }
+        }
+        if !(range.0 <= range.1 && range.1 - range.0 <= 2.0 * MAX_MAGNITUDE) {
+            return Err(fail("the column's bounds must be within 1e30 of 0; rescale it"));
+        }
+        let codes = levels.iter().map(code).collect::<Result<_, _>>()?;
+        let listed = values.map_or(f64::INFINITY, |values| values.len() as f64);
+        Ok(Self { cell: Some(cell), operations, listed, codes, range })
+    }
+
+    /// Creates the category whose levels are the agencies.
+    pub fn for_agencies(count: usize) -> Self {
+        let codes = (0..count).map(|index| index as f64).collect();
+        Self { cell: None, operations: Vec::new(), listed: f64::INFINITY, codes, range: (0.0, 1.0) }
+    }
+
+    /// Returns the number, or the index of the level; `None` if the cell is missing, unlisted or has no finite result.
+    #[inline]
+    pub fn read(&self, row: &[f64], agency: usize) -> Option<f64> {
+        let mut value = match self.cell {
+            Some(cell) => row.get(cell).copied().filter(|value| *value < self.listed)?,
+            None => agency as f64,
+        };
+        for operation in &self.operations {
+            value = Some(apply(operation, value)).filter(|value| value.is_finite())?;
+        }
+        if self.codes.is_empty() {
+            return Some(value);
+        }
+        // A search that stops early would mispredict a branch in most rows.
+        let positions = self
+            .codes
+            .iter()
+            .enumerate()
+            .map(|(index, code)| usize::from(*code == value) * (index + 1));
+        positions.max()?.checked_sub(1).map(|index| index as f64)
+    }
+
+    /// Returns the middle of the range and half its width, which is positive.
+    pub fn middle_and_radius(&self) -> (f64, f64) {
+        let (low, high) = self.range;
+        ((low + high) / 2.0, if high > low { (high - low) / 2.0 } else { 1.0 })
+    }
+}
+
+fn apply(operation: &Operation, value: f64) -> f64 {
+    match *operation {
+        Operation::Add(constant) => value + constant,
+        Operation::Multiply(constant) => value * constant,
+        Operation::Divide(constant) => value / constant,
+        Operation::Power(2.0) => value * value,
+        Operation::Power(constant) => libm::pow(value, constant),
+        Operation::Log => libm::log(value),
+        Operation::Log2 => libm::log2(value),
+        Operation::Log10 => libm::log10(value),
+        Operation::Sqrt => value.sqrt(),
+        Operation::Below(constant) => f64::from(value < constant),
+        Operation::AtMost(constant) => f64::from(value <= constant),
+        Operation::Above(constant) => f64::from(value > constant),
+        Operation::AtLeast(constant) => f64::from(value >= constant),
+        Operation::Equals(constant) => f64::from(value == constant),
+        Operation::Differs(constant) => f64::from(value != constant),
+        Operation::Is(_) | Operation::IsNot(_) => f64::NAN,
+    }
+}
+
+/// Every operation is monotonic on each side of 0, or a comparison, so its extremes are at the ends, at 0 or at its constant.
+fn map_range(operation: &Operation, (low, high): (f64, f64)) -> (f64, f64) {
+    let near_zero = (high - low) * POLE_DISTANCE;
+    let constant = match *operation {
+        Operation::Equals(constant) | Operation::Differs(constant) => constant,
+        _ => low,
+    };
+    let beside_zero = if low <= 0.0 { [near_zero, -near_zero] } else { [low; 2] };
+    let points = [low, high, 0.0, constant]
+        .into_iter()
+        .chain(beside_zero)
+        .filter(|point| (low..=high).contains(point));
+    let values = points.map(|point| apply(operation, point)).filter(|value| value.is_finite());
+    values.fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), value| {
+        (low.min(value), high.max(value))
+    })
+}

@@ -1,0 +1,298 @@
+//! The rounds of Newton's method for generalised linear and piecewise exponential models.
+//!
+//! A row has standardised terms `u` (followed by the indicators of the baseline), a weight `w`, a residual `r` and a
+//! variance `v`. With the whitening matrix `W`, a unit's score is `g = Σ w r W u` and its information is
+//! `Σ w v (W u)(W u)'`, both summed over its rows before any clipping. Its meat is `g g'`.
+
+use super::baseline::Baseline;
+use super::design::{Design, Observation, Standardisation};
+use super::spec::Family;
+use super::triangle::{self, LowerTriangle};
+use crate::linear_algebra::{Matrix, add_scaled, dot};
+use crate::{Contribution, RoundProgram, Unit};
+
+/// The index of the sum of squared residuals.
+pub(super) const DISPERSION: usize = 0;
+/// The index of the negative log-likelihood. Only exact rounds send it.
+pub(super) const LOSS: usize = 1;
+/// The index of the number of units that were too large to send. Only exact rounds send it.
+pub(super) const OVERFLOW: usize = 2;
+/// The index of the score, which the packed matrix follows.
+pub(super) const SCORE: usize = 3;
+
+/// The number of bins in the histogram of the scores' norms.
+pub(super) const NORM_BINS: usize = 21;
+
+/// A unit's squared Pearson residual counts up to this multiple of the current dispersion.
+pub(super) const DISPERSION_CLIP: f64 = 9.0;
+
+/// Returns the number of values for `size` parameters.
+pub(super) fn length(size: usize) -> usize {
+    SCORE + size + triangle::length(size)
+}
+
+/// Returns the upper end of a bin of norms, as a multiple of the clip norm.
+pub(super) fn norm_bin_end(bin: usize) -> f64 {
+    libm::exp2((bin as f64 - 4.0) / 2.0)
+}
+
+/// The matrix that a round sends beside the score.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MatrixKind {
+    Information,
+    Meat,
+}
+
+/// The factors by which a round multiplies its blocks. Each factor times its block's clip norm is the root of the
+/// block's share of the round, and the shares add up to 1.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Factors {
+    pub score: f64,
+    pub matrix: f64,
+    pub dispersion: f64,
+}
+
+/// How a unit's contribution is bounded.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Bounds {
+    /// The norm of the score and the trace of the information are clipped.
+    Clipped { score: f64, trace: f64, dispersion: f64 },
+    /// Nothing is clipped. A unit whose trace exceeds `max_trace` only reports that, so that the sum cannot overflow.
+    Exact { max_trace: f64, loss_factor: f64 },
+}
+
+/// The point at which a round evaluates the model.
+#[derive(Debug, Clone)]
+pub(super) struct Point {
+    pub standardisation: Standardisation,
+    /// The coefficients of the terms, then those of the baseline.
+    pub parameters: Vec<f64>,
+    /// `W`, lower triangular.
+    pub whitening: Matrix,
+    /// The reciprocal of the mean weight.
+    pub weight_factor: f64,
+    /// A constant in the linear predictor that the round's step replaces; it starts models without an intercept.
+    pub offset: f64,
+}
+
+/// Computes the units' scores at one point.
+pub(super) struct Scorer {
+    design: Design,
+    point: Point,
+    whitening: LowerTriangle,
+    baseline: Option<Baseline>,
+    /// `exp` of each baseline parameter.
+    hazards: Vec<f64>,
+    /// The last rows and columns of `W`, transposed: row `k` is the whitened indicator of interval `k`.
+    whitened_intervals: Matrix,
+}
+
+/// What a unit adds up besides its score and information.
+#[derive(Default)]
+struct Totals {
+    residual: f64,
+    squared_residual: f64,
+    variance: f64,
+    trace: f64,
+    loss: f64,
+    has_rows: bool,
+}
+
+impl Scorer {
+    pub fn new(design: &Design, point: &Point, baseline: Option<&Baseline>) -> Self {
+        let count = design.terms.len();
+        let hazards: Vec<f64> =
+            point.parameters[count..].iter().map(|value| libm::exp(*value)).collect();
+        Self {
+            design: design.clone(),
+            point: point.clone(),
+            whitening: LowerTriangle::new(&point.whitening),
+            baseline: baseline.cloned(),
+            whitened_intervals: Matrix::from_fn(hazards.len(), |k, row| {
+                point.whitening[(count + row, count + k)]
+            }),
+            hazards,
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.point.parameters.len()
+    }
+
+    fn scratch_length(&self) -> usize {
+        self.design.inputs.len() + 2 * self.size() + self.hazards.len()
+    }
+
+    /// Adds the unit's score to `score`, and `factor` times its information to `information`, which may be empty.
+    #[inline]
+    fn add_unit(
+        &self,
+        unit: Unit<'_>,
+        scratch: &mut [f64],
+        score: &mut [f64],
+        information: &mut [f64],
+        factor: f64,
+        with_loss: bool,
+    ) -> Totals {
+        let (inputs, scratch) = scratch.split_at_mut(self.design.inputs.len());
+        let (terms, scratch) = scratch.split_at_mut(self.size());
+        let (whitened, scratch) = scratch.split_at_mut(self.size());
+        let count = self.design.terms.len();
+        let mut totals = Totals::default();
+        for row in unit.rows() {
+            let Some(observation) = self.design.read(row, unit.agency, inputs) else { continue };
+            self.design.encode(inputs, &self.point.standardisation, terms);
+            if let Some(intercept) = terms.get_mut(count) {
+                *intercept = f64::from(self.baseline.is_none());
+            }
+            let predictor = dot(terms, &self.point.parameters) + self.point.offset;
+            let weight = observation.weight * self.point.weight_factor;
+            self.whitening.apply(terms, whitened);
+            let (residual, variance) = if let Some(baseline) = &self.baseline {
+                // Over the intervals that a record lives through, `W u` varies only in its last entries. Its information
+                // is that of their mean, weighted by the expected events, plus their spread around this mean.
+                let (last, last_exposure) = baseline.locate(observation);
+                let expected = |k: usize| {
+                    self.hazards[k] * if k == last { last_exposure } else { baseline.widths[k] }
+                };
+                let hazard = (0..=last).map(expected).sum::<f64>().max(f64::MIN_POSITIVE);
+                let risk = weight * libm::exp(predictor.min(30.0));
+                let mean = &mut terms[count..];
+                (0..=last).for_each(|k| {
+                    add_scaled(mean, expected(k) / hazard, self.whitened_intervals.row(k))
+                });
+                add_scaled(&mut whitened[count..], 1.0, mean);
+                let corner = information.len().saturating_sub(triangle::length(mean.len()));
+                for k in 0..=last {
+                    scratch.copy_from_slice(self.whitened_intervals.row(k));
+                    add_scaled(scratch, -1.0, mean);
+                    totals.trace += risk * expected(k) * dot(scratch, scratch);
+                    triangle::add_outer(
+                        &mut information[corner..],
+                        factor * risk * expected(k),
+                        scratch,
+                    );
+                }
+                add_scaled(&mut score[count..], weight * observation.outcome, scratch);
+                mean.fill(0.0);
+                (weight * observation.outcome - risk * hazard, risk * hazard)
+            } else {
+                let (mean, variance) =
+                    mean_and_variance(self.design.family, predictor, observation);
+                if with_loss {
+                    totals.loss += weight * loss(self.design.family, predictor, mean, observation);
+                }
+                (
+                    weight * (observation.outcome - mean + variance * self.point.offset),
+                    weight * variance,
+                )
+            };
+            add_scaled(score, residual, whitened);
+            triangle::add_outer(information, factor * variance, whitened);
+            totals.trace += variance * dot(whitened, whitened);
+            totals.residual += residual;
+            totals.squared_residual += residual * residual;
+            totals.variance += variance;
+            totals.has_rows = true;
+        }
+        totals
+    }
+}
+
+#[inline]
+fn mean_and_variance(family: Family, predictor: f64, observation: Observation) -> (f64, f64) {
+    match family {
+        Family::Linear => (predictor, 1.0),
+        Family::Logistic => {
+            let odds = libm::exp(-predictor.abs());
+            let likelier = 1.0 / (1.0 + odds);
+            (if predictor > 0.0 { likelier } else { odds * likelier }, odds * likelier * likelier)
+        }
+        Family::Poisson | Family::Cox => {
+            let mean = observation.duration * libm::exp(predictor.min(200.0));
+            (mean, mean)
+        }
+    }
+}
+
+/// Returns the negative log-likelihood up to a constant. Least squares needs no line search, so its loss is left at 0.
+#[inline]
+fn loss(family: Family, predictor: f64, mean: f64, observation: Observation) -> f64 {
+    match family {
+        Family::Linear => 0.0,
+        Family::Logistic => {
+            predictor.max(0.0) - libm::log(mean.max(1.0 - mean)) - observation.outcome * predictor
+        }
+        Family::Poisson | Family::Cox => mean - observation.outcome * predictor,
+    }
+}
+
+/// The round that sends the score and one matrix.
+pub(super) struct ScoreRound {
+    pub scorer: Scorer,
+    pub kind: MatrixKind,
+    pub factors: Factors,
+    pub bounds: Bounds,
+}
+
+impl RoundProgram for ScoreRound {
+    fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
+        let size = self.scorer.size();
+        let (values, scratch) = out.dense(length(size), self.scorer.scratch_length());
+        let Some((header, rest)) = values.split_at_mut_checked(SCORE) else { return };
+        let Some((score, matrix)) = rest.split_at_mut_checked(size) else { return };
+        let information = if self.kind == MatrixKind::Information { &mut *matrix } else { &mut [] };
+        let is_exact = matches!(self.bounds, Bounds::Exact { .. });
+        let totals =
+            self.scorer.add_unit(unit, scratch, score, information, self.factors.matrix, is_exact);
+        let mut kept = 1.0;
+        match self.bounds {
+            _ if !totals.has_rows => return,
+            Bounds::Clipped { score: clip_norm, trace, dispersion } => {
+                kept = clip_norm / dot(score, score).sqrt().max(clip_norm);
+                if totals.trace > trace {
+                    matrix.iter_mut().for_each(|value| *value *= trace / totals.trace);
+                }
+                let pearson = totals.residual * totals.residual / (totals.variance * dispersion);
+                header[DISPERSION] = self.factors.dispersion * pearson.min(DISPERSION_CLIP);
+            }
+            Bounds::Exact { max_trace, loss_factor } if totals.trace <= max_trace => {
+                header[DISPERSION] = self.factors.dispersion * totals.squared_residual;
+                header[LOSS] = loss_factor * totals.loss;
+            }
+            Bounds::Exact { .. } => {
+                values.fill(0.0);
+                values[OVERFLOW] = 1.0;
+                return;
+            }
+        }
+        if self.kind == MatrixKind::Meat {
+            triangle::add_outer(matrix, self.factors.matrix * kept * kept, score);
+        }
+        score.iter_mut().for_each(|value| *value *= self.factors.score * kept);
+    }
+}
+
+/// The round in which each unit counts once, in the bin of its score's norm.
+pub(super) struct NormRound {
+    scorer: Scorer,
+    ends: Vec<f64>,
+}
+
+impl NormRound {
+    pub fn new(scorer: Scorer, clip_norm: f64) -> Self {
+        Self { scorer, ends: (0..NORM_BINS - 1).map(|bin| clip_norm * norm_bin_end(bin)).collect() }
+    }
+}
+
+impl RoundProgram for NormRound {
+    fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
+        let size = self.scorer.size();
+        let (score, scratch) =
+            out.dense(0, size + self.scorer.scratch_length()).1.split_at_mut(size);
+        if self.scorer.add_unit(unit, scratch, score, &mut [], 0.0, false).has_rows {
+            let norm = dot(score, score).sqrt();
+            out.add(self.ends.partition_point(|end| *end < norm), 1.0);
+        }
+    }
+}

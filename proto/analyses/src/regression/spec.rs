@@ -1,0 +1,243 @@
+//! A regression model as it is signed: its response, inputs and terms. Every label is derived from what is computed.
+
+use serde::{Deserialize, Serialize};
+
+/// A regression model.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Regression {
+    /// The family, with the columns of the formula's left side.
+    pub response: Response,
+    /// The numbers and categories from which the terms are built.
+    pub inputs: Vec<Input>,
+    /// The columns of the design matrix without the intercept. Each is the product of its factors.
+    pub terms: Vec<Vec<Factor>>,
+    /// Whether there is an intercept. A Cox model has a baseline hazard instead and ignores this field.
+    pub intercept: bool,
+    /// The column of sampling weights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weight: Option<String>,
+    /// Whether every agency but the first gets an indicator term.
+    pub agency_effects: bool,
+}
+
+/// The family of a model and what it explains.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Response {
+    /// Least squares.
+    Linear {
+        /// Any number.
+        outcome: Quantity,
+    },
+    /// The logit link.
+    Logistic {
+        /// A number between 0 and 1.
+        outcome: Quantity,
+    },
+    /// The log link.
+    Poisson {
+        /// A number that is not negative.
+        outcome: Quantity,
+        /// The time or population at risk; its logarithm is the offset.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        exposure: Option<Quantity>,
+    },
+    /// Proportional hazards.
+    Cox {
+        /// The time of the event or of censoring.
+        time: Quantity,
+        /// 1 for an event and 0 for censoring.
+        event: Quantity,
+    },
+}
+
+/// A number that is computed from one column.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Quantity {
+    /// The column's name.
+    pub column: String,
+    /// The operations that are applied to the cell, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub operations: Vec<Operation>,
+}
+
+/// One step of a transformation. Comparisons give 1 or 0.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Operation {
+    /// Adds a constant.
+    Add(f64),
+    /// Multiplies by a constant.
+    Multiply(f64),
+    /// Divides by a constant.
+    Divide(f64),
+    /// Raises to a constant power.
+    Power(f64),
+    /// The natural logarithm.
+    Log,
+    /// The logarithm to base 2.
+    Log2,
+    /// The logarithm to base 10.
+    Log10,
+    /// The square root.
+    Sqrt,
+    /// Whether the number is below a constant.
+    Below(f64),
+    /// Whether the number is at most a constant.
+    AtMost(f64),
+    /// Whether the number is above a constant.
+    Above(f64),
+    /// Whether the number is at least a constant.
+    AtLeast(f64),
+    /// Whether the number equals a constant.
+    Equals(f64),
+    /// Whether the number differs from a constant.
+    Differs(f64),
+    /// Whether a category has this value. It must be the first operation.
+    Is(String),
+    /// Whether a category has another of its listed values. It must be the first operation.
+    IsNot(String),
+}
+
+/// A number or a category on the formula's right side.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Input {
+    /// Where it comes from.
+    pub quantity: Quantity,
+    /// The levels of a category, beginning with the reference; empty for a number. Rows with other values are left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub levels: Vec<String>,
+}
+
+/// A numeric input, or the indicator of one level of a categorical input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Factor {
+    /// The index in [`Regression::inputs`].
+    pub input: usize,
+    /// The index in [`Input::levels`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<usize>,
+}
+
+/// The family of a model, without its columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Family {
+    /// See [`Response::Linear`].
+    Linear,
+    /// See [`Response::Logistic`].
+    Logistic,
+    /// See [`Response::Poisson`].
+    Poisson,
+    /// See [`Response::Cox`].
+    Cox,
+}
+
+impl Family {
+    /// Returns the name that commands and JSON use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Linear => "linear",
+            Self::Logistic => "logistic",
+            Self::Poisson => "poisson",
+            Self::Cox => "cox",
+        }
+    }
+}
+
+impl Response {
+    /// Returns the family.
+    pub fn family(&self) -> Family {
+        match self {
+            Self::Linear { .. } => Family::Linear,
+            Self::Logistic { .. } => Family::Logistic,
+            Self::Poisson { .. } => Family::Poisson,
+            Self::Cox { .. } => Family::Cox,
+        }
+    }
+
+    /// Returns the outcome or event, and the exposure or time.
+    pub(super) fn quantities(&self) -> (&Quantity, Option<&Quantity>) {
+        match self {
+            Self::Linear { outcome } | Self::Logistic { outcome } => (outcome, None),
+            Self::Poisson { outcome, exposure } => (outcome, exposure.as_ref()),
+            Self::Cox { time, event } => (event, Some(time)),
+        }
+    }
+}
+
+impl Quantity {
+    /// Creates the quantity that is a column itself.
+    pub fn from_column(column: &str) -> Self {
+        Self { column: column.to_owned(), operations: Vec::new() }
+    }
+
+    /// Returns the quantity as R writes it: `age`, `log(pay + 1)`, `I(age^2)`.
+    pub fn label(&self) -> String {
+        // Binding strength of the outermost operator: 0 comparison, 1 sum, 2 product, 3 power, 4 none.
+        let (mut text, mut strength) = (self.column.clone(), 4);
+        for operation in &self.operations {
+            let infix = |needed: u8, own: u8, rest: String| {
+                (
+                    if strength < needed {
+                        format!("({text}){rest}")
+                    } else {
+                        format!("{text}{rest}")
+                    },
+                    own,
+                )
+            };
+            (text, strength) = match operation {
+                Operation::Add(value) if *value < 0.0 => infix(1, 1, format!(" - {}", -value)),
+                Operation::Add(value) => infix(1, 1, format!(" + {value}")),
+                Operation::Multiply(value) => infix(2, 2, format!(" * {value}")),
+                Operation::Divide(value) => infix(2, 2, format!("/{value}")),
+                Operation::Power(value) => infix(4, 3, format!("^{value}")),
+                Operation::Log => (format!("log({text})"), 4),
+                Operation::Log2 => (format!("log2({text})"), 4),
+                Operation::Log10 => (format!("log10({text})"), 4),
+                Operation::Sqrt => (format!("sqrt({text})"), 4),
+                Operation::Below(value) => infix(1, 0, format!(" < {value}")),
+                Operation::AtMost(value) => infix(1, 0, format!(" <= {value}")),
+                Operation::Above(value) => infix(1, 0, format!(" > {value}")),
+                Operation::AtLeast(value) => infix(1, 0, format!(" >= {value}")),
+                Operation::Equals(value) => infix(1, 0, format!(" == {value}")),
+                Operation::Differs(value) => infix(1, 0, format!(" != {value}")),
+                Operation::Is(value) => infix(1, 0, format!(" == {value:?}")),
+                Operation::IsNot(value) => infix(1, 0, format!(" != {value:?}")),
+            };
+        }
+        if strength < 4 { format!("I({text})") } else { text }
+    }
+}
+
+impl Regression {
+    /// Returns the model as a formula, with interactions written out.
+    pub fn formula(&self) -> String {
+        let label =
+            |factor: &Factor| self.inputs.get(factor.input).map(|input| input.quantity.label());
+        let mut parts: Vec<String> = Vec::new();
+        for term in &self.terms {
+            let part = term.iter().filter_map(label).collect::<Vec<_>>().join(":");
+            if !parts.contains(&part) {
+                parts.push(part);
+            }
+        }
+        if parts.is_empty() {
+            parts.push("1".to_owned());
+        }
+        let (outcome, second) = self.response.quantities();
+        let mut left = outcome.label();
+        let is_cox = self.response.family() == Family::Cox;
+        match second.map(Quantity::label) {
+            Some(time) if is_cox => left = format!("Surv({time}, {left})"),
+            Some(exposure) => parts.push(format!("offset(log({exposure}))")),
+            None => {}
+        }
+        let suffix = if self.intercept || is_cox { "" } else { " - 1" };
+        format!("{left} ~ {}{suffix}", parts.join(" + "))
+    }
+}

@@ -1,0 +1,275 @@
+//! Whole fits on rows in memory: against known answers, with noise, and with sums that make no sense.
+
+use super::*;
+use crate::distributions::Z_95;
+use crate::{Sensitivity, Variable, VariableKind, sum_units};
+
+/// The columns `y`, `x`, `z` and `t`.
+type Row = [f64; 4];
+
+struct Random(u64);
+
+impl Random {
+    fn uniform(&mut self) -> f64 {
+        self.0 =
+            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        ((self.0 >> 12) as f64 + 0.5) / (1_u64 << 52) as f64
+    }
+
+    fn normal(&mut self) -> f64 {
+        (-2.0 * libm::log(self.uniform())).sqrt()
+            * libm::cos(std::f64::consts::TAU * self.uniform())
+    }
+}
+
+const FAMILIES: [Family; 4] = [Family::Linear, Family::Logistic, Family::Poisson, Family::Cox];
+
+fn model(family: Family, columns: &[&str]) -> Regression {
+    let (outcome, time) = (Quantity::from_column("y"), Quantity::from_column("t"));
+    let response = match family {
+        Family::Linear => Response::Linear { outcome },
+        Family::Logistic => Response::Logistic { outcome },
+        Family::Poisson => Response::Poisson { outcome, exposure: Some(time) },
+        Family::Cox => Response::Cox { time, event: outcome },
+    };
+    let inputs = columns
+        .iter()
+        .map(|name| Input { quantity: Quantity::from_column(name), levels: Vec::new() })
+        .collect();
+    let terms = (0..columns.len()).map(|input| vec![Factor { input, level: None }]).collect();
+    Regression { response, inputs, terms, intercept: true, weight: None, agency_effects: false }
+}
+
+fn context(is_exact: bool, records_per_person: Option<u32>) -> Context {
+    let bounds = [("y", 0.0, 1.0), ("x", -8.0, 8.0), ("z", -1e9, 1e9), ("t", 0.0, 100.0)];
+    let variables = bounds.map(|(name, min, max)| Variable {
+        name: name.into(),
+        kind: VariableKind::Number { min, max },
+    });
+    Context {
+        variables: variables.into(),
+        agencies: vec!["north".into()],
+        records_per_person,
+        is_exact,
+    }
+}
+
+fn table(rows: &[Row], rows_per_unit: usize) -> Table {
+    let mut table = Table::new(0, 4);
+    rows.chunks(rows_per_unit).for_each(|unit| table.push_unit(unit.as_flattened()));
+    table
+}
+
+/// Sums are never clipped here, so the tests see what the method itself sends.
+fn sum_round(
+    model: &Regression,
+    context: &Context,
+    earlier: &[PublishedSum],
+    table: &Table,
+) -> Vec<f64> {
+    sum_units(
+        &*model.round(context, earlier),
+        table,
+        model.shape(context).unwrap().length,
+        Sensitivity::Unbounded,
+    )
+}
+
+fn publish(
+    model: &Regression,
+    context: &Context,
+    table: &Table,
+    noise: f64,
+    random: &mut Random,
+) -> Vec<PublishedSum> {
+    let mut sums = Vec::new();
+    for _ in 0..model.shape(context).unwrap().rounds {
+        let mut values = sum_round(model, context, &sums, table);
+        if noise > 0.0 {
+            values.iter_mut().for_each(|value| *value += noise * random.normal());
+        }
+        sums.push(PublishedSum { values, noise });
+    }
+    sums
+}
+
+fn fit_exactly(model: &Regression, rows: &[Row], rows_per_unit: u32) -> Result<Fit, AnalysisError> {
+    let context = context(true, (rows_per_unit > 1).then_some(rows_per_unit));
+    model.fit(
+        &context,
+        &publish(model, &context, &table(rows, rows_per_unit as usize), 0.0, &mut Random(0)),
+    )
+}
+
+/// Draws rows in which `x` has the coefficient 0.5 (0.05 in the linear model), and `z` has none.
+fn draw(family: Family, count: usize, random: &mut Random) -> Vec<Row> {
+    let row = |_| {
+        let (x, z, chance) = (random.normal(), 1e6 + 1e-3 * random.normal(), random.uniform());
+        match family {
+            Family::Linear => [0.4 + 0.05 * x + 0.2 * chance, x, z, 1.0],
+            Family::Logistic => {
+                [f64::from(chance < 1.0 / (1.0 + libm::exp(1.0 - 0.5 * x))), x, z, 1.0]
+            }
+            Family::Poisson => [f64::from(chance < 0.15 * libm::exp(0.5 * x)), x, z, 30.0],
+            Family::Cox => {
+                let (time, end) = (
+                    libm::pow(libm::log(chance) * libm::exp(-0.5 * x), 2.0),
+                    3.0 * random.uniform(),
+                );
+                [f64::from(time < end), x, z, time.min(end)]
+            }
+        }
+    };
+    (0..count).map(row).collect()
+}
+
+#[test]
+fn cox_matches_the_published_fit_of_the_leukaemia_trial() {
+    // Freireich's 6-MP trial, with censored times negative. Efron's method gives 1.5721 for the control arm.
+    let treated =
+        [-6, 6, 6, 6, 7, -9, -10, 10, -11, 13, 16, -17, -19, -20, 22, 23, -25, -32, -32, -34, -35];
+    let control = [1, 1, 2, 2, 3, 4, 4, 5, 5, 8, 8, 8, 8, 11, 11, 12, 12, 15, 17, 22, 23];
+    let arm = |times: [i32; 21], x: f64| {
+        times.map(|time| [f64::from(time > 0), x, 0.0, f64::from(time.abs())])
+    };
+    let fit = fit_exactly(
+        &model(Family::Cox, &["x"]),
+        &[arm(treated, 0.0), arm(control, 1.0)].concat(),
+        1,
+    )
+    .unwrap();
+    assert!((fit.terms[0].value - 1.5721).abs() < 1e-4, "{fit:?}");
+    assert_eq!(fit.counts.events, Some(30.0));
+}
+
+#[test]
+fn copies_of_a_persons_row_change_neither_estimates_nor_errors() {
+    for family in [Family::Linear, Family::Logistic, Family::Poisson] {
+        let (model, rows) = (model(family, &["x", "z"]), draw(family, 200, &mut Random(1)));
+        let copies: Vec<Row> = rows.iter().flat_map(|row| [*row; 3]).collect();
+        let [single, clustered] =
+            [fit_exactly(&model, &rows, 1), fit_exactly(&model, &copies, 3)].map(Result::unwrap);
+        for term in 1..3 {
+            let variance = single.covariance[(term, term)];
+            assert!(
+                (single.terms[term].value - clustered.terms[term].value).abs()
+                    < 1e-5 * variance.sqrt()
+            );
+            assert!(
+                (clustered.covariance[(term, term)] / variance - 1.0).abs() < 1e-4,
+                "{family:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_whole_weight_gives_the_estimate_of_as_many_copies() {
+    let mut rows = draw(Family::Logistic, 200, &mut Random(2));
+    rows.iter_mut().for_each(|row| row[3] = 1.0 + f64::from(row[1] > row[0]));
+    let copies: Vec<Row> = rows.iter().flat_map(|row| vec![*row; row[3] as usize]).collect();
+    let plain = model(Family::Logistic, &["x"]);
+    let weighted = Regression { weight: Some("t".into()), ..plain.clone() };
+    let [expected, found] =
+        [fit_exactly(&plain, &copies, 1), fit_exactly(&weighted, &rows, 1)].map(Result::unwrap);
+    assert!((expected.terms[1].value - found.terms[1].value).abs() < 1e-7);
+}
+
+#[test]
+fn models_without_estimates_name_their_terms() {
+    let error = |change: fn(&mut Row)| {
+        let mut rows = draw(Family::Logistic, 200, &mut Random(3));
+        rows.iter_mut().for_each(change);
+        fit_exactly(&model(Family::Logistic, &["x", "z"]), &rows, 1).unwrap_err().0
+    };
+    for (message, expected) in [
+        (error(|row| row[0] = f64::from(row[1] > 0.0)), "separation by x"),
+        (error(|row| row[2] = row[0] * f64::from(row[1] > 1.0)), "separation by z:"),
+        (error(|row| row[2] = 3.0 * row[1] + 1.0), "z is collinear with x"),
+        (error(|row| row[2] = 0.1), "z: constant"),
+        (error(|row| row[0] = 1.0), "the outcome is the same"),
+        (error(|row| row[1] = f64::NAN), "only 0 usable rows"),
+    ] {
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn noisy_intervals_have_the_width_of_the_estimates_spread() {
+    let (mut random, context) = (Random(4), context(false, None));
+    let mut squares = 0.0;
+    for family in FAMILIES.repeat(10) {
+        let (model, rows) = (model(family, &["x"]), draw(family, 1500, &mut random));
+        let fit = model
+            .fit(&context, &publish(&model, &context, &table(&rows, 1), 3.0, &mut random))
+            .unwrap();
+        let (slope, truth) =
+            (fit.terms.len() - 1, if family == Family::Linear { 0.05 } else { 0.5 });
+        let distance = (fit.terms[slope].value - truth) / fit.covariance[(slope, slope)].sqrt();
+        assert!(distance.abs() < 2.0 * Z_95, "{family:?}: {fit:?}");
+        squares += distance * distance / 40.0;
+    }
+    assert!((0.5..1.6).contains(&squares), "{squares}");
+}
+
+#[test]
+fn an_extreme_person_has_a_norm_of_at_most_one_in_every_round() {
+    let context = context(false, Some(50));
+    for family in FAMILIES {
+        let model = Regression { weight: Some("t".into()), ..model(family, &["x", "z"]) };
+        let sums = publish(
+            &model,
+            &context,
+            &table(&draw(family, 400, &mut Random(5)), 2),
+            0.1,
+            &mut Random(6),
+        );
+        for round in 0..sums.len() {
+            let squares = [[1.0, 1e9], [0.0, 1e9], [1.0, -1e9], [0.0, -1e9]].map(|[y, z]| {
+                let values = sum_round(
+                    &model,
+                    &context,
+                    &sums[..round],
+                    &table(&[[y, 8.0, z, 100.0]; 50], 50),
+                );
+                values.iter().map(|value| value * value).sum::<f64>()
+            });
+            let largest = squares.into_iter().fold(0.0, f64::max);
+            assert!(
+                largest > 0.3 && largest < 1.0 + 1e-9,
+                "{family:?}, round {round}: {squares:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn arbitrary_sums_cause_no_panic() {
+    let mut random = Random(7);
+    for (family, is_exact) in
+        FAMILIES.into_iter().flat_map(|family| [(family, false), (family, true)])
+    {
+        let (model, context) = (model(family, &["x", "z"]), context(is_exact, None));
+        let rows = table(&draw(family, 30, &mut random), 1);
+        let honest = publish(&model, &context, &rows, f64::from(!is_exact), &mut random);
+        for (first, scale) in
+            (0..7).flat_map(|first| [0.0, 1e3, 1e300, f64::NAN].map(|scale| (first, scale)))
+        {
+            let mut sums = honest.clone();
+            sums[first]
+                .values
+                .iter_mut()
+                .for_each(|value| *value = scale * (random.uniform() - 0.4));
+            sum_round(&model, &context, &sums[..=first], &rows);
+            let _ = model.fit(&context, &sums);
+        }
+    }
+}
+
+#[test]
+fn a_model_with_indices_out_of_range_is_refused() {
+    for factor in [Factor { input: 1, level: None }, Factor { input: 0, level: Some(0) }] {
+        let model = Regression { terms: vec![vec![factor]], ..model(Family::Linear, &["x"]) };
+        assert!(model.shape(&context(false, None)).is_err());
+    }
+}

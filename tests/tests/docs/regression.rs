@@ -1,0 +1,23 @@
+//! The guide to regression, by its own commands on local files.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+
+use super::guide::{chapter, page, run_script, script};
+
+#[test]
+fn the_guide_fits_every_family() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = run_script(&script(&page("researchers/regression.md")), dir.path());
+    for (title, expected) in [
+        ("A first model", &["without noise", "odds ratio", "stage=3", "sex=female"][..]),
+        ("Families", &["age:sex=male", "rate ratio", "hazard ratio", "stage=1"]),
+        ("Persons, weights and agencies", &["clustered by person", "agency=west"]),
+        ("Without noise", &["\"records\": 15000", "\"covariance\""]),
+    ] {
+        let output = chapter(&output, title);
+        assert!(expected.iter().all(|text| output.contains(text)), "{title}: {output}");
+    }
+    assert!(fs::read_to_string(dir.path().join("forest.svg")).unwrap().contains("sex=male"));
+}
