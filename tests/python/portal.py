@@ -30,9 +30,9 @@ SHORT_JOB = pathlib.Path(__file__).parents[2] / "simulations/scenarios/demo/port
 
 # The sections that each role has, and how pages answer that are not for all.
 SECTIONS = {
-    "researcher/joe": ["Catalogue", "Ask", "Projects", "Studies", "Jobs"],
-    "operator/bob": ["Catalogue", "Ask", "Projects", "Studies", "Jobs"],
-    "auditor/eve": ["Catalogue", "Projects", "Studies", "Jobs"],
+    "researcher/joe": ["Catalogue", "Ask", "Train", "Projects", "Studies", "Jobs", "Notifications"],
+    "operator/bob": ["Catalogue", "Ask", "Train", "Projects", "Studies", "Jobs", "Notifications", "Operations"],
+    "auditor/eve": ["Catalogue", "Projects", "Studies", "Jobs", "Notifications"],
 }
 FOR_SOME = ["/ask", "/studies/new", "/models/{job}/model-card.json", "/models/{job}/release.tar"]
 EVERYWHERE = ["/catalogue", "/catalogue/b6/flights", "/studies", "/jobs", "/jobs/{job}", "/models/{job}"]

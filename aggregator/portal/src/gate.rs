@@ -15,8 +15,10 @@ use tributary_render::{Page, Reload};
 use tributary_transport::Member;
 
 use super::{ENTER, LEAVE, Portal, organisation};
+use crate::pages::training;
 use crate::request::access::Rule;
 use crate::request::page_content::{PageContent, Problem};
+use crate::request::upload::Upload;
 use crate::request::visitor::{Visitor, sign_in};
 
 /// What the site is called.
@@ -72,7 +74,10 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, Problem> 
         let text = "The form was not sent from a page of this session, or is too long. Open its page again.";
         Problem::new(status, "Nothing was changed", text)
     };
+    let is_upload =
+        matches!(path.as_deref(), Some(training::FORM | training::FILE | training::SUBMIT));
     match &visitor.session {
+        Some(session) if is_upload => Upload::attach(session, request).await,
         Some(session) => session.check(request).await.map_err(old),
         None => Err(old(StatusCode::FORBIDDEN)),
     }

@@ -15,7 +15,6 @@ mod request;
 mod tests;
 
 use std::convert::Infallible;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
@@ -35,6 +34,7 @@ use tributary_store::{Store, StoreError};
 use tributary_transport::{Fingerprint, RevocationList};
 
 use organisation::Organisation;
+use pages::training;
 use request::sessions::{Guest, Sessions};
 
 /// The page to which links lead.
@@ -59,8 +59,10 @@ pub struct Portal {
     public_catalogue: bool,
     /// Where the aggregator's service is, for other catalogues.
     service: String,
-    /// File of the key that signs releases.
-    release_key: PathBuf,
+    /// The settings with which the service was started.
+    config: Config,
+    /// The data directory, with the release key and the certificates.
+    data_dir: DataDir,
     /// Places for signed releases on their way.
     releases: Arc<Semaphore>,
     /// Records of jobs whose pages were looked at.
@@ -93,15 +95,14 @@ impl Listening {
 }
 
 impl Portal {
-    /// The pages of an aggregator. `revocations` ends the sessions of whoever is refused; `release_key` is the file of the
-    /// key that signs releases.
+    /// The pages of an aggregator. `revocations` ends the sessions of revoked members.
     pub fn new(
         store: Store,
         identity: Arc<Identity>,
         revocations: RevocationList,
         config: &Config,
         settings: &PortalConfig,
-        release_key: PathBuf,
+        data_dir: DataDir,
     ) -> Self {
         let is_secure = settings.address(&config.hosts).starts_with("https://");
         Self {
@@ -113,7 +114,8 @@ impl Portal {
             revocations,
             public_catalogue: settings.public_catalogue,
             service: config.address(),
-            release_key,
+            config: config.clone(),
+            data_dir,
             releases: Arc::new(Semaphore::new(RELEASES)),
             records: Arc::default(),
             submitted: Arc::default(),
@@ -163,6 +165,9 @@ fn router(portal: Arc<Portal>) -> Router {
             get(pages::questions::repeated::page).post(pages::questions::repeated::ask),
         )
         .route("/answers/{job}/{file}", get(pages::questions::answer::file))
+        .route(training::FORM, get(training::form::page).post(training::form::posted))
+        .route(training::FILE, get(training::file::page).post(training::file::check))
+        .route(training::SUBMIT, get(training::file::page).post(training::file::submit))
         .route("/projects", get(pages::projects::list))
         .route("/projects/{project}", get(pages::projects::page))
         .route("/studies", get(pages::studies::page))
@@ -181,6 +186,8 @@ fn router(portal: Arc<Portal>) -> Router {
             "/jobs/{job}/cancel",
             get(pages::jobs::cancel::page).post(pages::jobs::cancel::cancel),
         )
+        .route(pages::notifications::PATH, get(pages::notifications::page).post(pages::notifications::change))
+        .route(pages::operations::PATH, get(pages::operations::page))
         .route("/models/{job}", get(pages::jobs::model::page))
         .route("/models/{job}/release.tar", get(pages::jobs::model::release).head(no_head))
         .route("/models/{job}/{*file}", get(pages::jobs::model::file).head(no_head))

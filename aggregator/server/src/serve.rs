@@ -68,6 +68,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         store: store.clone(),
         trust: trust.clone(),
         identity: identity.clone(),
+        replies: Arc::default(),
     };
     let submitted = Arc::new(Notify::new());
     let control = ControlService {
@@ -114,9 +115,8 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tracing::info!(listen = %config.listen, "aggregator serves");
     let pages = pages.map(|(listening, settings)| {
         let (own, revocations) = (identity.clone(), trust.revocations());
-        let key = dir.release_key();
         let trust = trust.clone();
-        let portal = Portal::new(store.clone(), own, revocations, &config, settings, key)
+        let portal = Portal::new(store.clone(), own, revocations, &config, settings, dir.clone())
             .with_sign_in(sign_in, move || trust.authorities().serving().fingerprint())
             .with_submissions(submitted.clone());
         tracing::info!(address = %settings.address(&config.hosts), "web pages");

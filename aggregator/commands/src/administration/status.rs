@@ -6,7 +6,7 @@ use anyhow::bail;
 use serde_json::json;
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
-use tributary_control_plane::data_dir::running::{self, Service};
+use tributary_control_plane::data_dir::running::{self, Service, cluster_warnings};
 use tributary_control_plane::jobs::status::{JobStatus, stays_away};
 use tributary_control_plane::jobs::{arrange, job_list};
 use tributary_control_plane::models::signed_release;
@@ -119,7 +119,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
 
 /// Why the database or the object store takes nothing. The service probes the object store seldom while no job trains, so
 /// this command tries it too.
-async fn store_problem(store: &Store, outages: &[Outage]) -> Option<String> {
+pub(super) async fn store_problem(store: &Store, outages: &[Outage]) -> Option<String> {
     if let Some(Outage { process, problem, .. }) = outages.first() {
         let whose = if process.is_empty() { String::new() } else { format!("process {process}: ") };
         return Some(format!("{whose}{problem}"));
@@ -290,34 +290,12 @@ fn is_damaged(job: &JobStatus) -> bool {
 }
 
 /// Members whose certificates have all ended or been revoked.
-fn shut_out(certificates: &[Certificate], now: i64) -> BTreeSet<String> {
+pub(super) fn shut_out(certificates: &[Certificate], now: i64) -> BTreeSet<String> {
     let is_valid = |c: &&Certificate| c.revoked_at.is_none() && c.certificate.ends_at >= now;
     let valid: BTreeSet<&String> =
         certificates.iter().filter(is_valid).map(|c| &c.certificate.member).collect();
     let all = certificates.iter().map(|c| &c.certificate.member);
     all.filter(|member| !valid.contains(member)).cloned().collect()
-}
-
-/// In what processes differ that have to be alike, and what to do.
-fn cluster_warnings(processes: &[Process]) -> Vec<String> {
-    let Some(oldest) = processes.iter().min_by_key(|process| process.since) else {
-        return Vec::new();
-    };
-    let mut warnings = Vec::new();
-    for Process { name, authority, release_key, .. } in processes {
-        let first = &oldest.name;
-        if *authority != oldest.authority {
-            warnings.push(format!(
-                "{name} and {first} trust other authorities: copy the files ca*.pem from where they were changed last"
-            ));
-        }
-        if *release_key != oldest.release_key {
-            warnings.push(format!(
-                "{name} and {first} differ in release-key.pem: copy the published one to both"
-            ));
-        }
-    }
-    warnings
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
 use tributary_daemon::data_dir::lock::{self, Lock, PAUSE};
+use tributary_store::Process;
 
 use crate::data_dir::DataDir;
 use crate::unix_now;
@@ -75,6 +76,28 @@ pub fn service(dir: &DataDir) -> anyhow::Result<Option<Service>> {
 
 fn path(dir: &DataDir) -> PathBuf {
     dir.path().join(FILE)
+}
+
+/// The keys in which the processes of a cluster differ although they must be equal, each with the remedy.
+pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
+    let Some(oldest) = processes.iter().min_by_key(|process| process.since) else {
+        return Vec::new();
+    };
+    let mut warnings = Vec::new();
+    for Process { name, authority, release_key, .. } in processes {
+        let first = &oldest.name;
+        if *authority != oldest.authority {
+            warnings.push(format!(
+                "{name} and {first} trust other authorities: copy the files ca*.pem from where they were changed last"
+            ));
+        }
+        if *release_key != oldest.release_key {
+            warnings.push(format!(
+                "{name} and {first} differ in release-key.pem: copy the published one to both"
+            ));
+        }
+    }
+    warnings
 }
 
 #[cfg(test)]

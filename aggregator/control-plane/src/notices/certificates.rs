@@ -1,6 +1,7 @@
 //! Certificates that are about to end: of members, of the authority, of the web pages. The service renews its own.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tributary_daemon::follow::ends_soon;
@@ -18,17 +19,64 @@ const OF_AUTHORITY: Duration = Duration::from_secs(90 * 24 * 3600);
 /// A person's certificate that lasts no longer is meant to end: they sign in again.
 const SIGN_IN: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// An entry for each of them. A file that cannot be read is the matter of whoever uses it.
+/// The party that a certificate identifies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Holder {
+    /// An agency, or a person as role and name.
+    Member(String),
+    /// The web pages.
+    Portal,
+    /// The federation's certificate authority.
+    Authority,
+}
+
+impl fmt::Display for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Member(name) => name,
+            Self::Portal => "the web pages",
+            Self::Authority => "the authority",
+        })
+    }
+}
+
+/// When a certificate expires.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Expiry {
+    /// Whose it is.
+    pub holder: Holder,
+    /// Unix seconds.
+    pub ends: i64,
+    /// Whether it is so close to its end that a notice is sent.
+    pub is_due: bool,
+}
+
+/// An entry for each certificate whose renewal is due.
 pub(super) async fn ending(
     dir: &DataDir,
     config: &Config,
     store: &Store,
     now: i64,
 ) -> Result<Vec<Act>, StoreError> {
-    let time = |unix: i64| {
-        let since = Duration::from_secs(u64::try_from(unix).unwrap_or(0));
-        UNIX_EPOCH.checked_add(since).unwrap_or(UNIX_EPOCH)
+    let due = in_use(dir, config, store, now).await?.into_iter().filter(|one| one.is_due);
+    let entry = |Expiry { holder, ends, .. }| Act::CertificateEnds {
+        whose: holder.to_string(),
+        ends: utc(time(ends)),
     };
+    Ok(due.map(entry).collect())
+}
+
+/// The newest valid certificate of each member, and those of the web pages and the authority. A file that cannot be read
+/// is left out: the code that uses it reports the error.
+///
+/// # Errors
+/// From the store.
+pub async fn in_use(
+    dir: &DataDir,
+    config: &Config,
+    store: &Store,
+    now: i64,
+) -> Result<Vec<Expiry>, StoreError> {
     let valid = store.valid_certificates(now).await?.into_iter();
     let mut newest: BTreeMap<String, (SystemTime, SystemTime)> =
         valid.map(|(member, begins, ends)| (member, (time(begins), time(ends)))).collect();
@@ -38,22 +86,33 @@ pub(super) async fn ending(
     let pages = config.portal.as_ref().and_then(|portal| portal.certificate.as_ref());
     let pages =
         pages.and_then(|file| of_pem(&std::fs::read_to_string(dir.path().join(file)).ok()?));
-    newest.extend(
-        pages.map(|valid| ("the web pages".to_owned(), (valid.not_before, valid.not_after))),
-    );
-    let mut ending: Vec<(String, SystemTime)> = newest
-        .into_iter()
-        .filter(|(_, (begins, ends))| ends_soon(*begins, *ends, time(now)))
-        .map(|(whose, (_, ends))| (whose, ends))
+    let pages = pages.map(|valid| (Holder::Portal, (valid.not_before, valid.not_after)));
+    let members = newest.into_iter().map(|(member, valid)| (Holder::Member(member), valid));
+    let mut all: Vec<Expiry> = members
+        .chain(pages)
+        .map(|(holder, (begins, ends))| Expiry {
+            holder,
+            ends: unix(ends),
+            is_due: ends_soon(begins, ends, time(now)),
+        })
         .collect();
     let authority = Authorities::load(dir).ok().map(|all| all.serving().not_after());
-    let is_near =
-        |ends: &SystemTime| ends.duration_since(time(now)).unwrap_or_default() < OF_AUTHORITY;
-    ending.extend(authority.filter(is_near).map(|ends| ("the authority".to_owned(), ends)));
-    Ok(ending
-        .into_iter()
-        .map(|(whose, ends)| Act::CertificateEnds { whose, ends: utc(ends) })
-        .collect())
+    all.extend(authority.map(|ends| Expiry {
+        holder: Holder::Authority,
+        ends: unix(ends),
+        is_due: ends.duration_since(time(now)).unwrap_or_default() < OF_AUTHORITY,
+    }));
+    Ok(all)
+}
+
+fn time(unix: i64) -> SystemTime {
+    let since = Duration::from_secs(u64::try_from(unix).unwrap_or(0));
+    UNIX_EPOCH.checked_add(since).unwrap_or(UNIX_EPOCH)
+}
+
+fn unix(time: SystemTime) -> i64 {
+    let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    i64::try_from(seconds).unwrap_or(i64::MAX)
 }
 
 fn of_pem(pem: &str) -> Option<Validity> {

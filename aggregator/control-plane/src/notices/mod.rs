@@ -3,7 +3,7 @@
 //!
 //! It knows the store and not the hub, and holds up no round.
 
-mod certificates;
+pub mod certificates;
 pub mod meaning;
 mod watch;
 
@@ -12,7 +12,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tributary_daemon::follow::{FollowMetrics, Follower, Meaning, Sender, Source, Target};
+use tributary_daemon::follow::{FollowMetrics, Follower, Mailer, Meaning, Sender, Source, Target};
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 use tributary_store::Store;
@@ -44,7 +44,19 @@ pub async fn run(
         }
         tokio::time::sleep(UNREAD).await;
     };
-    Watch::new(dir, config, store, Actor::new(identity, SERVICE)).run().await
+    // The settings were checked when they were read.
+    let mailer = mailer(&dir, &config).unwrap_or_default();
+    let watch = Watch::new(dir, config.clone(), store.clone(), Actor::new(identity, SERVICE));
+    tokio::select! {
+        never = watch.run() => never,
+        never = crate::notifications::run(&store, &config, mailer) => never,
+    }
+}
+
+/// The mail server for notifications of individual people, if there is one.
+pub fn mailer(dir: &DataDir, config: &Config) -> anyhow::Result<Option<Mailer>> {
+    let mailer = config.mail.as_ref().map(|mail| Mailer::new(mail, dir.path(), sender(config)));
+    mailer.transpose().map_err(anyhow::Error::msg)
 }
 
 async fn start(

@@ -5,5 +5,7 @@ pub(crate) mod asking;
 pub(crate) mod charts;
 pub(crate) mod draft;
 pub(crate) mod figures;
+pub(crate) mod operations;
 pub(crate) mod overview;
 pub(crate) mod records;
+pub(crate) mod training;

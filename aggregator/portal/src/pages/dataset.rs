@@ -11,6 +11,7 @@ use tributary_control_plane::{query, studies};
 use tributary_wire::control::Wanted;
 
 use crate::pages::questions::ask;
+use crate::pages::training;
 use crate::request::page_content::{self, PageContent, Problem};
 use crate::request::visitor::Visitor;
 
@@ -105,6 +106,9 @@ async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, Problem> {
             form action="/studies/new" {
                 input type="hidden" name="dataset" value=(entry.report.dataset.as_str());
                 button type="submit" { "Ask for access" }
+            }
+            @if entry.card.is_some() {
+                (training::button(visitor, &[("dataset", entry.report.dataset.as_str())], "Train a model"))
             }
             @if let Some(sql) = example {
                 p { "An example of a question:" }

@@ -90,6 +90,7 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
                 input type="hidden" name="project" value=(project.name());
                 button type="submit" { "Ask a question in this project" }
             }
+            (super::training::button(&visitor, &[("project", project.name())], "Train a model in this project"))
         }
     };
     Ok(PageContent::new(project.project.title.clone(), main))

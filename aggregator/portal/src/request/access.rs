@@ -46,6 +46,8 @@ const REQUEST: &str = "/tributary.v1.Control/RequestAccess";
 const CLOSE: &str = "/tributary.v1.Control/CloseStudy";
 const STUDIES: &str = "/tributary.v1.Control/ListStudies";
 const PROJECTS: &str = "/tributary.v1.Control/ListProjects";
+const NOTIFICATIONS: &str = "/tributary.v1.Control/Notifications";
+const REVOKE: &str = "/tributary.v1.Control/Revoke";
 
 /// Every page.
 pub const PAGES: &[Rule] = &[
@@ -72,6 +74,14 @@ pub const PAGES: &[Rule] = &[
     led_to("/answers/{job}", Audience::Of(EVIDENCE)),
     led_to("/answers/{job}/again", Audience::Of(SUBMIT)),
     led_to("/answers/{job}/{file}", Audience::Of(EVIDENCE)),
+    section(
+        "/train",
+        Audience::Of(SUBMIT),
+        "Train",
+        "Train a model on a dataset, from a form or a job file, and see first what it costs.",
+    ),
+    led_to("/train/file", Audience::Of(SUBMIT)),
+    led_to("/train/submit", Audience::Of(SUBMIT)),
     section(
         "/projects",
         Audience::Of(PROJECTS),
@@ -100,6 +110,19 @@ pub const PAGES: &[Rule] = &[
     led_to("/models/{job}", Audience::Of(STATUS)),
     led_to("/models/{job}/release.tar", Audience::Of(RELEASE)),
     led_to("/models/{job}/{*file}", Audience::Of(MODEL)),
+    section(
+        "/notifications",
+        Audience::Of(NOTIFICATIONS),
+        "Notifications",
+        "See what has happened to your studies and jobs, and choose where that is mailed.",
+    ),
+    // No call lists people, so the page is for the role that manages members.
+    section(
+        "/operations",
+        Audience::Of(REVOKE),
+        "Operations",
+        "Check health, certificates and versions, and see all agencies, people and projects.",
+    ),
 ];
 
 /// The pages that are there with the organisation's sign-in alone. Who may give a command a certificate, that page decides.

@@ -5,4 +5,5 @@ pub(crate) mod page_content;
 pub(crate) mod sessions;
 pub(crate) mod trouble;
 pub(crate) mod turns;
+pub(crate) mod upload;
 pub(crate) mod visitor;

@@ -2,12 +2,15 @@
 
 mod drawings;
 mod groups;
+mod notifications;
+mod operations;
 mod overview;
 mod projects;
 mod questions;
 mod releases;
 mod scene;
 mod studies;
+mod training;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -63,9 +66,9 @@ impl Site {
         let config = Config::parse(&config).unwrap();
         let refused = Revocations::new(RevocationSet::default());
         let settings = config.portal.as_ref().unwrap();
-        let release_key = folder.path().join("release-key.pem");
+        let data_dir = DataDir::at(folder.path());
         let portal =
-            Portal::new(store.clone(), key.clone(), refused.list(), &config, settings, release_key);
+            Portal::new(store.clone(), key.clone(), refused.list(), &config, settings, data_dir);
         let releases = portal.releases.clone();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

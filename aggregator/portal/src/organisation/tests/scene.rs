@@ -48,9 +48,9 @@ impl Scene {
         let mut portals = Vec::new();
         for _ in 0..2 {
             let (pages, refused) = (config.portal.as_ref().unwrap(), Revocations::new([]).list());
-            let release_key = folder.path().join("release-key.pem");
+            let data_dir = tributary_control_plane::data_dir::DataDir::at(folder.path());
             let portal =
-                Portal::new(store.clone(), key.clone(), refused, &config, pages, release_key)
+                Portal::new(store.clone(), key.clone(), refused, &config, pages, data_dir)
                     .with_sign_in(SignIn::of(&config, folder.path()).unwrap(), || {
                         Fingerprint([1; 32])
                     });

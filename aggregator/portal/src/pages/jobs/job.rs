@@ -15,8 +15,9 @@ use tributary_render::{Section, Table};
 use tributary_store::JobState;
 
 use super::cancel::may_cancel;
-use super::progress;
+use super::{progress, waiting};
 use crate::content::figures::Figures;
+use crate::pages::training;
 use crate::request::page_content::{PageContent, Problem};
 use crate::request::turns::in_turn;
 use crate::request::visitor::Visitor;
@@ -59,17 +60,28 @@ pub async fn page(
     });
     let (job, status, figures, groups) = looked.await??;
     let (spec, is_question) = (job.spec(), job.is_known_question());
+    let is_open = matches!(status.state, JobState::Waiting | JobState::Training);
+    let awaits_curve = is_open && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
+    let cancel = html! {
+        @if may_cancel(&visitor, &job) {
+            form action={ "/jobs/" (status.id) "/cancel" } { button type="submit" { "Cancel this job" } }
+        }
+    };
     let main = html! {
+        (waiting::section(&status, &cancel))
+        @if status.state == JobState::Done && !is_question {
+            p.lead { "Training is finished: " a href={ "/models/" (status.id) } { "see the model and download it" } "." }
+        }
         (progress::section(&status, figures.as_ref().ok(), is_question))
         // The page has its name already.
         (status.section().about(&status.stands()))
         @if let Err(damage) = &spec { p.problem.text { (damage.to_string()) } }
         @if let Ok(spec) = spec {
-            @if let Some(question) = &spec.query { (Section::new("What it asks").say_all(question.in_words())) }
+            @if spec.is_question() { (Section::new("What it asks").say_all(spec.describe_question())) }
             (progress::agencies(&spec.agencies, &status, figures.as_ref().ok()))
             (costs(spec, &figures))
         }
-        @if let Ok(figures) = &figures { (quality(figures)) }
+        @if let Ok(figures) = &figures { (quality(figures, awaits_curve)) }
         @for part in groups.iter().flat_map(Fairness::sections) { (part) }
         p {
             @if is_question {
@@ -78,8 +90,8 @@ pub async fn page(
                 a href={ "/models/" (status.id) } { "Its model" }
             }
         }
-        @if may_cancel(&visitor, &job) {
-            form action={ "/jobs/" (status.id) "/cancel" } { button type="submit" { "Cancel this job" } }
+        @if !is_question {
+            (training::button(&visitor, &[("dataset", &status.dataset)], "Train another model"))
         }
     };
     let reload = match status.state {
@@ -116,7 +128,7 @@ fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Section {
 /// What evaluations have said: the AUC of a binary model, what is explained where the label is a number or a count, the
 /// squared error where other numbers are learned, otherwise the accuracy. Above them is said what the model may see less of and which figures may be wrong, also where nothing is
 /// evaluated.
-fn quality(figures: &Figures) -> Markup {
+fn quality(figures: &Figures, awaits_curve: bool) -> Markup {
     let measured = || figures.evaluations.iter().filter_map(|point| point.measured.as_ref());
     let has = |figure: fn(&Measured) -> Option<Interval>| measured().any(|m| figure(m).is_some());
     let (measure, figure): (&str, fn(&Measured) -> Option<Interval>) = if has(|measured| {
@@ -142,7 +154,7 @@ fn quality(figures: &Figures) -> Markup {
         rows.map(|one| [one.round.to_string(), rounds::within(one.value, one.low, one.high)]);
     let table = Table::of_numbers("Quality by round", ["after round", measure]).rows(rows);
     html! {
-        @if !readings.is_empty() || !figures.remarks.is_empty() {
+        @if !readings.is_empty() || !figures.remarks.is_empty() || awaits_curve {
             section {
                 h2 { "How good its model is" }
                 @for line in &figures.remarks { p.problem { (line) } }
@@ -156,6 +168,8 @@ fn quality(figures: &Figures) -> Markup {
                     details { summary { "The same as a table" } (table) }
                 } @else if !readings.is_empty() {
                     (table)
+                } @else if awaits_curve {
+                    p { "The learning curve appears here after the first evaluation." }
                 }
             }
         }

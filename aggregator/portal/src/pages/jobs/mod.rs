@@ -4,6 +4,7 @@ pub mod cancel;
 pub mod job;
 pub mod model;
 pub(crate) mod progress;
+mod waiting;
 
 use std::collections::BTreeSet;
 
@@ -142,9 +143,8 @@ fn nothing(found: &Found, asks: bool) -> Markup {
         } @else {
             p {
                 "There is no job yet. "
-                @if asks { a href="/ask" { "Ask a question" } ", or submit one that trains a model with " }
-                @else { "Researchers ask questions here, and submit jobs that train a model with " }
-                code { "aggregator job submit" } "."
+                @if asks { a href="/ask" { "Ask a question" } " or " a href="/train" { "train a model" } "." }
+                @else { "Researchers ask questions and train models here." }
             }
         }
     }
@@ -190,7 +190,7 @@ mod tests {
         let none = |there| Found { jobs: Vec::new(), fit: 0, there };
         for (page, part) in [
             (nothing(&none(0), true), "href=\"/ask\""),
-            (nothing(&none(0), false), "aggregator job submit"),
+            (nothing(&none(0), false), "Researchers ask questions"),
             (nothing(&none(4000), true), "None of 4,000 jobs fits"),
         ] {
             let page = page.into_string();

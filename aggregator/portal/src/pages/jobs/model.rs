@@ -100,7 +100,7 @@ pub async fn release(visitor: Visitor, Path(id): Path<String>) -> Result<Respons
     };
     let job = job_for(&visitor, &id).await?;
     let files = in_turn(async move {
-        let (key, identity) = (&portal.release_key, portal.identity.clone());
+        let (key, identity) = (&portal.data_dir.release_key(), portal.identity.clone());
         tributary_control_plane::models::signed_release::files(
             &portal.store,
             &job,

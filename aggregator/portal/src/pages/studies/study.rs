@@ -8,9 +8,11 @@ use tributary_control_plane::jobs::arrange::QueuePositions;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::studies;
 use tributary_control_plane::view::View;
+use tributary_job::Operation;
 use tributary_render::{Table, Text};
 
 use super::close::may_close;
+use crate::pages::training;
 use crate::request::page_content::{PageContent, Problem};
 use crate::request::turns::in_turn;
 use crate::request::visitor::Visitor;
@@ -42,6 +44,10 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
                 input type="hidden" name="study" value=(study.hash);
                 button type="submit" { "Ask a question under this study" }
             }
+        }
+        @if asks && study.study.operations.contains(&Operation::Training) {
+            @let fields = [("dataset", study.study.dataset.as_str()), ("study", &study.hash)];
+            (training::button(&visitor, &fields, "Train a model under this study"))
         }
         @if may_close(&visitor, &study) {
             form action={ "/studies/" (study.hash) "/close" } { button type="submit" { "Close this study" } }

@@ -1,0 +1,150 @@
+//! The fields of the training form, and the job file that [`drafting`] writes from them and the agencies' cards.
+
+use std::collections::BTreeMap;
+
+use tributary_control_plane::catalogue::Entry;
+use tributary_control_plane::drafting::{self, Scope, Wish};
+use tributary_control_plane::error::OperationError;
+use tributary_control_plane::forecast::Spending;
+use tributary_control_plane::project_file::NONE;
+use tributary_control_plane::projects;
+use tributary_job::catalogue::ColumnCard;
+use tributary_job::draft::FAMILIES;
+use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
+
+use super::{JobText, find_study, given, in_field};
+use crate::request::trouble::{Trouble, Wrong};
+use crate::request::visitor::Visitor;
+
+/// The training form as it was sent: a field's name and its value, once for each ticked checkbox.
+#[derive(Debug, Clone, Default)]
+pub struct Choices(pub Vec<(String, String)>);
+
+/// A job file, and what its author should know about the decisions in it.
+pub struct Drafted {
+    /// The job.
+    pub job: JobText,
+    /// The positive class, and the agencies and columns that are left out.
+    pub notes: Vec<String>,
+}
+
+/// The columns of a dataset that some card describes as numbers or categories, sorted by name.
+pub fn usable_columns<'a>(entries: &'a [Entry], dataset: &str) -> Vec<(&'a str, &'a ColumnCard)> {
+    let cards = drafting::of_dataset(entries, dataset).filter_map(|entry| entry.card.as_ref());
+    let mut columns = BTreeMap::new();
+    for (name, column) in cards.flat_map(|card| &card.columns) {
+        if !column.hidden && (column.number.is_some() || column.category.is_some()) {
+            columns.entry(name.to_lowercase()).or_insert((name.as_str(), column));
+        }
+    }
+    columns.into_values().collect()
+}
+
+impl Choices {
+    /// A field's value; empty if it is absent.
+    pub fn value<'a>(&'a self, name: &'a str) -> &'a str {
+        self.values(name).next().unwrap_or_default()
+    }
+
+    /// The values of a group of checkboxes.
+    pub fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(own, _)| own == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Whether the form was filled in and sent, and not only opened through a link.
+    pub fn is_sent(&self) -> bool {
+        self.values("epsilon").next().is_some()
+    }
+
+    /// Writes the job file.
+    ///
+    /// # Errors
+    /// A mistake in one field, or in the field `job` if the choices do not fit the cards; or from the store.
+    pub async fn draft(&self, visitor: &Visitor, entries: &[Entry]) -> Result<Drafted, Trouble> {
+        let (view, wish) = (visitor.view(), self.wish()?);
+        let study = find_study(visitor, given(self.value("study"))).await?;
+        let of_study = study.as_ref().and_then(|status| status.study.project.as_deref());
+        let (all, wanted) =
+            (projects::all(&view).await?, given(self.value("project")).or(of_study));
+        let project =
+            projects::choose(&all, wanted, &wish.dataset, &[]).map_err(in_field("project"))?;
+        let spending = match &study {
+            Some(status) => {
+                Some(Spending::of_study(&view, &status.hash).await.map_err(OperationError::from)?)
+            }
+            None => None,
+        };
+        let scope = Scope {
+            entries,
+            project,
+            study: study.as_ref(),
+            spending: spending.as_ref(),
+            ..Scope::default()
+        };
+        // An unanswered question becomes an error that lists the possible answers.
+        let written = drafting::write(&wish, &scope, &mut |_| None);
+        let (toml, notes) = written.map_err(|problem| Wrong::new("job", problem))?;
+        let job = JobText {
+            toml: self.with_purpose(toml)?,
+            project: project.map_or(NONE, |project| project.name()).to_owned(),
+            study: study.map(|status| status.hash).unwrap_or_default(),
+        };
+        Ok(Drafted { job, notes })
+    }
+
+    fn wish(&self) -> Result<Wish, Wrong> {
+        let text = |name| given(self.value(name)).map(str::to_owned);
+        let target =
+            text("target").ok_or_else(|| Wrong::new("target", "choose the column to predict"))?;
+        let columns: Vec<String> = self.values("columns").map(str::to_owned).collect();
+        if columns.iter().all(|column| *column == target) {
+            return Err(Wrong::new("columns", "tick at least one column besides the target"));
+        }
+        let epsilon = text("epsilon").map(|epsilon| epsilon.parse()).transpose().map_err(|_| {
+            Wrong::new(
+                "epsilon",
+                "write a positive number with a decimal point, such as 0.5, or none",
+            )
+        })?;
+        let kind = text("kind").map(|kind| kind.parse()).transpose();
+        let family = text("family");
+        if family.as_deref().is_some_and(|family| !FAMILIES.contains(&family)) {
+            return Err(Wrong::new("family", format!("choose one of {}", FAMILIES.join(", "))));
+        }
+        let duration = text("duration");
+        let (event, positive) =
+            if duration.is_some() { (text("positive"), None) } else { (None, text("positive")) };
+        Ok(Wish {
+            dataset: self.value("dataset").to_owned(),
+            target,
+            columns,
+            epsilon,
+            kind: kind.map_err(|problem| Wrong::new("kind", format!("choose {problem}")))?,
+            family,
+            duration,
+            event,
+            positive,
+            exposure: text("exposure"),
+            person: text("person"),
+            learning_curve: self.values("curve").next().is_some(),
+            ..Wish::default()
+        })
+    }
+
+    /// Replaces the draft's description with the stated purpose, and keeps the draft's comments.
+    fn with_purpose(&self, draft: String) -> Result<String, Wrong> {
+        let Some(purpose) = given(self.value("purpose")) else { return Ok(draft) };
+        if purpose.chars().count() > MAX_DESCRIPTION_CHARS || !purpose.chars().all(is_printable) {
+            let problem =
+                format!("write one line of at most {MAX_DESCRIPTION_CHARS} printable characters");
+            return Err(Wrong::new("purpose", problem));
+        }
+        let description = format!("description = {}\n", toml::Value::from(purpose));
+        let is_description =
+            |line: &str| line.split_once('=').is_some_and(|(key, _)| key.trim() == "description");
+        let lines = draft.split_inclusive('\n');
+        Ok(lines
+            .map(|line| if is_description(line) { description.as_str() } else { line })
+            .collect())
+    }
+}

@@ -1,0 +1,149 @@
+//! Checks and submits a job that comes from the browser, through the same [`submission`] as `aggregator job submit`.
+//!
+//! A drafted job and an uploaded one take the same path: both are the text of a job file, with a project and a study.
+
+pub mod choices;
+
+use tokio::sync::Mutex;
+use tributary_control_plane::api::caller::own_only;
+use tributary_control_plane::error::OperationError;
+use tributary_control_plane::jobs::job_names;
+use tributary_control_plane::projects;
+use tributary_control_plane::studies::{self, StudyStatus};
+use tributary_control_plane::submission::{self, Preview};
+use tributary_job::JobSpec;
+
+use crate::request::trouble::{Trouble, Wrong};
+use crate::request::visitor::Visitor;
+
+/// Serialises submissions, so that the second of two clicks finds the job of the first.
+static SUBMISSIONS: Mutex<()> = Mutex::const_new(());
+
+/// A job as a form has sent it.
+#[derive(Debug, Clone, Default)]
+pub struct JobText {
+    /// The job file.
+    pub toml: String,
+    /// The project's name, or `none`. Empty for that of the file, or else of the study, or else the visitor's only one.
+    pub project: String,
+    /// The study's hash. Empty for that of the file, if it names one.
+    pub study: String,
+}
+
+/// What would happen if a job were submitted now.
+pub struct Review {
+    /// The job before its defaults are chosen, with its project and study.
+    spec: JobSpec,
+    /// The settled job with its plan, notes and foreseeable refusals.
+    pub preview: Preview,
+    /// Its study.
+    pub study: Option<StudyStatus>,
+    /// The visitor's open job with the same settings.
+    pub duplicate: Option<String>,
+}
+
+/// Checks a job without storing anything.
+///
+/// # Errors
+/// A mistake in the field `job`, `project` or `study`, or from the store.
+pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, Trouble> {
+    let (view, (member, _)) = (visitor.view(), visitor.person()?);
+    let (store, submitter) = (view.store(), member.to_string());
+    let mut spec =
+        JobSpec::from_toml(&job.toml).map_err(|error| Wrong::new("job", error.to_string()))?;
+    let study = find_study(visitor, given(&job.study).or(spec.study.as_deref())).await?;
+    spec.study = study.as_ref().map(|status| status.hash.clone());
+    let in_file = spec.project.take();
+    let of_study = study.as_ref().and_then(|status| status.study.project.as_deref());
+    let wanted = given(&job.project).or(in_file.as_deref()).or(of_study);
+    let all = projects::all(&view).await?;
+    let project = projects::choose(&all, wanted, &spec.dataset, &spec.agencies);
+    if let Some(project) = project.map_err(in_field("project"))? {
+        let named = spec.in_project(project.name());
+        spec = named.map_err(|error| Wrong::new("job", error.to_string()))?;
+    }
+    let mut preview =
+        submission::preview(store, &spec, None, &submitter).await.map_err(in_field("job"))?;
+    if own_only(member).is_some() {
+        match submission::check_room(store, &submitter).await {
+            Err(OperationError::Refused(why)) => preview.refusals.push(why),
+            other => other?,
+        }
+    }
+    let duplicate = open_duplicate(visitor, &preview.spec, &submitter).await?;
+    Ok(Review { spec, preview, study, duplicate })
+}
+
+/// Queues a job and returns its identifier. If the visitor has the same job open, that one is returned instead.
+///
+/// # Errors
+/// As [`review`], and the refusals as a mistake in the field `job`.
+pub async fn submit(visitor: &Visitor, job: &JobText) -> Result<String, Trouble> {
+    let _only_submission = SUBMISSIONS.lock().await;
+    let Review { spec, preview, duplicate, .. } = review(visitor, job).await?;
+    if let Some(id) = duplicate {
+        return Ok(id);
+    }
+    if !preview.refusals.is_empty() {
+        return Err(Wrong::new("job", preview.refusals.join("\n")).into());
+    }
+    let (portal, actor) = (&visitor.portal, visitor.actor()?);
+    let queued = submission::submit(&portal.store, &spec, None, actor.name(), &actor).await;
+    let id = queued.map_err(in_field("job"))?.id;
+    portal.submitted.notify_one();
+    Ok(id)
+}
+
+/// The visitor's studies that are not over.
+///
+/// # Errors
+/// From the store.
+pub async fn own_studies(visitor: &Visitor) -> Result<Vec<StudyStatus>, OperationError> {
+    let mut own = studies::all(&visitor.view()).await?;
+    own.retain(|status| !status.is_over && visitor.owns(&status.submitter));
+    Ok(own)
+}
+
+async fn find_study(visitor: &Visitor, hash: Option<&str>) -> Result<Option<StudyStatus>, Trouble> {
+    let Some(hash) = hash else { return Ok(None) };
+    studies::status(&visitor.view(), hash).await.map(Some).map_err(in_field("study"))
+}
+
+async fn open_duplicate(
+    visitor: &Visitor,
+    spec: &JobSpec,
+    submitter: &str,
+) -> Result<Option<String>, OperationError> {
+    let (view, text) = (visitor.view(), spec.to_full_toml().ok());
+    let queue = view.store().queue().await?;
+    let is_candidate = |id: &str| id.starts_with(&spec.name);
+    for queued in queue.iter().filter(|job| job.submitter == submitter && is_candidate(&job.id)) {
+        let stored = match job_names::job(&view, &queued.id).await {
+            // The job is in a project that the visitor has left.
+            Err(OperationError::Unknown(_)) => continue,
+            other => other?,
+        };
+        if stored.from_job.is_none()
+            && stored.spec().is_ok_and(|own| own.to_full_toml().ok() == text)
+        {
+            return Ok(Some(queued.id.clone()));
+        }
+    }
+    Ok(None)
+}
+
+/// A field's text, unless it is blank.
+fn given(text: &str) -> Option<&str> {
+    Some(text.trim()).filter(|text| !text.is_empty())
+}
+
+/// Shows an error beside a field, unless the store has failed.
+fn in_field(field: &'static str) -> impl Fn(OperationError) -> Trouble {
+    move |error| match error {
+        OperationError::Store(_) => error.into(),
+        OperationError::InvalidField { field: own, problem, .. } if own == field => {
+            Wrong::new(field, problem).into()
+        }
+        other => Wrong::new(field, other.to_string()).into(),
+    }
+}

@@ -1,0 +1,156 @@
+//! The parts of the operator's page that may call for action: problems, certificates and software versions.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use tributary_control_plane::notices::certificates::{Expiry, Holder};
+use tributary_control_plane::text::some_of;
+use tributary_job::version::MANIFEST_VERSION;
+use tributary_render::{Column, Text, Tone, badge, facts, table, whole};
+use tributary_value::calendar::{DAY, utc_day};
+use tributary_wire::reasons::{PauseReason, WaitReason};
+
+use super::members::{MAX_ROWS, omitted};
+use crate::content::operations::{AgencyState, Operations};
+
+/// A certificate is listed when it expires within this many days, or earlier if its renewal is due.
+const LISTED_DAYS: i64 = 30;
+
+/// Most names in one sentence.
+const MAX_NAMES: usize = 12;
+
+/// What needs an operator, each with its remedy.
+pub fn problems(state: &Operations, now: i64) -> Markup {
+    let mut found: Vec<(Tone, &str, Markup)> = Vec::new();
+    let mut add = |tone, kind, subject: Option<String>, remedy: &str| {
+        let text = |subject| html! { (subject) p.note { (Text::marked(remedy)) } };
+        found.extend(subject.map(|subject| (tone, kind, text(subject))));
+    };
+    for fault in &state.faults {
+        add(Tone::Bad, "service", Some(fault.clone()), "`aggregator status` has the details.");
+    }
+    let lost = state.lost_objects;
+    let lost = (lost > 0).then(|| format!("Stored objects that are missing or changed: {lost}"));
+    add(Tone::Bad, "lost objects", lost, "`aggregator store check` names them and their jobs.");
+    let enrolled = state.agencies.iter().filter(|agency| !agency.report.revoked);
+    let absent = |is_meant: fn(&AgencyState) -> bool| {
+        let absent = enrolled.clone().filter(|agency| agency.session.is_none() && is_meant(agency));
+        some_of(absent.map(|agency| agency.report.agency.as_str()), MAX_NAMES)
+    };
+    add(
+        Tone::Bad,
+        "no valid certificate",
+        absent(|agency| agency.report.certificate.is_none()),
+        "`aggregator enrol token` makes a token for a new certificate.",
+    );
+    add(
+        Tone::Bad,
+        "not connected",
+        absent(|agency| agency.report.certificate.is_some()),
+        "Jobs continue without them if they can. `agency-node status` at the agency gives the cause.",
+    );
+    let due = state.certificates.iter().filter(|one| one.is_due || one.ends <= now);
+    let due = some_of(due.map(|one| one.holder.to_string()), MAX_NAMES);
+    add(Tone::Waits, "renewal due", due, "The list of certificates below says what to do.");
+    let blocked = state.open_jobs.iter().filter(|job| {
+        job.stalled
+            || job.pause_reason == Some(PauseReason::Halted)
+            || job.wait_reason == Some(WaitReason::Damaged)
+    });
+    found.extend(blocked.take(MAX_NAMES).map(|job| {
+        let cause = if job.reason.is_empty() { &job.step } else { &job.reason };
+        let text = html! { a href={ "/jobs/" (job.id) } { (job.id) } p.note { (cause) } };
+        (Tone::Bad, "job stands still", text)
+    }));
+    html! {
+        section.attention[!found.is_empty()] {
+            h2 { "Health" }
+            @if found.is_empty() {
+                p { (badge(Tone::Good, "healthy")) " No fault is reported, no agency is absent, and no certificate is due." }
+            } @else {
+                ul.items { @for (tone, kind, text) in found { li { (badge(tone, kind)) " " (text) } } }
+            }
+        }
+    }
+}
+
+/// The certificates that expire soon, and the dates of the aggregator's own.
+pub fn certificates(state: &Operations, now: i64) -> Markup {
+    let is_soon = |one: &&Expiry| one.is_due || one.ends <= now + LISTED_DAYS * DAY;
+    let soon: Vec<&Expiry> = state.certificates.iter().filter(is_soon).collect();
+    let row = |one: &&Expiry| {
+        let left = match (one.ends - now).div_euclid(DAY) {
+            ..0 => "expired".to_owned(),
+            0 => "less than a day".to_owned(),
+            1 => "1 day".to_owned(),
+            days => format!("{days} days"),
+        };
+        let tone = if one.is_due || one.ends <= now { Tone::Bad } else { Tone::Plain };
+        vec![
+            whole(&one.holder.to_string()),
+            whole(&utc_day(one.ends)),
+            badge(tone, &left),
+            html! { div { (Text::marked(renewal(&one.holder))) } },
+        ]
+    };
+    let columns = [
+        Column::Name("holder"),
+        Column::Name("expires"),
+        Column::Words("time left"),
+        Column::Words("renewal"),
+    ];
+    let rows: Vec<_> = soon.iter().take(MAX_ROWS).map(row).collect();
+    let later = state.certificates.iter().filter(|one| !is_soon(one));
+    html! {
+        section {
+            h2 { "Certificates that expire soon" }
+            @if soon.is_empty() { p { "None expires within " (LISTED_DAYS) " days." } } @else {
+                (table("Certificates, the first to expire first", &columns, &rows))
+                (omitted(soon.len(), "`aggregator certificate list` shows all."))
+            }
+            @for one in later.filter(|one| !matches!(one.holder, Holder::Member(_))) {
+                p.note { "The certificate of " (one.holder.to_string()) " is valid until " (utc_day(one.ends)) "." }
+            }
+        }
+    }
+}
+
+/// How a certificate is renewed, as Markdown.
+fn renewal(holder: &Holder) -> &'static str {
+    match holder {
+        Holder::Member(name) if name.contains('/') => "The person's next command renews it.",
+        Holder::Member(_) => "A running node renews it; `agency-node renew` does so at once.",
+        Holder::Portal => "Replace the files that `portal.certificate` and `portal.key` name.",
+        Holder::Authority => "`aggregator ca rotate` begins the replacement.",
+    }
+}
+
+/// The software of the aggregator's processes and of the nodes.
+pub fn versions(state: &Operations) -> Markup {
+    let mut by_version = BTreeMap::<&str, Vec<&str>>::new();
+    for session in state.agencies.iter().filter_map(|agency| agency.session.as_ref()) {
+        by_version.entry(&session.software).or_default().push(&session.agency);
+    }
+    let mut lines = vec![("this aggregator".to_owned(), env!("CARGO_PKG_VERSION").to_owned())];
+    lines.extend(state.processes.iter().map(|process| {
+        let since = utc_day(process.since);
+        (format!("process {}", process.name), format!("{}, since {since}", process.software))
+    }));
+    lines.extend(by_version.iter().take(MAX_ROWS).map(|(version, agencies)| {
+        let agencies = some_of(agencies, MAX_NAMES).unwrap_or_default();
+        ("connected nodes".to_owned(), format!("{version} at {agencies}"))
+    }));
+    let lines: Vec<_> = lines.iter().map(|(what, version)| (what.as_str(), version)).collect();
+    let is_older =
+        |agency: &&AgencyState| agency.manifest_version.is_some_and(|own| own < MANIFEST_VERSION);
+    let older = state.agencies.iter().filter(is_older).map(|agency| agency.report.agency.as_str());
+    html! {
+        section {
+            h2 { "Versions" }
+            (facts(&lines))
+            @if let Some(older) = some_of(older, MAX_NAMES) {
+                p.problem { "Jobs that need the newest features wait until these agencies update their nodes: " (older) "." }
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The tables of agencies, people and projects on the operator's page.
+
+use maud::{Markup, html};
+use tributary_control_plane::projects::ProjectStatus;
+use tributary_control_plane::text::some_of;
+use tributary_render::{Column, Text, Tone, badge, table, whole};
+use tributary_value::calendar::utc_day;
+use tributary_value::number::thousands;
+
+use crate::content::operations::{Access, AgencyState, PersonState};
+
+/// Most rows of a table; the search field finds the others.
+pub const MAX_ROWS: usize = 200;
+
+/// Most names in one cell.
+const MAX_NAMES: usize = 5;
+
+/// The agencies whose name contains `wanted`, which is in lower case; absent ones first.
+pub fn agencies(all: &[AgencyState], wanted: &str) -> Markup {
+    let mut found: Vec<_> =
+        all.iter().filter(|one| one.report.agency.as_str().contains(wanted)).collect();
+    found.sort_by_key(|agency| (agency.report.revoked, agency.session.is_some()));
+    let row = |agency: &&AgencyState| {
+        let (tone, state) = match (&agency.session, agency.away_since) {
+            _ if agency.report.revoked => (Tone::Plain, "revoked".to_owned()),
+            (Some(session), _) => {
+                (Tone::Good, format!("connected since {}", utc_day(session.since)))
+            }
+            (None, Some(since)) => {
+                (Tone::Bad, format!("away since {}: older budget book", utc_day(since)))
+            }
+            (None, None) => (Tone::Bad, "not connected".to_owned()),
+        };
+        let certificate = agency.report.certificate.as_ref();
+        vec![
+            whole(agency.report.agency.as_str()),
+            badge(tone, &state),
+            html! { @if let Some(session) = &agency.session { (session.software) } },
+            html! { (some_of(&agency.datasets, MAX_NAMES).unwrap_or_else(|| "none".to_owned())) },
+            whole(&certificate.map_or_else(|| "none".to_owned(), |(_, ends)| utc_day(*ends))),
+        ]
+    };
+    let columns = [
+        Column::Name("agency"),
+        Column::Words("state"),
+        Column::Words("version"),
+        Column::Words("datasets"),
+        Column::Name("certificate until"),
+    ];
+    let commands =
+        "`aggregator enrol token` invites an agency, and `aggregator node revoke` removes one.";
+    section("Agencies", &columns, &found, row, commands)
+}
+
+/// The people whose role, name, full name or organisation contains `wanted`; those who hold their role first.
+pub fn people(all: &[PersonState], wanted: &str) -> Markup {
+    let fits = |person: &&PersonState| {
+        person.member.contains(wanted) || person.description.to_lowercase().contains(wanted)
+    };
+    let mut found: Vec<_> = all.iter().filter(fits).collect();
+    found.sort_by_key(|person| person.access != Access::Enrolled);
+    let row = |person: &&PersonState| {
+        let (tone, state) = match person.access {
+            Access::Enrolled => (Tone::Good, "enrolled"),
+            Access::Ended => (Tone::Plain, "ended"),
+            Access::Revoked => (Tone::Plain, "revoked"),
+        };
+        let account = person.account.as_ref();
+        let sign_in =
+            account.map(|one| format!("organisation, last on {}", utc_day(one.signed_in_at)));
+        vec![
+            html! { div { (whole(&person.member)) div.note { (person.description) } } },
+            badge(tone, state),
+            whole(&utc_day(person.enrolled_at)),
+            html! { (sign_in.as_deref().unwrap_or("token or link")) },
+        ]
+    };
+    let columns = [
+        Column::Words("role and name"),
+        Column::Words("state"),
+        Column::Name("since"),
+        Column::Words("sign-in"),
+    ];
+    let commands = "`aggregator role token` gives a role, and `aggregator role revoke` ends one.";
+    section("People", &columns, &found, row, commands)
+}
+
+/// The projects whose name or title contains `wanted`; open ones first.
+pub fn projects(all: &[ProjectStatus], wanted: &str) -> Markup {
+    let fits = |status: &&ProjectStatus| {
+        status.name().contains(wanted) || status.project.title.to_lowercase().contains(wanted)
+    };
+    let mut found: Vec<_> = all.iter().filter(fits).collect();
+    found.sort_by_key(|status| status.is_over);
+    let row = |status: &&ProjectStatus| {
+        let (name, project) = (status.name(), &status.project);
+        vec![
+            html! { div { a href={ "/projects/" (name) } { (name) } div.note { (project.title) } } },
+            html! { (some_of(&project.members, MAX_NAMES).unwrap_or_else(|| "none".to_owned())) },
+            html! { (status.in_short()) },
+        ]
+    };
+    let columns = [Column::Words("project"), Column::Words("members"), Column::Words("state")];
+    section("Projects", &columns, &found, row, "`aggregator project` creates and changes projects.")
+}
+
+/// A note that a table of `total` rows was cut; `remedy` is Markdown.
+pub fn omitted(total: usize, remedy: &str) -> Markup {
+    html! {
+        @if total > MAX_ROWS { p { "These are the first " (MAX_ROWS) " of " (thousands(total)) ". " (Text::marked(remedy)) } }
+    }
+}
+
+fn section<T>(
+    title: &str,
+    columns: &[Column<'_>],
+    found: &[T],
+    row: impl Fn(&T) -> Vec<Markup>,
+    commands: &str,
+) -> Markup {
+    let rows: Vec<_> = found.iter().take(MAX_ROWS).map(row).collect();
+    html! {
+        section id=(title.to_lowercase()) {
+            h2 { (title) }
+            @if rows.is_empty() { p { "None found." } } @else { (table(title, columns, &rows)) }
+            (omitted(found.len(), "Search for a name to find the others."))
+            p.note { (Text::marked(commands)) }
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! `/operations`: the operator's page, with health, certificates, versions, agencies, people and projects.
+//!
+//! It changes nothing, and names the command for each change.
+
+mod health;
+mod members;
+
+use axum::extract::Query;
+use maud::html;
+use serde::Deserialize;
+use tributary_control_plane::unix_now;
+use tributary_render::forms::{self, Field};
+use tributary_render::{Tile, tiles};
+use tributary_value::number::thousands;
+
+use crate::content::operations::{Access, Operations};
+use crate::request::page_content::{PageContent, Problem};
+use crate::request::turns::in_turn;
+use crate::request::visitor::Visitor;
+
+/// The address of the page.
+pub const PATH: &str = "/operations";
+
+/// What the tables are narrowed to.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Search {
+    /// A part of the name of an agency, a person or a project.
+    name: String,
+}
+
+/// The page.
+///
+/// # Errors
+/// From the store.
+pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<PageContent, Problem> {
+    let now = unix_now();
+    let read = async move { Operations::read(&visitor.portal, &visitor.view(), now).await };
+    let state = in_turn(read).await??;
+    let field = Field {
+        name: "name",
+        label: "Find an agency, a person or a project",
+        hint: "",
+        value: &search.name,
+    };
+    let wanted = search.name.trim().to_lowercase();
+    let main = html! {
+        (tiles(&totals(&state)))
+        (health::problems(&state, now))
+        (health::certificates(&state, now))
+        (health::versions(&state))
+        (forms::search(&format!("{PATH}#agencies"), &field.line(), "Search"))
+        (members::agencies(&state.agencies, &wanted))
+        (members::people(&state.people, &wanted))
+        (members::projects(&state.projects, &wanted))
+    };
+    Ok(PageContent::new("Operations", main))
+}
+
+fn totals(state: &Operations) -> Vec<Tile> {
+    let enrolled = || state.agencies.iter().filter(|agency| !agency.report.revoked);
+    let connected = enrolled().filter(|agency| agency.session.is_some()).count();
+    let people = state.people.iter().filter(|person| person.access == Access::Enrolled).count();
+    let projects = state.projects.iter().filter(|project| !project.is_over).count();
+    [
+        (format!("{connected} of {}", enrolled().count()), "agencies connected", "#agencies"),
+        (thousands(people), "roles held by people", "#people"),
+        (thousands(projects), "open projects", "#projects"),
+        (thousands(state.open_jobs.len()), "jobs running or waiting", "/jobs?state=open"),
+    ]
+    .map(|(number, words, address)| Tile { number, words: words.into(), address: address.into() })
+    .into()
+}

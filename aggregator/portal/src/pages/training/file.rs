@@ -1,0 +1,125 @@
+//! `/train/file`: a job file is uploaded or edited, and reviewed. `/train/submit` queues a reviewed job.
+//!
+//! The file is only parsed. Whatever it names, such as a base model's folder, is never opened here.
+
+use axum::Extension;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::{Markup, html};
+use tributary_render::forms::Field;
+
+use super::{FILE, FORM, problem_of, review, scope_fields};
+use crate::content::training::{self, JobText, own_studies};
+use crate::pages::fields::{hint, marked};
+use crate::request::page_content::{PageContent, Problem};
+use crate::request::trouble::{Trouble, Wrong};
+use crate::request::turns::in_turn;
+use crate::request::upload::{self, Upload, decode_job_file};
+use crate::request::visitor::Visitor;
+
+/// The empty page.
+///
+/// # Errors
+/// From the store.
+pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
+    show(&visitor, &JobText::default(), Ok(Markup::default())).await
+}
+
+/// Reviews the uploaded file or the edited text. It changes nothing.
+///
+/// # Errors
+/// From the store.
+pub async fn check(
+    visitor: Visitor,
+    Extension(form): Extension<Upload>,
+) -> Result<PageContent, Problem> {
+    let checked = in_turn(async move {
+        let (job, readable) = read(&form);
+        let outcome = async {
+            readable?;
+            let checked = training::review(&visitor, &job).await?;
+            Ok(review::section(&job, &checked, &[], visitor.person()?.1))
+        };
+        show(&visitor, &job, outcome.await).await
+    });
+    checked.await?
+}
+
+/// Queues the job and leads to its page. If it is refused after all, the page keeps its text.
+///
+/// # Errors
+/// From the store.
+pub async fn submit(
+    visitor: Visitor,
+    Extension(form): Extension<Upload>,
+) -> Result<Response, Problem> {
+    let submitted = in_turn(async move {
+        let (job, readable) = read(&form);
+        let queued = async {
+            readable?;
+            training::submit(&visitor, &job).await
+        };
+        Ok(match queued.await {
+            Ok(id) => Redirect::to(&format!("/jobs/{id}")).into_response(),
+            Err(trouble) => show(&visitor, &job, Err(trouble)).await?.into_response(),
+        })
+    });
+    submitted.await?
+}
+
+/// The job of a form, and whether its text could be read. The field `file` has an upload, and `job` typed text.
+fn read(form: &Upload) -> (JobText, Result<(), Wrong>) {
+    let field = if form.bytes("job").is_empty() { "file" } else { "job" };
+    let (toml, readable) = match decode_job_file(form.bytes(field)) {
+        Ok(toml) => (toml, Ok(())),
+        Err(problem) => (form.text("job"), Err(Wrong::new(field, problem))),
+    };
+    (JobText { toml, project: form.text("project"), study: form.text("study") }, readable)
+}
+
+async fn show(
+    visitor: &Visitor,
+    job: &JobText,
+    outcome: Result<Markup, Trouble>,
+) -> Result<PageContent, Problem> {
+    let (outcome, wrong) = match outcome {
+        Ok(review) => (review, None),
+        Err(Trouble::Wrong(wrong)) => (review::mistake(&wrong), Some(wrong)),
+        Err(Trouble::Other(problem)) => return Err(problem),
+    };
+    let (wrong, token) = (wrong.as_ref(), visitor.person()?.1);
+    let action = format!("{FILE}#{}", review::ANCHOR);
+    let text = Field {
+        name: "job",
+        label: "Text of the job file",
+        hint: "Changes here do not change the file on your computer.",
+        value: &job.toml,
+    };
+    let (studies, no_study) = (own_studies(visitor).await?, "The one that the file names, if any");
+    let scope =
+        scope_fields(visitor, (&job.project, &job.study), &studies, no_study, wrong).await?;
+    let editor = html! { (marked(problem_of(wrong, "job"), &text.lines(18))) (scope) };
+    let main = html! {
+        p { "You see the cost before anything is submitted. Without a file, " a href=(FORM) { "use the form" } "." }
+        (upload::form(&action, token, &file_field(problem_of(wrong, "file")), "Upload"))
+        @if !job.toml.is_empty() { (upload::form(&action, token, &editor, "See what it costs")) }
+        (outcome)
+    };
+    let status = if wrong.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
+    Ok(PageContent { status, ..PageContent::new("Train from a job file", main) })
+}
+
+fn file_field(problem: Option<&str>) -> Markup {
+    let about = format!(
+        "A .toml file of at most {}, as the command line submits it.",
+        upload::limit_in_words()
+    );
+    let field = html! {
+        div.field {
+            label for="file" { "Job file" }
+            input type="file" id="file" name="file" aria-describedby="file-hint";
+            p.note id="file-hint" { (hint(problem, &about)) }
+        }
+    };
+    marked(problem, &field)
+}

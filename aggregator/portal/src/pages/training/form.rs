@@ -1,0 +1,293 @@
+//! `/train`: the guided form. It asks for the dataset first, and then for target, columns and epsilon.
+//!
+//! The choices are part of the address, so that a researcher can return to them or pass them on.
+
+use std::collections::BTreeMap;
+
+use axum::Extension;
+use axum::extract::Query;
+use maud::{Markup, html};
+use tributary_control_plane::catalogue::{self, Entry};
+use tributary_control_plane::drafting;
+use tributary_control_plane::studies::StudyStatus;
+use tributary_job::Operation;
+use tributary_job::catalogue::ColumnCard;
+use tributary_job::spec::MAX_DESCRIPTION_CHARS;
+use tributary_render::boxes;
+use tributary_render::forms::Field;
+
+use super::{FILE, FORM, problem_of, review, scope_fields};
+use crate::content::training::choices::{Choices, usable_columns};
+use crate::content::training::{self, own_studies};
+use crate::pages::fields::{checked, hint, marked};
+use crate::request::page_content::{PageContent, Problem};
+use crate::request::trouble::{Trouble, Wrong};
+use crate::request::turns::in_turn;
+use crate::request::upload::{self, Upload};
+use crate::request::visitor::Visitor;
+
+const TITLE: &str = "Train a model";
+
+/// If the columns' names are longer than this together, the form is posted: percent-encoded they may not fit an address.
+const MAX_NAME_BYTES_IN_ADDRESS: usize = 4096;
+
+/// The fields that are folded away until one of them is used.
+const FURTHER_FIELDS: [&str; 6] = ["family", "kind", "positive", "duration", "exposure", "person"];
+
+/// The form, and below it the review of the job once the form has been sent.
+///
+/// # Errors
+/// From the store.
+pub async fn page(
+    visitor: Visitor,
+    Query(fields): Query<Vec<(String, String)>>,
+) -> Result<PageContent, Problem> {
+    in_turn(async move { show(&visitor, Choices(fields)).await }).await?
+}
+
+/// The same for a form with many columns. It changes nothing.
+///
+/// # Errors
+/// From the store.
+pub async fn posted(
+    visitor: Visitor,
+    Extension(form): Extension<Upload>,
+) -> Result<PageContent, Problem> {
+    page(visitor, Query(form.pairs())).await
+}
+
+async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Problem> {
+    let entries = catalogue::all(&visitor.view()).await?;
+    let dataset = choices.value("dataset").to_owned();
+    let columns = usable_columns(&entries, &dataset);
+    if columns.is_empty() {
+        return Ok(PageContent::new(TITLE, dataset_step(&entries, &choices)));
+    }
+    let mut studies = own_studies(visitor).await?;
+    studies.retain(|status| status.study.dataset.eq_ignore_ascii_case(&dataset));
+    let token = visitor.person()?.1;
+    let (mut wrong, mut outcome) = (None, Markup::default());
+    if choices.is_sent() {
+        match draft_and_review(visitor, &choices, &entries).await {
+            Ok(review) => outcome = review,
+            Err(Trouble::Wrong(mistake)) => {
+                outcome = review::mistake(&mistake);
+                wrong = Some(mistake);
+            }
+            Err(Trouble::Other(problem)) => return Err(problem),
+        }
+    } else {
+        preselect(&mut choices, &columns, &studies);
+    }
+    let scope = (choices.value("project"), choices.value("study"));
+    let scope = scope_fields(visitor, scope, &studies, "None", wrong.as_ref()).await?;
+    let form = Form { choices: &choices, columns: &columns, wrong: wrong.as_ref() };
+    let cards = drafting::of_dataset(&entries, &dataset).filter_map(|entry| entry.card.as_ref());
+    let needs_person = cards.into_iter().any(|card| card.facts.unit == "person");
+    let fields = html! {
+        input type="hidden" name="dataset" value=(dataset);
+        (form.main_fields())
+        (scope)
+        (form.further_fields(needs_person))
+    };
+    let name_bytes: usize = columns.iter().map(|(name, _)| name.len()).sum();
+    let (action, button) = (format!("{FORM}#{}", review::ANCHOR), "See what it costs");
+    let main = html! {
+        p {
+            "On the dataset " strong { (dataset) } ". You can also " a href=(FORM) { "choose another dataset" }
+            " or " a href=(FILE) { "upload a job file" } "."
+        }
+        @if name_bytes > MAX_NAME_BYTES_IN_ADDRESS {
+            (upload::form(&action, token, &fields, button))
+        } @else {
+            form action=(action) { (fields) button type="submit" { (button) } }
+        }
+        (outcome)
+    };
+    Ok(PageContent::new(TITLE, main))
+}
+
+async fn draft_and_review(
+    visitor: &Visitor,
+    choices: &Choices,
+    entries: &[Entry],
+) -> Result<Markup, Trouble> {
+    let drafted = choices.draft(visitor, entries).await?;
+    let checked = training::review(visitor, &drafted.job).await?;
+    let token = visitor.person()?.1;
+    Ok(html! {
+        (review::section(&drafted.job, &checked, &drafted.notes, token))
+        (review::job_file(&drafted.job, token))
+    })
+}
+
+/// Fills a new form: the approved study that allows training, its columns or else all, and a learning curve.
+fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[StudyStatus]) {
+    let named = choices.value("study");
+    let fits = |status: &&StudyStatus| {
+        if !named.is_empty() {
+            return status.hash == named;
+        }
+        let project = choices.value("project");
+        status.study.operations.contains(&Operation::Training)
+            && !status.approved().is_empty()
+            && (project.is_empty()
+                || status.study.project.as_deref().is_none_or(|own| own == project))
+    };
+    let study = studies.iter().filter(fits).max_by_key(|status| status.approved().len());
+    let allowed = study.map(|status| status.study.columns.as_slice()).unwrap_or_default();
+    let is_allowed = |name: &&str| {
+        let covers = |own: &String| match own.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => own.eq_ignore_ascii_case(name),
+        };
+        allowed.is_empty() || allowed.iter().any(covers)
+    };
+    let ticked =
+        columns.iter().map(|(name, _)| *name).filter(is_allowed).map(|name| ("columns", name));
+    let study = study.map(|status| ("study", status.hash.as_str()));
+    let fields = ticked.chain(study).chain([("curve", "yes")]);
+    choices.0.extend(fields.map(|(name, value)| (name.to_owned(), value.to_owned())));
+}
+
+/// The first step: the datasets that have a card, each with the number of agencies that offer it.
+fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
+    let mut datasets = BTreeMap::<&str, usize>::new();
+    for entry in entries.iter().filter(|entry| entry.card.is_some()) {
+        *datasets.entry(entry.report.dataset.as_str()).or_default() += 1;
+    }
+    let label = |(name, count): (&&str, &usize)| {
+        format!("{name} ({count} {})", if *count == 1 { "agency" } else { "agencies" })
+    };
+    let labels: Vec<String> = datasets.iter().map(label).collect();
+    let options: Vec<_> = datasets.keys().copied().zip(labels.iter().map(String::as_str)).collect();
+    let value = choices.value("dataset");
+    let problem = format!("no card describes columns of a dataset {value:?} that a model can read");
+    let problem = (!value.is_empty()).then_some(problem.as_str());
+    let hint = "A job needs at least three agencies that describe the dataset in a card.";
+    let field = Field { name: "dataset", label: "Dataset", hint, value };
+    html! {
+        @if options.is_empty() {
+            p { "No agency has published a card for a dataset yet, so there are no columns to choose from." }
+        } @else {
+            form action=(FORM) {
+                (checked(field, problem, |field| field.choice(&options)))
+                @for name in ["project", "study"] {
+                    @if !choices.value(name).is_empty() { input type="hidden" name=(name) value=(choices.value(name)); }
+                }
+                button type="submit" { "Choose the columns" }
+            }
+        }
+        p {
+            "The " a href="/catalogue" { "catalogue" } " describes each dataset. For networks of your own, language \
+             models and all other settings, " a href=(FILE) { "upload a job file" } "."
+        }
+    }
+}
+
+/// The fields of the second step.
+struct Form<'a> {
+    choices: &'a Choices,
+    columns: &'a [(&'a str, &'a ColumnCard)],
+    wrong: Option<&'a Wrong>,
+}
+
+impl Form<'_> {
+    fn field(
+        &self,
+        name: &str,
+        label: &str,
+        hint: &str,
+        input: impl Fn(&Field<'_>) -> Markup,
+    ) -> Markup {
+        let field = Field { name, label, hint, value: self.choices.value(name) };
+        checked(field, problem_of(self.wrong, name), input)
+    }
+
+    /// A list of the columns that pass `filter`, after an empty choice with the label `none`.
+    fn column_list(
+        &self,
+        none: &'static str,
+        filter: fn(&ColumnCard) -> bool,
+    ) -> Vec<(&str, &str)> {
+        let columns = self.columns.iter().filter(|(_, column)| filter(column));
+        [("", none)].into_iter().chain(columns.map(|(name, _)| (*name, *name))).collect()
+    }
+
+    fn main_fields(&self) -> Markup {
+        let targets = self.column_list("Choose a column", |_| true);
+        let label = |(name, column): &(&str, &ColumnCard)| {
+            if column.about.is_empty() {
+                (*name).to_owned()
+            } else {
+                format!("{name}: {}", column.about)
+            }
+        };
+        let labels: Vec<String> = self.columns.iter().map(label).collect();
+        let is_ticked = |name: &str| self.choices.values("columns").any(|own| own == name);
+        let features = self.columns.iter().zip(&labels);
+        let features: Vec<_> =
+            features.map(|((name, _), label)| (*name, label.as_str(), is_ticked(name))).collect();
+        let problem = problem_of(self.wrong, "columns");
+        let about = hint(
+            problem,
+            "The target is never among them. Leave out what is unknown when a prediction is needed.",
+        );
+        let curve = [(
+            "yes",
+            "Measure the model during training",
+            self.choices.values("curve").next().is_some(),
+        )];
+        let epsilon = "How much of each agency's privacy budget the job takes: more gives a better model. Leave it \
+                       empty for the most that the published limits and the study allow, up to 2.";
+        html! {
+            (self.field("target", "Target", "The column that the model predicts.", |field| field.choice(&targets)))
+            (marked(problem, &boxes("columns", "Columns that the model reads", &about, &features)))
+            (self.field("epsilon", "Epsilon", epsilon, |field| field.line()))
+            (self.field(
+                "purpose",
+                "Purpose",
+                "What the model is for, in one sentence that data stewards read. Optional.",
+                |field| field.short_line(MAX_DESCRIPTION_CHARS)
+            ))
+            (boxes("curve", "Learning curve", "An eighth of the records is held out for this. Epsilon stays the same.", &curve))
+        }
+    }
+
+    fn further_fields(&self, needs_person: bool) -> Markup {
+        let is_used = |name: &&str| !self.choices.value(name).is_empty();
+        // A mistake of the whole job is often repaired by one of these fields.
+        let is_open = needs_person
+            || FURTHER_FIELDS.iter().any(is_used)
+            || problem_of(self.wrong, "job").is_some();
+        let families = [
+            ("", "Boosted trees, unless policies exclude them"),
+            ("mlp", "Neural network"),
+            ("cox", "Cox model, for times to an event"),
+        ];
+        let kinds = [
+            ("", "As the cards suggest"),
+            ("classes", "Classes"),
+            ("number", "A number"),
+            ("count", "A count"),
+        ];
+        let numbers = self.column_list("None", |column| column.number.is_some());
+        let positive = "The target's value whose probability is predicted, or that marks the event (--positive, --event).";
+        let duration = "How long each record was followed, if the model is to predict when the target happens (--duration).";
+        let exposure =
+            "For a count: the column with the time or amount in which it was counted (--exposure).";
+        let person = "Needed where budgets protect persons with several records. The card's contact knows it (--person).";
+        html! {
+            details open[is_open] {
+                summary { "Further settings" }
+                p.note { "Messages name these settings by their command-line options, which are given in brackets." }
+                (self.field("family", "Model", "The model family (--family).", |field| field.choice(&families)))
+                (self.field("kind", "Kind of target", "What the target holds (--kind).", |field| field.choice(&kinds)))
+                (self.field("positive", "Positive value", positive, |field| field.line()))
+                (self.field("duration", "Duration", duration, |field| field.choice(&numbers)))
+                (self.field("exposure", "Exposure", exposure, |field| field.choice(&numbers)))
+                (self.field("person", "Column with the person identifier", person, |field| field.line()))
+            }
+        }
+    }
+}

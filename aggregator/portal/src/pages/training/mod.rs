@@ -1,0 +1,70 @@
+//! `/train`: trains a model from the browser. A form or a job file leads to a review, and the review submits the job.
+//!
+//! All forms that are posted here are multipart, because a job file is larger than other forms may be.
+
+pub mod file;
+pub mod form;
+mod review;
+
+use maud::{Markup, html};
+use tributary_control_plane::studies::StudyStatus;
+use tributary_render::one_of;
+
+use super::fields::{hint, marked};
+use super::projects;
+use crate::request::page_content::Problem;
+use crate::request::trouble::Wrong;
+use crate::request::visitor::Visitor;
+
+/// The guided form.
+pub const FORM: &str = "/train";
+/// The page for job files.
+pub const FILE: &str = "/train/file";
+/// Where the review's button posts to.
+pub const SUBMIT: &str = "/train/submit";
+
+/// A button that opens the training form with these fields set; empty for a visitor who may not submit jobs.
+pub fn button(visitor: &Visitor, fields: &[(&str, &str)], words: &str) -> Markup {
+    html! {
+        @if visitor.admits(FORM) {
+            form action=(FORM) {
+                @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+                button type="submit" { (words) }
+            }
+        }
+    }
+}
+
+/// The problem with one field, if that field is the wrong one.
+fn problem_of<'a>(wrong: Option<&'a Wrong>, field: &str) -> Option<&'a str> {
+    wrong.filter(|wrong| wrong.field == field).map(|wrong| wrong.problem.as_str())
+}
+
+/// The fields `project` and `study`, each only where there is something to choose. `no_study` labels the empty choice.
+async fn scope_fields(
+    visitor: &Visitor,
+    (project, study): (&str, &str),
+    studies: &[StudyStatus],
+    no_study: &str,
+    wrong: Option<&Wrong>,
+) -> Result<Markup, Problem> {
+    let project = projects::field(&visitor.view(), project, problem_of(wrong, "project")).await?;
+    let mut choices = vec![("", no_study.to_owned())];
+    choices.extend(studies.iter().map(|status| {
+        let (title, epsilon, state) =
+            (&status.study.title, status.study.epsilon, status.in_short());
+        (status.hash.as_str(), format!("{title}, up to epsilon {epsilon}: {state}"))
+    }));
+    if !choices.iter().any(|(hash, _)| *hash == study) {
+        choices.push((study, format!("Study {study}")));
+    }
+    let choices: Vec<_> =
+        choices.iter().map(|(hash, words)| (*hash, words.as_str(), *hash == study)).collect();
+    let problem = problem_of(wrong, "study");
+    let about =
+        hint(problem, "Under an approved study, data stewards do not have to approve each job.");
+    Ok(html! {
+        (project)
+        @if choices.len() > 1 { (marked(problem, &one_of("study", "Study", &about, &choices))) }
+    })
+}

@@ -1,0 +1,128 @@
+//! The review of a job before it is submitted: what it costs, why it would be refused, and the button that submits it.
+
+use maud::{Markup, html};
+use tributary_control_plane::project_file::NONE;
+use tributary_control_plane::query::agencies_in_words;
+use tributary_control_plane::text::some_of;
+use tributary_job::spec::FeatureSpec;
+use tributary_render::facts;
+
+use super::{FILE, SUBMIT};
+use crate::content::training::{JobText, Review};
+use crate::request::trouble::Wrong;
+use crate::request::upload;
+
+/// The identifier of the review, to which forms scroll.
+pub const ANCHOR: &str = "review";
+
+/// Most agencies or columns that the summary names; the job file has all.
+const MAX_NAMES: usize = 30;
+
+/// Takes the place of the review if a field is wrong.
+pub fn mistake(wrong: &Wrong) -> Markup {
+    html! {
+        section.attention id=(ANCHOR) {
+            h2 { "Nothing was submitted" }
+            p.text { (wrong.problem) }
+            @if wrong.field != "job" { p { a href={ "#" (wrong.field) } { "Go to the field" } } }
+        }
+    }
+}
+
+/// The review. `draft_notes` are the decisions that were made when the job was drafted.
+pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &str) -> Markup {
+    let (preview, spec) = (&review.preview, &review.preview.spec);
+    let is_refused = !preview.refusals.is_empty() && review.duplicate.is_none();
+    // The job is submitted in the project and under the study that are shown, whatever changes meanwhile.
+    let shown = JobText {
+        toml: job.toml.clone(),
+        project: spec.project.as_deref().unwrap_or(NONE).to_owned(),
+        study: spec.study.clone().unwrap_or_default(),
+    };
+    let button = format!("Submit to {}", agencies_in_words(spec.agencies.len()));
+    let notes = draft_notes.iter().chain(&preview.default_notes).chain(&preview.notes);
+    html! {
+        div id=(ANCHOR) {
+            @if is_refused {
+                section.attention {
+                    h2 { "Why it would be refused" }
+                    ul { @for refusal in &preview.refusals { li { (refusal) } } }
+                    p { "Nothing was submitted and nothing was spent. Change the job above and check it again." }
+                }
+            }
+            section {
+                h2 { "What it costs" }
+                p { (cost(review)) }
+                (summary(review))
+                h3 { "What to know" }
+                ul { @for note in notes { li { (note.strip_prefix("note: ").unwrap_or(note)) } } }
+                @if let Some(id) = &review.duplicate {
+                    p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "follow it" } "." }
+                } @else if !is_refused {
+                    p.note { "No refusal is foreseen. Agencies may have limits that they do not publish, and decide for themselves." }
+                    (upload::form(SUBMIT, token, &hidden(&shown), &button))
+                }
+            }
+        }
+    }
+}
+
+/// The text of a drafted job, and a button that opens it for editing.
+pub fn job_file(job: &JobText, token: &str) -> Markup {
+    html! {
+        details {
+            summary { "The job file" }
+            pre.text { (job.toml) }
+            (upload::form(FILE, token, &hidden(job), "Edit the job file"))
+        }
+    }
+}
+
+fn hidden(job: &JobText) -> Markup {
+    html! {
+        @for (name, value) in [("job", &job.toml), ("project", &job.project), ("study", &job.study)] {
+            input type="hidden" name=(name) value=(value);
+        }
+    }
+}
+
+fn cost(review: &Review) -> String {
+    let promise = review.preview.spec.privacy.mode.promise();
+    match review.preview.plan.epsilon() {
+        Ok(Some(cost)) => format!(
+            "At most epsilon {:.3} at delta {:e} of each agency's budget. The job {promise}.",
+            cost.epsilon, cost.delta
+        ),
+        Ok(None) => format!("No budget, since no noise is added: the job {promise}."),
+        Err(error) => format!("The cost cannot be computed: {error}."),
+    }
+}
+
+fn summary(Review { preview, study, .. }: &Review) -> Markup {
+    let spec = &preview.spec;
+    let columns = spec.data.features.iter().map(|feature| match feature {
+        FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. } => {
+            column.clone()
+        }
+        FeatureSpec::Block { prefix, count, .. } => format!("{count} columns {prefix}*"),
+    });
+    let study =
+        study.as_ref().map(|status| format!("{}: {}", status.study.title, status.in_short()));
+    let project = spec.project.as_ref().map(|name| format!("{name}, whose members see the job"));
+    facts(&[
+        ("purpose", spec.description.clone()),
+        ("dataset", spec.dataset.clone()),
+        ("target", spec.data.label.column.clone()),
+        ("columns", some_of(columns, MAX_NAMES).unwrap_or_default()),
+        ("agencies", some_of(&spec.agencies, MAX_NAMES).unwrap_or_default()),
+        ("secure rounds", preview.plan.rounds.to_string()),
+        (
+            "study",
+            study.unwrap_or_else(|| "none: data stewards may have to approve this job".to_owned()),
+        ),
+        (
+            "project",
+            project.unwrap_or_else(|| "none: everybody with a role sees the job".to_owned()),
+        ),
+    ])
+}

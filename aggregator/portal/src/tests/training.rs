@@ -1,0 +1,241 @@
+//! From the training form or a job file to a queued job.
+
+use tributary_job::JobSpec;
+use tributary_wire::limits::MAX_JOB_BYTES;
+
+use super::*;
+
+const TOY: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
+
+/// The form, filled in.
+const CHOICES: &str =
+    "/train?dataset=flights&target=dep_delay&columns=dep_delay&columns=origin+%2F+airport";
+
+impl Site {
+    /// Sends a multipart form with exactly these fields. The field `file` is sent as a file.
+    async fn multipart(&self, path: &str, cookie: &str, fields: &[(&str, &[u8])]) -> String {
+        let mut body = Vec::new();
+        for (name, content) in fields {
+            let file = if *name == "file" { "; filename=\"../job.toml\"" } else { "" };
+            body.extend(
+                format!("--edge\r\ncontent-disposition: form-data; name=\"{name}\"{file}\r\n\r\n")
+                    .bytes(),
+            );
+            body.extend([content, &b"\r\n"[..]].concat());
+        }
+        body.extend(b"--edge--\r\n");
+        let head = format!(
+            "POST {path} HTTP/1.1\r\nhost: x\r\ncookie: {cookie}\r\ncontent-length: {}\r\n\
+             content-type: multipart/form-data; boundary=edge\r\n\r\n",
+            body.len()
+        );
+        let mut stream = TcpStream::connect(self.address).await.unwrap();
+        stream.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
+        answer
+    }
+
+    async fn upload(&self, cookie: &str, file: &[u8]) -> String {
+        let token = self.token(cookie).await;
+        self.multipart("/train/file", cookie, &[("token", token.as_bytes()), ("file", file)]).await
+    }
+
+    /// Presses the button of a review, with the line ends that a browser sends.
+    async fn press_submit(&self, cookie: &str, review: &str) -> String {
+        let form = review.split("action=\"/train/submit\"").nth(1).expect(review);
+        let value = |name: &str| {
+            let after = form.split(&format!("name=\"{name}\" value=\"")).nth(1).unwrap();
+            let escaped = after.split('"').next().unwrap().replace('\n', "\r\n");
+            let entities = [("&quot;", "\""), ("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];
+            entities.iter().fold(escaped, |text, (entity, letter)| text.replace(entity, letter))
+        };
+        let fields = ["token", "job", "project", "study"].map(|name| (name, value(name)));
+        let fields: Vec<_> = fields.iter().map(|(name, text)| (*name, text.as_bytes())).collect();
+        self.multipart("/train/submit", cookie, &fields).await
+    }
+
+    /// The job to which a submission has led.
+    async fn submitted(&self, answer: &str) -> JobSpec {
+        let id = header(answer, "location").strip_prefix("/jobs/").expect(answer);
+        let stored = self.store.job(id).await.unwrap().unwrap();
+        assert_eq!(stored.submitter, "researcher/ada");
+        tributary_control_plane::jobs::StoredJob::new(stored).spec().unwrap().clone()
+    }
+
+    async fn job_count(&self) -> usize {
+        self.store.jobs().await.unwrap().len()
+    }
+}
+
+#[tokio::test]
+async fn the_form_shows_the_cost_and_submits_that_job_once() {
+    let site = Site::start("").await;
+    let ada = site.enter("researcher/ada").await;
+    for path in ["/catalogue/nih/flights", "/jobs/over"] {
+        assert!(site.get(path, &ada).await.contains("action=\"/train\""), "{path}");
+    }
+    assert!(site.get("/train", &ada).await.contains("flights (6 agencies)"));
+    let form = site.get("/train?dataset=flights", &ada).await;
+    assert!(
+        form.contains("value=\"dep_delay\" checked") && !form.contains("tail_number"),
+        "{form}"
+    );
+
+    let before = site.job_count().await;
+    let purpose = "%3Cscript%3Ealert(1)%3C/script%3E+%22%5C";
+    let review =
+        site.get(&format!("{CHOICES}&epsilon=0.5&curve=yes&purpose={purpose}"), &ada).await;
+    assert!(
+        review.contains("At most epsilon 0.") && review.contains("Submit to 6 agencies"),
+        "{review}"
+    );
+    assert!(!review.contains("<script"), "{review}");
+    assert_eq!(site.job_count().await, before, "a review stores nothing");
+
+    let (first, second) =
+        tokio::join!(site.press_submit(&ada, &review), site.press_submit(&ada, &review));
+    assert_eq!(header(&first, "location"), header(&second, "location"));
+    assert_eq!(site.job_count().await, before + 1);
+    let job = site.submitted(&first).await;
+    assert_eq!(job.description, format!("{SCRIPT} \"\\"));
+    assert_eq!((job.data.label.column.as_str(), job.data.features.len()), ("dep_delay", 1));
+    assert_eq!(job.privacy.epsilon, Some(0.5));
+    assert!(
+        job.evaluation.unwrap().every.unwrap() < job.training.rounds,
+        "a curve has several points"
+    );
+
+    let page = site.get(header(&first, "location"), &ada).await;
+    for part in ["What it waits for", "Cancel this job", "The learning curve appears here"] {
+        assert!(page.contains(part) && !page.contains("<script"), "{part}: {page}");
+    }
+}
+
+#[tokio::test]
+async fn a_mistake_stands_beside_its_field_and_the_choices_are_kept() {
+    let site = Site::start("").await;
+    let ada = site.enter("researcher/ada").await;
+    for (address, problem) in [
+        (format!("{CHOICES}&epsilon=0,5"), "Not possible: write a positive number"),
+        (format!("{CHOICES}&epsilon=NaN"), "Not possible: write a positive number"),
+        (format!("{CHOICES}&epsilon=&purpose=a%0Ab"), "Not possible: write one line"),
+        (format!("{CHOICES}&epsilon=&family=%22"), "Not possible: choose one of"),
+        (format!("{CHOICES}&epsilon=&kind=classes"), "which classes need"),
+        (format!("{CHOICES}&epsilon=&study=0123456789"), "href=\"#study\""),
+        (format!("{CHOICES}&epsilon=&project=other"), "href=\"#project\""),
+        (
+            "/train?dataset=flights&target=dep_delay&columns=dep_delay&epsilon=".into(),
+            "tick at least one",
+        ),
+    ] {
+        let page = site.get(&address, &ada).await;
+        assert!(page.contains(problem) && !page.contains("/train/submit"), "{address}: {page}");
+        assert!(page.contains("<option value=\"dep_delay\" selected>"), "{address}: {page}");
+    }
+    assert!(
+        site.get("/train?dataset=%3Cb%3E", &ada).await.contains("dataset &quot;&lt;b&gt;&quot;")
+    );
+}
+
+#[tokio::test]
+async fn a_job_stays_within_its_project_and_study() {
+    let site = Site::start("").await;
+    let (ada, eve) = (site.enter("researcher/ada").await, site.enter("researcher/eve").await);
+    let choices = format!("{CHOICES}&epsilon=1&study={}", site.study);
+    let review = site.get(&choices, &ada).await;
+    assert_eq!(
+        site.submitted(&site.press_submit(&ada, &review).await).await.study,
+        Some(site.study.clone())
+    );
+    assert!(
+        !site.get(&choices, &eve).await.contains("/train/submit"),
+        "the study is another person's"
+    );
+
+    fixtures::projects::create(&site.store, "ours", "").await.unwrap();
+    fixtures::projects::join(&site.store, "ours", &["cdc", "doe", "ed", "hud", "nih", "va"]).await;
+    let review = site.get(&format!("{CHOICES}&epsilon=1"), &ada).await;
+    let answer = site.press_submit(&ada, &review).await;
+    assert_eq!(site.submitted(&answer).await.project.as_deref(), Some("ours"));
+    assert_eq!(status(&site.get(header(&answer, "location"), &eve).await), 404);
+    let foreign = site.upload(&eve, format!("project = \"ours\"\n{TOY}").as_bytes()).await;
+    assert!(status(&foreign) == 400 && !foreign.contains("Title of ours"), "{foreign}");
+}
+
+#[tokio::test]
+async fn a_refusal_that_arises_after_the_review_keeps_the_job_file() {
+    let site = Site::start("").await;
+    let ada = site.enter("researcher/ada").await;
+    let choices = format!("{CHOICES}&epsilon=1");
+    let review = site.get(&choices, &ada).await;
+    for number in 0..100 {
+        queued(&site.store, &format!("toy-{number}")).await;
+    }
+    let before = site.job_count().await;
+    let refused = site.press_submit(&ada, &review).await;
+    assert!(status(&refused) == 400 && refused.contains("in the queue already"), "{refused}");
+    assert!(refused.contains("dataset = &quot;flights&quot;"), "{refused}");
+    assert_eq!(site.job_count().await, before);
+    let review = site.get(&choices, &ada).await;
+    assert!(
+        review.contains("Why it would be refused") && !review.contains("/train/submit"),
+        "{review}"
+    );
+}
+
+#[tokio::test]
+async fn a_file_from_windows_is_the_same_job() {
+    let site = Site::start("").await;
+    let ada = site.enter("researcher/ada").await;
+    // Near the size limit, and twice that as UTF-16.
+    let padding = "# comment\n".repeat(MAX_JOB_BYTES / 12);
+    let text = format!("\u{feff}{}{padding}", TOY.replace("made-up", "m\u{e4}de-up"));
+    let file: Vec<u8> =
+        text.replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let review = site.upload(&ada, &file).await;
+    let job = site.submitted(&site.press_submit(&ada, &review).await).await;
+    assert!(job.description.contains("m\u{e4}de-up"), "{}", job.description);
+    assert_eq!(job.data, JobSpec::from_toml(TOY).unwrap().data);
+}
+
+#[tokio::test]
+async fn a_wrong_file_gets_its_cause_and_queues_nothing() {
+    let site = Site::start("").await;
+    let (ada, before) = (site.enter("researcher/ada").await, site.job_count().await);
+    // A scenario names its job by a path, which must not be followed.
+    let folder = tempfile::tempdir().unwrap();
+    let on_server = folder.path().join("job.toml");
+    let scenario = format!("job = '{}'\n", on_server.display());
+    std::fs::write(on_server, TOY).unwrap();
+    for (file, code, cause) in [
+        (Vec::new(), 400, "no file was chosen"),
+        (b"name = \"\xe4\"".to_vec(), 400, "line 1 is not UTF-8"),
+        (format!("</textarea>{SCRIPT}").into_bytes(), 400, "&lt;/textarea&gt;&lt;script&gt;"),
+        (TOY.replace("dataset =", "datset =").into_bytes(), 400, "datset"),
+        (scenario.into_bytes(), 400, "missing field"),
+        (vec![b'#'; MAX_JOB_BYTES + 1], 400, "at most 1 MiB"),
+        (vec![b'#'; 10 * MAX_JOB_BYTES], 413, "at most 1 MiB"),
+    ] {
+        let page = site.upload(&ada, &file).await;
+        assert!(status(&page) == code && page.contains(cause), "{cause}: {page}");
+        assert!(!page.contains("/train/submit") && !page.contains("<script"), "{cause}: {page}");
+    }
+    assert_eq!(site.job_count().await, before);
+}
+
+#[tokio::test]
+async fn a_submission_needs_the_role_and_the_token_of_its_session() {
+    let site = Site::start("").await;
+    let (ada, auditor) = (site.enter("researcher/ada").await, site.enter("auditor/joe").await);
+    let (token, before) = (site.token(&auditor).await, site.job_count().await);
+    let job = TOY.replace("made-up", "new");
+    for (cookie, token, code) in
+        [(&*ada, "", 403), (&ada, &token, 403), (&auditor, &token, 403), ("", "", 401)]
+    {
+        let fields = [("token", token.as_bytes()), ("job", job.as_bytes())];
+        assert_eq!(status(&site.multipart("/train/submit", cookie, &fields).await), code);
+    }
+    assert_eq!(status(&site.post("/train/submit", &ada, "job=x").await), 403, "not multipart");
+    assert_eq!(site.job_count().await, before);
+}

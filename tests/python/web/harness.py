@@ -1,0 +1,110 @@
+"""Starts Chromium for a script that `tests/tests/web/walk.rs` runs, and reports what is wrong with the pages.
+
+A script ends with `run(site, steps)`. Every page that a `Person` reaches is checked by axe in the light and the dark
+scheme, and has to fit a window of 360 pixels.
+"""
+
+from __future__ import annotations
+
+import argparse
+import dataclasses
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from browsing import WIDE, Inspector, Person
+from playwright.sync_api import Browser, Locator, sync_playwright
+
+# Nothing but the pages of the test is to be loaded.
+QUIET = [
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--no-first-run",
+]
+# Text that a user may type where others read it.
+SCRIPT = "<script>document.body.remove()</script>"
+
+
+@dataclasses.dataclass
+class Scene:
+    """What the steps of a script share. `description` is the JSON that the Rust test has passed."""
+
+    browser: Browser
+    inspector: Inspector
+    description: dict[str, Any]
+    pictures: pathlib.Path | None
+
+    def aggregator(self, *arguments: str) -> str:
+        """Runs a command on the aggregator's machine and returns its output; needs `aggregator` in the description."""
+        program, folder = self.description["aggregator"]
+        done = subprocess.run(
+            [program, *arguments, "--data-dir", folder],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, f"{arguments}: {done.stderr}"
+        return done.stdout.strip()
+
+    def sign_in(self, member: str) -> Person:
+        """Signs a person in at the portal, as in `researcher/ada`."""
+        link = self.aggregator("role", "link", member).splitlines()[-1]
+        return Person(self.browser, self.inspector, link, "Sign in")
+
+    def picture(self, name: str, person: Person, until: Locator | None = None) -> None:
+        """Saves the page for the guides, down to the end of a part of it, if pictures are wanted."""
+        if self.pictures is None:
+            return
+        box = (until or person.page.locator("main")).bounding_box()
+        assert box is not None
+        path = self.pictures / f"{name}.png"
+        height = box["y"] + box["height"] + 18
+        person.page.screenshot(
+            path=path,
+            full_page=True,
+            clip={"x": 0, "y": 0, "width": WIDE["width"], "height": height},
+        )
+        if shutil.which("pngquant"):
+            subprocess.run(
+                [
+                    "pngquant",
+                    "--force",
+                    "--skip-if-larger",
+                    "--output",
+                    path,
+                    "48",
+                    path,
+                ],
+                check=False,
+            )
+
+
+def run(site: str, steps: Sequence[Callable[[Scene], None]]) -> None:
+    """Runs the steps in order. `site` is the key of the description that holds an address of the pages under test."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("description", type=pathlib.Path)
+    parser.add_argument("browser")
+    parser.add_argument("--pictures", type=pathlib.Path)
+    options = parser.parse_args()
+    description = json.loads(options.description.read_text())
+    # The sandbox of browsers does not work for root.
+    arguments = QUIET + (["--no-sandbox"] if os.geteuid() == 0 else [])
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(
+            executable_path=options.browser, args=arguments
+        )
+        inspector = Inspector(browser, "/".join(description[site].split("/")[:3]))
+        scene = Scene(browser, inspector, description, options.pictures)
+        for step in steps:
+            start = time.monotonic()
+            step(scene)
+            print(f"{step.__name__}: {time.monotonic() - start:.1f} s", flush=True)
+        browser.close()
+    assert not inspector.wrong, "\n".join(["", *inspector.wrong])
+    print(f"{len(inspector.seen)} pages, nothing wrong")

@@ -1,0 +1,151 @@
+"""A researcher trains a model in the browser, from the form and from a job file, and an operator checks the federation."""
+
+from __future__ import annotations
+
+import json
+import pathlib
+import re
+import struct
+import tempfile
+
+from browsing import Person
+from harness import SCRIPT, Scene, run
+
+DEMO_JOB = (
+    pathlib.Path(__file__).parents[3] / "simulations/scenarios/demo/portal/delays.toml"
+)
+
+
+def upload(person: Person, content: bytes) -> None:
+    person.page.get_by_label("Job file", exact=True).set_input_files(
+        {"name": "job.toml", "mimeType": "application/octet-stream", "buffer": content}
+    )
+    person.press("Upload")
+
+
+def trains_from_the_form(scene: Scene) -> None:
+    """From a dataset's page through mistakes and the cost to a learning curve and the model's file."""
+    ada = scene.sign_in("researcher/ada")
+    ada.go(f"/jobs/{scene.description['job']}")
+    ada.waits_for("Training is finished")
+    ada.follow("Train")
+    ada.press("Choose the columns")
+    ada.go("/catalogue/b6/flights")
+    ada.press("Train a model")
+    study = ada.page.get_by_role("radio", name="Delays by hour of day")
+    assert study.is_checked(), "the approved study is preselected"
+    ada.page.get_by_label("Target", exact=True).select_option("late")
+    ada.page.get_by_role("checkbox", name="humid").uncheck()
+    ada.fill({"Epsilon": "0,5", "Purpose": f"Predict {SCRIPT} delays"})
+    ada.press("See what it costs")
+    ada.reads("Nothing was submitted", "Not possible: write a positive number")
+    # The study allows epsilon 1.
+    ada.fill({"Epsilon": "3"})
+    ada.press("See what it costs")
+    assert ada.page.get_by_role("button", name="Submit to").count() == 0, ada.said()
+    ada.fill({"Epsilon": "0.5"})
+    ada.page.get_by_role("radio", name="None", exact=True).check()
+    ada.press("See what it costs")
+    ada.reads(
+        "At most epsilon 0.", SCRIPT, "distance, hour, month, origin, precip, visib"
+    )
+    scene.picture("portal-train", ada, ada.part("What it costs"))
+    ada.press("Submit to 5 agencies")
+    ada.reads(SCRIPT)
+    ada.waits_for("Training is finished")
+    curve = ada.part("How good its model is")
+    assert curve.get_by_role("img").count() > 0, ada.said()
+    curve.get_by_text("The same as a table").click()
+    readings = [
+        float(row)
+        for row in re.findall(r"^\d+\t(0\.\d+)", curve.inner_text(), flags=re.MULTILINE)
+    ]
+    assert len(readings) >= 4 and readings[-1] > 0.6, curve.inner_text()
+    print("AUC by evaluation:", readings)
+    ada.follow("see the model and download it")
+    with tempfile.TemporaryDirectory() as folder:
+        model = ada.download("model.safetensors", pathlib.Path(folder)).read_bytes()
+        card = ada.download("model-card.json", pathlib.Path(folder)).read_text()
+        markdown = ada.download("model-card.md", pathlib.Path(folder)).read_text()
+    (length,) = struct.unpack("<Q", model[:8])
+    assert (
+        json.loads(model[8 : 8 + length]) and SCRIPT in json.loads(card)["description"]
+    )
+    assert "<script" not in markdown, markdown
+
+
+def trains_from_a_file(scene: Scene) -> None:
+    """Wrong files, and then one as Notepad saves it; its job waits for data stewards and is cancelled."""
+    ada = scene.sign_in("researcher/ada")
+    ada.follow("Train")
+    ada.follow("upload a job file")
+    upload(ada, b"#" * 20_000_000)
+    ada.reads("a job file has at most 1 MiB")
+    ada.follow("Choose another file")
+    upload(ada, 'description = "Größe"'.encode("cp1252"))
+    ada.reads("line 1 is not UTF-8")
+    text = DEMO_JOB.read_text().replace('name = "delays"', 'name = "uploaded"')
+    upload(
+        ada,
+        text.replace("\ndataset =", "\ndatset =")
+        .replace("\n", "\r\n")
+        .encode("utf-16"),
+    )
+    ada.reads("Nothing was submitted", "datset")
+    editor = ada.page.get_by_label("Text of the job file")
+    editor.fill(editor.input_value().replace("datset", "dataset"))
+    ada.press("See what it costs")
+    ada.press("Submit to 5 agencies")
+    # Its model's documents name the agencies, which no policy lets pass by itself.
+    ada.waits_for("It waits for a data steward at ")
+    ada.press("Cancel this job")
+    ada.press("Cancel the job")
+    ada.waits_for("cancelled")
+    assert "What it waits for" not in ada.said()
+
+
+def edits_a_draft(scene: Scene) -> None:
+    """The job file of the form can be changed before it is submitted."""
+    ada = scene.sign_in("researcher/ada")
+    ada.go(
+        "/train?dataset=flights&target=distance&columns=origin&epsilon=0.2&family=mlp"
+    )
+    ada.page.get_by_text("The job file", exact=True).click()
+    ada.press("Edit the job file")
+    assert (
+        'family = "mlp"' in ada.page.get_by_label("Text of the job file").input_value()
+    )
+    ada.reads("At most epsilon 0.")
+
+
+def checks_the_federation(scene: Scene) -> None:
+    """The operator's page before and after an agency is revoked; other roles do not get it."""
+    bob = scene.sign_in("operator/bob")
+    bob.follow("Operations")
+    bob.reads(
+        "5 of 5\nagencies connected",
+        "healthy",
+        "researcher/ada",
+        "The certificate of the authority is valid",
+    )
+    scene.picture("portal-operations", bob, bob.part("Agencies"))
+    scene.aggregator("node", "revoke", "aa")
+    bob.waits_for("4 of 4")
+    assert "revoked" in bob.part("Agencies").inner_text()
+    bob.fill({"Find an agency, a person or a project": "ada"})
+    bob.press("Search")
+    assert "operator/bob" not in bob.part("People").inner_text()
+    for member in ["researcher/ada", "auditor/eve"]:
+        assert scene.sign_in(member).go("/operations") == 403, member
+
+
+if __name__ == "__main__":
+    run(
+        "desk",
+        [
+            trains_from_the_form,
+            trains_from_a_file,
+            edits_a_draft,
+            checks_the_federation,
+        ],
+    )

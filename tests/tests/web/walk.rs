@@ -1,0 +1,82 @@
+//! Runs a script of `tests/python/web` that walks through pages in Chromium and checks each of them with axe.
+//!
+//! `tests/python/web/harness.py` is the scripts' side of this.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use std::{env, fs};
+
+use serde_json::Value;
+use tributary_tests::call::call_within;
+use tributary_tests::python;
+
+/// What the scripts import, one package of the requirements each.
+const MODULES: &str = "axe_playwright_python, playwright";
+
+/// Names a browser that is not on the PATH, or none of [`BROWSERS`].
+const BROWSER: &str = "TRIBUTARY_CHROMIUM";
+
+/// What Chromium is called.
+const BROWSERS: [&str; 4] =
+    ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
+
+/// Names the folder that gets the pictures of the guides, below the repository.
+const PICTURES: &str = "TRIBUTARY_PICTURES";
+
+/// Time for one script, on a machine that is busy with other tests.
+const LIMIT: Duration = Duration::from_secs(900);
+
+/// Chromium, and a Python that can drive it.
+pub struct Walker {
+    pub browser: PathBuf,
+    pub python: PathBuf,
+}
+
+/// Finds both. Prints why the test is skipped and returns `None` if one is missing, or if long tests are not wanted.
+pub fn prepare() -> Option<Walker> {
+    if env::var_os("TRIBUTARY_ALL").is_none() {
+        println!("skipped: long; `cargo xtask test --all` runs it");
+        return None;
+    }
+    let Some(browser) = browser() else {
+        println!("skipped: there is no Chromium on the PATH, and {BROWSER} names none");
+        return None;
+    };
+    let python = python::with(MODULES, "portal.txt", Path::new(env!("CARGO_TARGET_TMPDIR")))?;
+    Some(Walker { browser, python })
+}
+
+impl Walker {
+    /// Runs a script, named by its path below `tests/python`, which gets `description` as its scene.
+    ///
+    /// # Errors
+    /// The script's output, if a step fails or a page has a fault.
+    pub fn run(&self, script: &str, description: &Value) -> Result<(), String> {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("scene.json");
+        fs::write(&file, description.to_string()).unwrap();
+        let mut walk = Command::new(&self.python);
+        walk.arg(python::folder().join(script)).arg(file).arg(&self.browser);
+        walk.env("PYTHONPATH", python::folder());
+        if let Some(pictures) = env::var_os(PICTURES) {
+            walk.arg("--pictures").arg(tributary_tests::root().join(pictures));
+        }
+        let outcome = call_within(&mut walk, LIMIT);
+        if outcome.code == Some(0) && outcome.stdout.ends_with("pages, nothing wrong\n") {
+            print!("{}", outcome.stdout);
+            return Ok(());
+        }
+        Err(format!("{}{}", outcome.stdout, outcome.stderr))
+    }
+}
+
+fn browser() -> Option<PathBuf> {
+    let named = env::var_os(BROWSER).map(PathBuf::from);
+    let path = env::var_os("PATH").unwrap_or_default();
+    let mut known =
+        env::split_paths(&path).flat_map(|folder| BROWSERS.map(|name| folder.join(name)));
+    named.or_else(|| known.find(|program| program.is_file()))
+}
