@@ -96,7 +96,7 @@ def set_up(stack):
     secret.write_text("of last year")
     assert "the provider refuses the client" in call("node", "check-config")
     secret.write_text("s3cret")
-    assert "desk" not in call("node", "check-config")
+    assert "sign_in" not in call("node", "check-config")
     start(stack, "desk", command("node", "desk", "--service"), "the desk serves")
     details = [
         "--full-name",
@@ -258,7 +258,7 @@ def main():
         inspector = Inspector(browser, DESK)
         walk(browser, inspector)
         browser.close()
-    with_script = ("Your passkey,", "Confirm your approval,")
+    with_script = ("Your passkey - ", "Confirm your approval - ")
     wrong = [
         line
         for line in inspector.wrong

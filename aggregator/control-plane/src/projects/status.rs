@@ -173,7 +173,9 @@ pub fn choose<'a>(
 fn words(one: &AgencyStanding) -> String {
     match one.standing {
         Standing::Approved => format!("joined until {}", one.until_text()),
-        Standing::Refused => "refused or left by a data steward there".to_owned(),
+        Standing::Refused if one.message.is_none() => {
+            "refused or left by a data steward there".to_owned()
+        }
         Standing::Unanswered => "no answer yet".to_owned(),
         Standing::Outdated => "not asked: its software knows no projects".to_owned(),
         _ => one.words(),

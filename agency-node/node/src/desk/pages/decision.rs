@@ -303,7 +303,7 @@ pub async fn decide(
 /// What was decided.
 fn done(title: &str, hash: &str, words: &str, note: Option<&str>) -> PageContent {
     let main = html! {
-        p.lead { (words) "." }
+        p.lead.text { (words) "." }
         @if let Some(note) = note { p { "Note: " (in_a_page(note)) "." } }
         p { a href={ "/requests/" (hash) } { "Back to the request" } }
         p { a href="/requests" { "All requests" } }
