@@ -1,6 +1,7 @@
 //! All integration tests of this crate as one program: each program more is linked by itself.
 
 mod architecture;
+mod clients;
 mod consent;
 mod deployment;
 mod docs;

@@ -1,8 +1,11 @@
-"""Tributary's simulations and their results in Python.
+"""Tributary in Python: real federations, simulations and their results.
+
+>>> import tributary
+>>> federation = tributary.connect(identity="ada")          # or tributary.local("DIR"): the same methods on local files
+>>> federation.regress("late ~ distance", "flights", family="logistic", epsilon=1).summary()
 
 A simulation shows the accuracy to expect at an epsilon. Its noise follows from a seed and protects nobody.
 
->>> import tributary
 >>> model = tributary.fit(frame, target="late", site="carrier", epsilon=2)    # a data frame, or a file
 >>> model.predict_proba(frame)
 >>> tributary.FederatedClassifier(epsilon=2).fit(X, y)      # for scikit-learn's pipelines and searches
@@ -23,6 +26,7 @@ from typing import TYPE_CHECKING, Any
 from ._messages import SimulatedPrivacyWarning, TributaryWarning
 from ._program import SimulationError
 from .export import ExportError, Network, export, group_norm, load, write_job
+from .federation import Federation, FederationError, connect, local
 from .fitting import Fitted, fit
 from .model import Model, load_model
 from .results import Run
@@ -37,6 +41,8 @@ if TYPE_CHECKING:
 # Without the estimators, so that `from tributary import *` works where scikit-learn is not installed.
 __all__ = [
     "ExportError",
+    "Federation",
+    "FederationError",
     "Fitted",
     "Model",
     "Network",
@@ -46,11 +52,13 @@ __all__ = [
     "Sweep",
     "TributaryWarning",
     "Tuned",
+    "connect",
     "export",
     "fit",
     "group_norm",
     "load",
     "load_model",
+    "local",
     "simulate",
     "sweep",
     "tune",

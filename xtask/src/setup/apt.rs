@@ -15,7 +15,7 @@ use crate::support::repo::Repo;
 /// Names a browser, as the test has it.
 const NAMED: &str = "TRIBUTARY_CHROMIUM";
 
-/// What only `--all` needs: Chromium, for the test of the web pages, Node.js, promtool, Helm and an S3 server.
+/// What only `--all` needs: Chromium, for the test of the web pages, Node.js, promtool, Helm, R and an S3 server.
 pub fn bring_for_long_tests() {
     if std::env::var_os(NAMED).is_none() && !runs("chromium", &["--version"]) {
         bring("Chromium, for the test of the web pages", &["chromium"]);
@@ -28,11 +28,12 @@ pub fn bring_for_long_tests() {
     }
 }
 
-/// promtool, Helm and SeaweedFS, for the tests of alerts, charts and buckets: into `target/tools/bin`, where those look.
+/// promtool, R, Helm and SeaweedFS, for the tests of alerts, the R guide, charts and buckets: into `target/tools/bin`, where those look.
 /// Debian has neither of the last two, and may have promtool only in the package of the server, which would start if it were installed.
 fn bring_tools(root: &Path) {
     let tools = root.join("target").join("tools");
-    bring_from_conda(&tools, "helm", "--help", "kubernetes-helm");
+    bring_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
+    bring_from_conda(&tools, "Rscript", "--version", &["r-base", "r-jsonlite"]);
     bring_s3_server(root);
     if lacks(&tools, "promtool", "--version") {
         let unpacked = unpack("promtool", &tools).or_else(|_| unpack("prometheus", &tools));
@@ -44,12 +45,17 @@ fn bring_tools(root: &Path) {
 
 /// Installs actionlint, which checks the release workflow, into `target/tools/bin`.
 pub fn bring_workflow_linter(root: &Path) {
-    bring_from_conda(&root.join("target").join("tools"), "actionlint", "--version", "actionlint");
+    bring_from_conda(
+        &root.join("target").join("tools"),
+        "actionlint",
+        "--version",
+        &["actionlint"],
+    );
 }
 
 /// Installs SeaweedFS, a server that speaks S3, into `target/tools/bin`.
 pub fn bring_s3_server(root: &Path) {
-    bring_from_conda(&root.join("target").join("tools"), "weed", "version", "seaweedfs");
+    bring_from_conda(&root.join("target").join("tools"), "weed", "version", &["seaweedfs"]);
 }
 
 /// Whether a tool is neither in `tools/bin` nor on the `PATH`. It must exit with success when called with `flag`.
@@ -58,15 +64,15 @@ fn lacks(tools: &Path, tool: &str, flag: &str) -> bool {
 }
 
 /// Installs a missing tool from conda-forge. This needs micromamba.
-fn bring_from_conda(tools: &Path, tool: &str, flag: &str, package: &str) {
+fn bring_from_conda(tools: &Path, tool: &str, flag: &str, packages: &[&str]) {
     if !lacks(tools, tool, flag) {
         return;
     }
     let mut create = Command::new("micromamba");
-    create.args(["create", "-q", "-y", "-c", "conda-forge", package, "-p"]);
+    create.args(["create", "-q", "-y", "-c", "conda-forge"]).args(packages).arg("-p");
     let created = capture(create.arg(tools.join(tool)));
     if let Err(problem) = created.and_then(|_| link(tools, &format!("{tool}/bin/{tool}"))) {
-        println!("  not installed: {package}, and its tests will be skipped: {problem:#}");
+        println!("  not installed: {tool}, and its tests will be skipped: {problem:#}");
     }
 }
 

@@ -1,0 +1,90 @@
+//! An answer or a forecast as one JSON object with its cost, for programs such as the Python package.
+
+use serde_json::{Value, json};
+use tributary_job::query::{Answer, AnswerValue};
+
+use crate::{Cost, DELTA, Forecast, show};
+
+/// An answer with what a program needs besides its rows.
+#[derive(Debug, Clone)]
+pub struct Report<'a> {
+    /// The answer.
+    pub answer: &'a Answer,
+    /// The cost to each agency; `None` for an exact answer.
+    pub cost: Option<Cost>,
+    /// The number of agencies in the sum.
+    pub agencies: usize,
+    /// The job that asked; `None` for local files.
+    pub job: Option<&'a str>,
+    /// Warnings about all figures.
+    pub warnings: &'a [String],
+}
+
+impl Report<'_> {
+    /// The JSON object. Rows are arrays, so that two columns may have one name and an empty answer still has columns.
+    pub fn to_json(&self) -> Value {
+        let answer = self.answer;
+        let mut columns = Vec::new();
+        for (index, name) in answer.columns.iter().enumerate() {
+            let role = match answer.rows.first().and_then(|row| row.get(index)) {
+                Some(AnswerValue::Group(_)) => Some("group"),
+                Some(AnswerValue::Figure(_)) => Some("figure"),
+                None => None,
+            };
+            columns.push(json!({ "name": name, "role": role }));
+            if show::has_interval(answer, index) {
+                let bound = |end: &str| json!({ "name": format!("{name}_{end}"), "role": end });
+                columns.extend(["low", "high"].map(bound));
+            }
+        }
+        let rows: Vec<_> = answer.rows.iter().map(|row| show::values(answer, row)).collect();
+        json!({
+            "columns": columns,
+            "rows": rows,
+            "epsilon": self.cost.map(|cost| cost.epsilon),
+            "delta": self.cost.map(|_| DELTA),
+            "agencies": self.agencies,
+            "job": self.job,
+            "warnings": self.warnings,
+        })
+    }
+}
+
+/// What `--plan` says: what is released, the cost, and half the width of each figure's interval by the size of its group.
+pub fn forecast(forecast: &Forecast) -> Value {
+    let widths = forecast.widths.iter().flat_map(|(figure, widths)| {
+        let by_size = forecast.rows.iter().zip(widths);
+        by_size.map(
+            move |(rows, width)| json!({ "figure": figure, "rows": rows, "half_width": width }),
+        )
+    });
+    json!({
+        "releases": forecast.words,
+        "epsilon": forecast.cost.epsilon,
+        "delta": DELTA,
+        "widths": widths.collect::<Vec<_>>(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::query::{Figure, Label};
+
+    use super::*;
+
+    #[test]
+    fn a_report_keeps_codes_as_text_and_names_the_columns_of_an_empty_answer() {
+        let count = Figure { value: Some(20.0), within: Some((10.0, 30.0)) };
+        let row = vec![AnswerValue::Group(Label::Text("01".into())), AnswerValue::Figure(count)];
+        let mut answer = Answer { columns: vec!["zip".into(), "n".into()], rows: vec![row] };
+        let to_json = |answer: &Answer| {
+            Report { answer, cost: None, agencies: 3, job: None, warnings: &[] }.to_json()
+        };
+        let report = to_json(&answer);
+        assert_eq!(report["rows"], json!([["01", 20, 10, 30]]));
+        assert_eq!(report["columns"][0], json!({ "name": "zip", "role": "group" }));
+        assert_eq!(report["columns"][3], json!({ "name": "n_high", "role": "high" }));
+        answer.rows.clear();
+        assert_eq!(to_json(&answer)["columns"][1], json!({ "name": "n", "role": null }));
+    }
+}

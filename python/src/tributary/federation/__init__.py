@@ -1,0 +1,39 @@
+"""Real federations and local files behind one set of methods, built on the JSON output of the command ``tributary``.
+
+>>> federation = tributary.connect(identity="ada")    # or tributary.local("DIR")
+>>> federation.catalogue("visits")
+>>> federation.regress("back ~ age + sex", "visits", family="logistic", epsilon=1).summary()
+>>> federation.fit("visits", target="back", epsilon=2).wait().predict_proba(today)
+"""
+
+from ._command import FederationError
+from .base import Federation
+from .descriptive import Survival, Table1
+from .files import LocalFederation, local
+from .jobs import Job
+from .regression import Regression
+from .remote import RemoteFederation, connect
+from .results import Figure, Plan, Result
+from .studies import Study
+from .synthetic import Measurement, Synthetic
+from .trained import TrainedModel
+
+__all__ = [
+    "Federation",
+    "FederationError",
+    "Figure",
+    "Job",
+    "LocalFederation",
+    "Measurement",
+    "Plan",
+    "Regression",
+    "RemoteFederation",
+    "Result",
+    "Study",
+    "Survival",
+    "Synthetic",
+    "Table1",
+    "TrainedModel",
+    "connect",
+    "local",
+]

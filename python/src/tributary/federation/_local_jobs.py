@@ -1,0 +1,147 @@
+"""Training on local files, as a background simulation that outlives the Python process.
+
+A job is a folder. The simulation inherits a lock on a file in it, so any process can tell whether it still runs.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+
+from .._messages import warn, with_arguments
+from .._program import _event
+from .._progress import Display
+from .._training import SIMULATED_NOISE
+from ..results import Run
+from ..run import _warning_count
+from ._command import FederationError, Output, command_line
+from .jobs import Job
+from .trained import TrainedModel
+
+RECORD, LOG, LOCK, PID, CANCELLED = "job.json", "log.txt", "lock", "pid", "cancelled"
+#: The pooled copy of the agencies' tables, and the folder of the results.
+TABLE, RESULTS = "table.csv", "results"
+#: Seconds that ``cancel`` waits for the simulation to end.
+CANCEL_SECONDS = 10.0
+
+
+class LocalJob(Job):
+    """A simulated training job."""
+
+    def __init__(self, folder: Path, progress: bool) -> None:
+        super().__init__(folder.name, progress)
+        #: The folder with the job file, the scenario and, in ``results``, the report.
+        self.folder = folder
+
+    def start(self, dataset: str, target: str) -> None:
+        """Starts the simulation of the scenario in the job's folder."""
+        options = {"out": self.folder / RESULTS, "progress": "json"}
+        with (
+            (self.folder / LOCK).open("w") as lock,
+            (self.folder / LOG).open("wb") as log,
+        ):
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            child = subprocess.Popen(
+                command_line("run", options, [self.folder / "scenario.toml"]),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=log,
+                pass_fds=[lock.fileno()],
+                start_new_session=True,
+            )
+        threading.Thread(target=child.wait, daemon=True).start()
+        (self.folder / PID).write_text(str(child.pid))
+        now = datetime.now(timezone.utc).isoformat(timespec="microseconds")
+        # The record comes last and whole: a folder without it is no job yet.
+        pending = self.folder / f"{RECORD}.pending"
+        pending.write_text(
+            json.dumps(
+                {
+                    "dataset": dataset,
+                    "purpose": f"Predicts {target}",
+                    "submitted_at": now,
+                }
+            )
+        )
+        pending.replace(self.folder / RECORD)
+
+    def status(self) -> dict[str, Any]:
+        is_running = self._is_running()
+        shown, output, has_ended = Display(), Output(), False
+        for line in (
+            (self.folder / LOG)
+            .read_text(encoding="utf-8", errors="replace")
+            .splitlines()
+        ):
+            if event := _event(line):
+                shown.take(event)
+                has_ended |= event["event"] == "end"
+            else:
+                output.take(line, echo=False)
+        if is_running:
+            state, reason = "training", ""
+        elif (
+            has_ended
+            and not output.failure
+            and (self.folder / RESULTS / "summary.json").is_file()
+        ):
+            state, reason = "done", ""
+        elif (self.folder / CANCELLED).exists():
+            state, reason = "failed", "cancelled"
+        else:
+            state, reason = (
+                "failed",
+                output.error_message() or "its process was ended: call fit again",
+            )
+        if not is_running:
+            (self.folder / TABLE).unlink(missing_ok=True)
+        return {
+            **json.loads((self.folder / RECORD).read_text()),
+            "id": self.id,
+            "kind": "fit",
+            "submitter": "local",
+            "state": state,
+            "reason": reason,
+            "round": shown.done,
+            "rounds": shown.of or 0,
+            "step": shown.text,
+            "warnings": output.warnings,
+        }
+
+    def cancel(self) -> None:
+        if not self._is_running():
+            raise FederationError(f"job {self.id} is over already", job=self.id)
+        (self.folder / CANCELLED).touch()
+        with suppress(ProcessLookupError):
+            os.killpg(int((self.folder / PID).read_text()), signal.SIGKILL)
+        deadline = time.monotonic() + CANCEL_SECONDS
+        while self.state == "training" and time.monotonic() < deadline:
+            time.sleep(0.02)
+
+    def _result(self, status: Mapping[str, Any]) -> TrainedModel:
+        summary = Run(self.folder / RESULTS).summary
+        remarks = summary.get("remarks", [])[
+            : _warning_count(summary.get("calibration") or {})
+        ]
+        warn(map(with_arguments, [*status["warnings"], *remarks]))
+        if summary.get("epsilon") is not None:
+            Display().say(SIMULATED_NOISE)
+        return TrainedModel(self.id, self.folder / RESULTS)
+
+    def _is_running(self) -> bool:
+        with (self.folder / LOCK).open() as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return True
+        return False

@@ -1,0 +1,43 @@
+"""The pace at which jobs and studies are polled."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+from ._command import FederationError
+
+T = TypeVar("T")
+
+MIN_PAUSE_SECONDS, MAX_PAUSE_SECONDS = 0.1, 10.0
+#: Seconds for which a wait outlasts failing requests: jobs survive a restart of the aggregator, and so should their waits.
+MAX_OUTAGE_SECONDS = 120.0
+
+
+def poll(fetch: Callable[[], T], timeout: float | None, subject: str) -> Iterator[T]:
+    """Yields what ``fetch`` returns, at growing intervals, until the caller stops.
+
+    Raises:
+        TimeoutError: After ``timeout`` seconds.
+        FederationError: If the first request fails, or all of them do for two minutes.
+    """
+    started = time.monotonic()
+    yield fetch()
+    answered = time.monotonic()
+    while True:
+        elapsed = time.monotonic() - started
+        if timeout is not None and elapsed >= timeout:
+            raise TimeoutError(
+                f"{subject} after {timeout:g} s. Nothing was cancelled: wait() can be called again"
+            )
+        pause = min(max(elapsed / 20, MIN_PAUSE_SECONDS), MAX_PAUSE_SECONDS)
+        time.sleep(pause if timeout is None else min(pause, timeout - elapsed))
+        try:
+            value = fetch()
+        except FederationError:
+            if time.monotonic() - answered > MAX_OUTAGE_SECONDS:
+                raise
+            continue
+        answered = time.monotonic()
+        yield value

@@ -1,0 +1,507 @@
+"""The methods that real federations and local files share. Each is a command of ``tributary`` with its JSON output."""
+
+from __future__ import annotations
+
+import copy
+import os
+import tempfile
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from datetime import date
+from enum import Enum
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Literal, Union, overload
+
+from .. import _settings
+from .._scenario import AnyPath, temporary_folder
+from . import _command
+from ._catalogue import Entry, columns_frame, datasets_frame
+from ._tables import answer_frame, require_pandas
+from .descriptive import Survival, Table1
+from .jobs import Job, jobs_frame
+from .regression import Regression
+from .results import Plan, Result
+from .studies import Status, Study, projects_frame, studies_frame
+from .synthetic import Measurement, Synthetic
+
+if TYPE_CHECKING:
+    import pandas
+    from typing_extensions import Self
+
+
+class Default(Enum):
+    """Stands for an argument that is left to the command, where ``None`` has a meaning of its own."""
+
+    DEFAULT = "the command's default"
+
+    def __repr__(self) -> str:
+        return "default"
+
+
+DEFAULT = Default.DEFAULT
+#: A number, or ``None`` for a result without noise.
+Epsilon = Union[float, Literal["none"], Default, None]
+#: One column's name, or several.
+Names = Union[str, Sequence[str]]
+
+#: The class of a result by the field ``analysis`` of its JSON.
+RESULTS: dict[str, type[Result]] = {
+    "regression": Regression,
+    "survival": Survival,
+    "table1": Table1,
+    "synthesize": Measurement,
+}
+
+
+class Federation(ABC):
+    """Tables at several agencies: real ones from ``tributary.connect``, or files from ``tributary.local``.
+
+    Keyword arguments that a method does not list are options of its command: ``records_per_person=3`` is
+    ``--records-per-person 3``, and ``again=True`` is ``--again``. All methods that ask the agencies take ``study`` and
+    ``project``, and with ``plan=True`` they return a ``Plan`` and cost nothing. Failures raise ``FederationError``.
+    """
+
+    def __init__(self, progress: bool) -> None:
+        require_pandas()
+        #: Whether progress bars and the commands' notes are shown. Warnings always are.
+        self.progress = progress
+        self._scope: dict[str, Any] = {}
+
+    def using(
+        self, study: Study | str | None = None, *, project: str | None = None
+    ) -> Self:
+        """The same federation, with a study or a project for all of its calls."""
+        scoped = copy.copy(self)
+        scoped._scope = self._scoped({"study": study, "project": project})
+        return scoped
+
+    def catalogue(
+        self,
+        table: str | None = None,
+        *,
+        search: str | None = None,
+        by_agency: bool = False,
+    ) -> pandas.DataFrame:
+        """The datasets of all agencies or, with ``table``, the columns of one with their bounds and values.
+
+        Args:
+            table: A dataset's name. Its columns have the widest bounds of all agencies, and all of their values.
+            search: Only list the datasets that match all of these words.
+            by_agency: With ``table``, give a row for each column and agency.
+        """
+        if table is None:
+            return datasets_frame(self._datasets(search or ""))
+        if search is not None:
+            raise TypeError(
+                "search finds datasets, and table names one: give one of them"
+            )
+        return columns_frame(self._entries(table), by_agency)
+
+    catalog = catalogue
+
+    @overload
+    def query(
+        self, sql: str, *, plan: Literal[False] = False, **options: Any
+    ) -> pandas.DataFrame: ...
+    @overload
+    def query(self, sql: str, *, plan: Literal[True], **options: Any) -> Plan: ...
+    def query(
+        self, sql: str, *, plan: bool = False, **options: Any
+    ) -> pandas.DataFrame | Plan:
+        """Asks a question in SQL. A figure ``n`` has its 95 % interval in the columns ``n_low`` and ``n_high``.
+
+        The frame's ``attrs`` have ``epsilon``, ``delta``, ``agencies``, ``job`` and ``warnings``. Options include
+        ``noise``, ``within``, ``person`` and ``again``.
+        """
+        data = self._ask("query", {**options, "plan": plan, "format": "report"}, [sql])
+        return Plan(data) if plan else answer_frame(data)
+
+    @overload
+    def regress(
+        self, formula: str, table: str, *, plan: Literal[False] = False, **options: Any
+    ) -> Regression: ...
+    @overload
+    def regress(
+        self, formula: str, table: str, *, plan: Literal[True], **options: Any
+    ) -> Plan: ...
+    def regress(
+        self,
+        formula: str,
+        table: str,
+        *,
+        family: str | None = None,
+        epsilon: Epsilon = DEFAULT,
+        where: str | None = None,
+        plan: bool = False,
+        **options: Any,
+    ) -> Any:
+        """Fits a regression with standard errors.
+
+        Args:
+            formula: As in R, such as ``"back ~ age + sex"`` or ``"Surv(days, died) ~ age"``.
+            table: The dataset's name.
+            family: ``"linear"``, ``"logistic"``, ``"poisson"`` or ``"cox"``.
+            epsilon: The cost to each agency; ``None`` for an exact result.
+            where: A condition in SQL that selects the rows.
+            plan: Whether to return the cost and the expected widths instead.
+            options: Those of ``tributary regress``, such as ``exposure``, ``weight``, ``person`` and ``agency_effects``.
+        """
+        return self._analyse(
+            "regress",
+            [formula, table],
+            epsilon,
+            plan,
+            {**options, "family": family, "where": where},
+        )
+
+    @overload
+    def survival(
+        self, formula: str, table: str, *, plan: Literal[False] = False, **options: Any
+    ) -> Survival: ...
+    @overload
+    def survival(
+        self, formula: str, table: str, *, plan: Literal[True], **options: Any
+    ) -> Plan: ...
+    def survival(
+        self,
+        formula: str,
+        table: str,
+        *,
+        breaks: Sequence[float] | None = None,
+        epsilon: Epsilon = DEFAULT,
+        where: str | None = None,
+        plan: bool = False,
+        **options: Any,
+    ) -> Any:
+        """Estimates Kaplan-Meier curves, as in ``survival("Surv(days, died) ~ arm", "visits")``.
+
+        ``breaks`` are the ends of the time intervals; ``every``, ``intervals`` and ``until`` choose equal ones. Other
+        arguments are as for ``regress``.
+        """
+        options = {**options, "breaks": _listed(breaks), "where": where}
+        return self._analyse("survival", [formula, table], epsilon, plan, options)
+
+    @overload
+    def table1(
+        self,
+        table: str,
+        columns: Names | None = None,
+        *,
+        plan: Literal[False] = False,
+        **options: Any,
+    ) -> Table1: ...
+    @overload
+    def table1(
+        self,
+        table: str,
+        columns: Names | None = None,
+        *,
+        plan: Literal[True],
+        **options: Any,
+    ) -> Plan: ...
+    def table1(
+        self,
+        table: str,
+        columns: Names | None = None,
+        *,
+        by: Names | None = None,
+        categorical: Names | None = None,
+        clip: Mapping[str, tuple[float, float]] | None = None,
+        epsilon: Epsilon = DEFAULT,
+        where: str | None = None,
+        plan: bool = False,
+        **options: Any,
+    ) -> Any:
+        """Describes ``columns`` for each group of ``by``, with standardised differences.
+
+        ``categorical`` names columns of numbers that are codes, and ``clip`` gives columns narrower bounds. Other arguments
+        are as for ``regress``.
+        """
+        names = {
+            "columns": _listed(columns),
+            "by": _listed(by),
+            "categorical": _listed(categorical),
+        }
+        bounds = [
+            f"{column}={low}:{high}" for column, (low, high) in (clip or {}).items()
+        ]
+        return self._analyse(
+            "table1",
+            [table],
+            epsilon,
+            plan,
+            {**options, **names, "clip": bounds, "where": where},
+        )
+
+    @overload
+    def synthesize(
+        self,
+        table: str,
+        out: AnyPath | None = None,
+        *,
+        plan: Literal[False] = False,
+        **options: Any,
+    ) -> Synthetic: ...
+    @overload
+    def synthesize(
+        self,
+        table: str,
+        out: AnyPath | None = None,
+        *,
+        plan: Literal[True],
+        **options: Any,
+    ) -> Plan: ...
+    def synthesize(
+        self,
+        table: str,
+        out: AnyPath | None = None,
+        *,
+        from_cards: bool = False,
+        columns: Names | None = None,
+        epsilon: Epsilon = DEFAULT,
+        plan: bool = False,
+        **options: Any,
+    ) -> Any:
+        """Writes synthetic tables, on which ``tributary.local`` prepares an analysis.
+
+        ``from_cards=True`` draws from the catalogue's bounds and costs nothing; ``epsilon`` measures noisy marginals. Without
+        ``out`` the folder is a temporary one.
+        """
+        folder = absolute(out) if out is not None else temporary_folder() / "synthetic"
+        options = {
+            **options,
+            "from_cards": from_cards,
+            "columns": _listed(columns),
+            "epsilon": _epsilon(epsilon),
+        }
+        data = self._ask(
+            "synthesize",
+            {**options, "out": folder, "plan": plan, "format": "json"},
+            [table],
+        )
+        return Plan(data) if plan else self._synthetic(data, folder, table)
+
+    @overload
+    def fit(
+        self, table: str, target: str, *, plan: Literal[False] = False, **options: Any
+    ) -> Job: ...
+    @overload
+    def fit(
+        self, table: str, target: str, *, plan: Literal[True], **options: Any
+    ) -> Plan: ...
+    def fit(
+        self,
+        table: str,
+        target: str,
+        *,
+        epsilon: Epsilon = DEFAULT,
+        settings: Mapping[str, Any] | None = None,
+        plan: bool = False,
+        **options: Any,
+    ) -> Job | Plan:
+        """Starts a training job and returns at once. ``wait()`` of the job returns its model.
+
+        Args:
+            table: The dataset's name.
+            target: The column to predict.
+            epsilon: The cost to each agency; ``None`` for no differential privacy.
+            settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
+            plan: Whether to return the job file and its cost instead.
+            options: Those of ``tributary job new``, such as ``family``, ``ignore``, ``positive``, ``duration`` and
+                ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
+        """
+        shortcuts = {
+            key: options.pop(name, None)
+            for name, key in {
+                "rounds": "training.rounds",
+                **_settings.SHORTCUTS,
+            }.items()
+        }
+        changes = {key: value for key, value in shortcuts.items() if value is not None}
+        changes.update(_settings.flatten(settings or {}))
+        return self._fit(
+            table,
+            self._scoped({**options, "target": target, "epsilon": _epsilon(epsilon)}),
+            changes,
+            plan,
+        )
+
+    def jobs(
+        self,
+        *,
+        dataset: str | None = None,
+        state: str | None = None,
+        by: str | None = None,
+    ) -> pandas.DataFrame:
+        """The jobs that you can see, newest first. ``state="open"`` are those that wait or run; ``by`` is a submitter."""
+        return jobs_frame(self._jobs({"dataset": dataset, "state": state, "by": by}))
+
+    @abstractmethod
+    def job(self, id: str) -> Job:
+        """A job by its identifier, also one that another Python process or a command has started."""
+
+    def request_study(
+        self,
+        dataset: str,
+        *,
+        title: str,
+        purpose: str,
+        epsilon: float,
+        until: date | str,
+        **fields: Any,
+    ) -> Study:
+        """Asks the agencies that have a dataset to approve a study, once for all of its jobs.
+
+        Args:
+            dataset: The dataset's name.
+            title: What the study is called.
+            purpose: What it is for, in words that a data steward can judge.
+            epsilon: The most that all of its jobs together may take of each agency's budget.
+            until: Its last day.
+            fields: Other keys of a study file: ``columns``, ``agencies``, ``operations``, ``research``, ``commercial``,
+                ``ethics`` and ``project``.
+        """
+        day = until if isinstance(until, str) else f"{until:%Y-%m-%d}"
+        study = {
+            "title": title,
+            "purpose": purpose,
+            "dataset": dataset,
+            "epsilon": float(epsilon),
+            "until": day,
+        }
+        return self._request_study(
+            {**study, "project": self._scope.get("project"), **fields}
+        )
+
+    def studies(self) -> pandas.DataFrame:
+        """The studies that you can see, newest first."""
+        return studies_frame(self._studies())
+
+    @abstractmethod
+    def study(self, hash: str) -> Study:
+        """A study by its hash, or the beginning of it."""
+
+    def projects(self) -> pandas.DataFrame:
+        """Your projects."""
+        return projects_frame(self._projects())
+
+    def _scoped(self, options: Mapping[str, Any]) -> dict[str, Any]:
+        """The options that are given, with the study and the project of ``using`` where they name none."""
+        given = {name: value for name, value in options.items() if value is not None}
+        if isinstance(given.get("study"), Study):
+            given["study"] = given["study"].hash
+        return {**self._scope, **given}
+
+    def _ask(
+        self, command: str, options: Mapping[str, Any], arguments: Sequence[str]
+    ) -> Any:
+        return _command.run(
+            command, self._located(self._scoped(options)), arguments, echo=self.progress
+        ).json()
+
+    def _analyse(
+        self,
+        command: str,
+        arguments: Sequence[str],
+        epsilon: Epsilon,
+        plan: bool,
+        options: Mapping[str, Any],
+    ) -> Any:
+        data = self._ask(
+            command,
+            {**options, "epsilon": _epsilon(epsilon), "plan": plan, "format": "json"},
+            arguments,
+        )
+        return Plan(data) if plan else RESULTS[data["analysis"]](data)
+
+    def _synthetic(
+        self, data: Mapping[str, Any], folder: Path, table: str
+    ) -> Synthetic:
+        return Synthetic(data, folder, table, partial(self.catalogue, table))
+
+    def _training_plan(self, table: str, job_file: str) -> Plan:
+        """The cost of a training job against its strongest adversary within the threat model, for the declared records."""
+        records = {
+            entry["agency"]: entry["declared_records"] for entry in self._entries(table)
+        }
+        with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+            file = Path(folder, "job.toml")
+            file.write_text(job_file, encoding="utf-8")
+            data = _command.run("privacy", {"job": file, "json": True}).json()
+            declared = [
+                records.get(agency, assumed) for agency, assumed in data["agencies"]
+            ]
+            data = _command.run(
+                "privacy", {"job": file, "json": True, "declared": _listed(declared)}
+            ).json()
+        costs = {
+            cost["adversary"]: cost["epsilon"] for cost in data.get("epsilon") or []
+        }
+        return Plan(
+            {**data, "epsilon": costs.get("colluders"), "adversaries": costs},
+            job_file=job_file,
+        )
+
+    @abstractmethod
+    def _located(self, options: Mapping[str, Any]) -> dict[str, Any]:
+        """A command's options, with those that say whose tables it reads."""
+
+    @abstractmethod
+    def _datasets(self, words: str) -> list[Entry]:
+        """The catalogue's entries that match all of these words."""
+
+    @abstractmethod
+    def _entries(self, table: str) -> list[Entry]:
+        """The catalogue's entries of one dataset, with its columns. It fails if there are none."""
+
+    @abstractmethod
+    def _fit(
+        self,
+        table: str,
+        options: dict[str, Any],
+        settings: Mapping[str, Any],
+        plan: bool,
+    ) -> Job | Plan:
+        """Drafts a job with these options, changes its settings, and starts or plans it."""
+
+    @abstractmethod
+    def _jobs(self, filters: Mapping[str, str | None]) -> list[Status]:
+        """The statuses of the jobs that pass these filters of ``job list``."""
+
+    @abstractmethod
+    def _request_study(self, study: Mapping[str, Any]) -> Study:
+        """Requests the study with these keys of a study file."""
+
+    @abstractmethod
+    def _studies(self) -> list[Status]:
+        """The statuses of all studies."""
+
+    @abstractmethod
+    def _projects(self) -> list[Status]:
+        """The statuses of all projects."""
+
+
+def absolute(path: AnyPath) -> Path:
+    """A path that stays valid when the working directory changes."""
+    return Path(os.path.abspath(os.path.expanduser(path)))
+
+
+def _epsilon(epsilon: Epsilon) -> float | str | None:
+    """The value of the option ``--epsilon``."""
+    if isinstance(epsilon, bool):
+        raise TypeError(
+            f"epsilon is a number, or None for a result without noise, and not {epsilon}"
+        )
+    if isinstance(epsilon, Default):
+        return None
+    return "none" if epsilon is None else epsilon
+
+
+def _listed(values: str | Sequence[Any] | None) -> str | None:
+    """The value of an option that takes a list with commas."""
+    return (
+        values
+        if values is None or isinstance(values, str)
+        else ",".join(map(str, values))
+    )

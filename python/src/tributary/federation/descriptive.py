@@ -1,0 +1,125 @@
+"""The results of ``survival`` and ``table1``. A withheld figure is NaN."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from .._scenario import AnyPath
+from ._tables import TEXT, frame
+from .results import Result
+
+if TYPE_CHECKING:
+    import pandas
+
+
+def _numbers(*names: str) -> dict[str, str]:
+    return dict.fromkeys(names, "float64")
+
+
+class Survival(Result):
+    """Kaplan-Meier curves by group."""
+
+    def summary(self) -> pandas.DataFrame:
+        """A row for each group: its size, its events, and its median survival time with a 95 % interval."""
+        rows = []
+        for curve in self.data["curves"]:
+            median = curve.get("median") or {}
+            bounds = {
+                "median_low": median.get("low"),
+                "median_high": median.get("high"),
+            }
+            rows.append({**curve, "median": median.get("estimate"), **bounds})
+        dtypes = {
+            "group": TEXT,
+            **_numbers("n", "events", "median", "median_low", "median_high"),
+            "withheld": TEXT,
+        }
+        return frame(rows, dtypes).set_index("group")
+
+    @property
+    def curves(self) -> pandas.DataFrame:
+        """A row for each group and time, with the estimate ``survival`` and its 95 % band."""
+        rows = (
+            {"group": curve["group"], **point}
+            for curve in self.data["curves"]
+            for point in curve["points"]
+        )
+        numbers = _numbers(
+            "time",
+            "at_risk",
+            "events",
+            "censored",
+            "survival",
+            "std_error",
+            "low",
+            "high",
+        )
+        return frame(rows, {"group": TEXT, **numbers})
+
+    @property
+    def log_rank(self) -> dict[str, float] | None:
+        """The ``statistic``, ``degrees_of_freedom`` and ``p_value`` of the log-rank test; ``None`` for one group."""
+        test: dict[str, float] | None = self.data["log_rank"]
+        return test
+
+    def _title(self) -> str:
+        return f"Kaplan-Meier estimate: {self.data['formula']}"
+
+    def _remarks(self) -> list[str]:
+        if not (test := self.log_rank):
+            return []
+        statistic = f"chi-square {test['statistic']:.2f} with {test['degrees_of_freedom']} degrees of freedom"
+        return [f"Log-rank test: {statistic}, p = {test['p_value']:.2g}."]
+
+
+class Table1(Result):
+    """The characteristics of a population by group."""
+
+    def summary(self) -> pandas.DataFrame:
+        """The table as it is printed in a paper: its cells are texts. ``statistics`` has the numbers."""
+        import pandas
+
+        header, *rows = self.data["table"]
+        index = pandas.Index(
+            [row[0] for row in rows], name=header[0] or "characteristic"
+        )
+        return pandas.DataFrame(
+            [row[1:] for row in rows], index=index, columns=header[1:]
+        )
+
+    @property
+    def groups(self) -> pandas.DataFrame:
+        """The size ``n`` of each group."""
+        return frame(self.data["groups"], {"group": TEXT, "n": "float64"})
+
+    @property
+    def statistics(self) -> pandas.DataFrame:
+        """A row for each column, level and group. The interval is that of the mean, or of a level's percentage."""
+        numbers = _numbers("count", "percent", "mean", "sd", "low", "high", "missing")
+        return frame(
+            self.data["rows"],
+            {"column": TEXT, "level": TEXT, "group": TEXT, **numbers, "withheld": TEXT},
+        )
+
+    @property
+    def differences(self) -> pandas.DataFrame:
+        """The standardised mean difference ``smd`` of each column between each group and the reference group."""
+        names = {"column": TEXT, "group": TEXT, "reference": TEXT}
+        return frame(
+            self.data["differences"],
+            {**names, **_numbers("smd", "low", "high"), "withheld": TEXT},
+        )
+
+    def save(self, path: AnyPath) -> Path:
+        """Writes the table as ``.csv``, ``.html``, ``.md`` or ``.json``, by the file's extension."""
+        file = Path(path).expanduser()
+        if file.suffix.lower() != ".md":
+            return super().save(file)
+        file.write_text(self.data["markdown"], encoding="utf-8")
+        return file
+
+    def _title(self) -> str:
+        return "Table 1" + (
+            f" by {', '.join(self.data['by'])}" if self.data["by"] else ""
+        )

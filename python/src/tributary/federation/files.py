@@ -1,0 +1,243 @@
+"""Local files with the methods of a federation, for preparing an analysis."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import secrets
+import shutil
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from .. import _settings, _training
+from .._messages import as_argument
+from .._scenario import AnyPath
+from ..fitting import _show
+from . import _command
+from ._catalogue import Entry
+from ._command import FederationError
+from ._local_jobs import RECORD, TABLE, LocalJob
+from .base import Federation, absolute
+from .jobs import FINAL_STATES, Job
+from .results import Plan
+from .studies import Status, Study
+
+#: Options that only real agencies need. They are dropped, so that one script runs on both.
+REMOTE_OPTIONS = ("study", "project", "again")
+
+
+def local(
+    folder: AnyPath,
+    *,
+    jobs: AnyPath | None = None,
+    progress: bool = True,
+    **formats: Any,
+) -> LocalFederation:
+    """Opens ``folder/AGENCY/TABLE.csv`` (or another format) as a simulated federation, which spends no budget.
+
+    Bounds and values are read from the files, so the noise protects nobody: results are as sensitive as the tables.
+
+    Args:
+        folder: The folder with a folder for each agency, or the result of ``synthesize``.
+        jobs: The folder in which training jobs are kept. The default is below ``~/.cache/tributary/jobs``.
+        progress: Whether progress bars and the commands' notes are shown.
+        formats: What the files do not show of their own format: options of ``tributary query --data``, such as
+            ``missing``, ``decimal`` or ``encoding``.
+    """
+    path = absolute(folder)
+    if not path.is_dir():
+        raise FederationError(
+            f"{path} is no folder: local() needs one with a folder for each agency, as in AGENCY/TABLE.csv"
+        )
+    if jobs is None:
+        cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+        jobs = (
+            cache
+            / "tributary"
+            / "jobs"
+            / hashlib.sha256(os.fsencode(path.resolve())).hexdigest()[:16]
+        )
+    return LocalFederation(path, absolute(jobs), formats, progress)
+
+
+class LocalFederation(Federation):
+    """Simulated agencies whose tables are files on this machine. They approve every study, and have no projects."""
+
+    def __init__(
+        self,
+        folder: Path,
+        jobs_folder: Path,
+        formats: Mapping[str, Any],
+        progress: bool = True,
+    ) -> None:
+        super().__init__(progress)
+        #: The folder with a folder for each agency.
+        self.folder = folder
+        #: The folder with a folder for each training job.
+        self.jobs_folder = jobs_folder
+        self._formats = dict(formats)
+        self._requested: dict[str, dict[str, Any]] = {}
+
+    def __repr__(self) -> str:
+        return f"<simulated federation of the files in {self.folder}>"
+
+    def job(self, id: str) -> LocalJob:
+        for job in self._all_jobs():
+            if job.id == id:
+                return job
+        raise FederationError(
+            f"there is no job {id!r} in {self.jobs_folder}: jobs() lists the training jobs of these files"
+        )
+
+    def study(self, hash: str) -> Study:
+        for status in self._requested.values():
+            if hash and status["hash"].startswith(hash):
+                return Study(
+                    status,
+                    status.copy,
+                    partial(status.update, is_over=True),
+                    self.progress,
+                )
+        raise FederationError(
+            f"there is no study {hash!r}: local files need none, and remember none after a restart"
+        )
+
+    def _located(self, options: Mapping[str, Any]) -> dict[str, Any]:
+        return {**self._formats, **_without_remote(options), "data": self.folder}
+
+    def _tables(self, *table: str, **options: Any) -> Any:
+        return _command.run(
+            "catalogue tables",
+            self._located({**options, "json": True}),
+            table,
+            echo=self.progress,
+        ).json()
+
+    def _datasets(self, words: str) -> list[Entry]:
+        def matches(table: Mapping[str, Any]) -> bool:
+            text = " ".join(
+                [table["agency"], table["dataset"], *table["columns"]]
+            ).casefold()
+            return all(word in text for word in words.casefold().split())
+
+        return [_entry(table) for table in self._tables() if matches(table)]
+
+    def _entries(self, table: str) -> list[Entry]:
+        return [_entry(own) for own in self._tables(table)]
+
+    def _fit(
+        self,
+        table: str,
+        options: dict[str, Any],
+        settings: Mapping[str, Any],
+        plan: bool,
+    ) -> Job | Plan:
+        options = _without_remote(options)
+        settings = {**_training.seed_settings(options.pop("seed", None)), **settings}
+        self.jobs_folder.mkdir(parents=True, exist_ok=True)
+        name = re.sub(r"[^a-z0-9]+", "-", table.lower()).strip("-")[:40] or "job"
+        job = LocalJob(
+            self.jobs_folder / f"{name}-{secrets.token_hex(4)}", self.progress
+        )
+        # The folder gets a copy of the records, and a model that is as sensitive.
+        job.folder.mkdir(mode=0o700)
+        try:
+            self._draft(table, job.folder, options)
+            _settings.apply(job.folder, {"name": name, "dataset": name, **settings})
+            if plan:
+                return self._training_plan(
+                    table, (job.folder / "job.toml").read_text(encoding="utf-8")
+                )
+            _command.run("check-config", {}, [job.folder / "scenario.toml"])
+            job.start(table, options["target"])
+            return job
+        finally:
+            if not (job.folder / RECORD).exists():
+                shutil.rmtree(job.folder, ignore_errors=True)
+
+    def _draft(self, table: str, folder: Path, options: Mapping[str, Any]) -> None:
+        """Writes a job and a scenario in which each agency trains on its own rows, and prints the decisions."""
+        site = self._tables(table, pool=folder / TABLE)["site"]
+        _command.run("new", {**options, "site": site, "out": folder}, [folder / TABLE])
+        decisions = json.loads((folder / "decisions.json").read_text(encoding="utf-8"))
+        shown = [
+            decision for decision in decisions if self.progress or decision["warning"]
+        ]
+        _show(
+            [
+                {
+                    **decision,
+                    "option": decision["option"] and as_argument(decision["option"]),
+                }
+                for decision in shown
+            ]
+        )
+
+    def _all_jobs(self) -> list[LocalJob]:
+        return [
+            LocalJob(record.parent, self.progress)
+            for record in self.jobs_folder.glob(f"*/{RECORD}")
+        ]
+
+    def _jobs(self, filters: Mapping[str, str | None]) -> list[Status]:
+        def passes(status: Status) -> bool:
+            states = (
+                None,
+                status["state"],
+                None if status["state"] in FINAL_STATES else "open",
+            )
+            is_dataset = (filters["dataset"] or status["dataset"]).casefold() == status[
+                "dataset"
+            ].casefold()
+            return (
+                is_dataset
+                and filters["state"] in states
+                and filters["by"] in (None, status["submitter"])
+            )
+
+        statuses: list[Status] = [job.status() for job in self._all_jobs()]
+        return sorted(
+            filter(passes, statuses),
+            key=lambda status: status["submitted_at"],
+            reverse=True,
+        )
+
+    def _request_study(self, study: Mapping[str, Any]) -> Study:
+        hash = secrets.token_hex(32)
+        agencies = [
+            {"agency": entry["agency"], "standing": "approved"}
+            for entry in self._entries(study["dataset"])
+        ]
+        self._requested[hash] = {
+            "hash": hash,
+            "study": study,
+            "submitter": "local",
+            "is_over": False,
+            "agencies": agencies,
+        }
+        return self.study(hash)
+
+    def _studies(self) -> list[Status]:
+        return list(reversed(self._requested.values()))
+
+    def _projects(self) -> list[Status]:
+        return []
+
+
+def _without_remote(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        name: value for name, value in options.items() if name not in REMOTE_OPTIONS
+    }
+
+
+def _entry(table: Mapping[str, Any]) -> Entry:
+    """A local table in the shape of an entry of the catalogue."""
+    return {
+        **table,
+        "declared_records": table["records"],
+        "card": {"columns": table["columns"]},
+    }

@@ -1,0 +1,119 @@
+"""Jobs that outlive the Python process that started them."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from .._progress import Display, display
+from ._command import FederationError, comeback_hint
+from ._tables import TEXT, TIMESTAMP, frame
+from ._waiting import poll
+
+if TYPE_CHECKING:
+    import pandas
+
+JOB_COLUMNS = {
+    "id": TEXT,
+    "kind": TEXT,
+    "dataset": TEXT,
+    "state": TEXT,
+    "round": "int64",
+    "rounds": "int64",
+    "submitted_at": TIMESTAMP,
+    "submitter": TEXT,
+    "project": TEXT,
+    "purpose": TEXT,
+    "reason": TEXT,
+}
+FINAL_STATES = ("done", "failed")
+
+
+class Job(ABC):
+    """A training job, question or analysis. ``federation.job(id)`` finds it again in another Python process."""
+
+    def __init__(self, id: str, progress: bool) -> None:
+        #: The identifier, which commands take too.
+        self.id = id
+        self._progress = progress
+
+    def __repr__(self) -> str:
+        return f"<job {self.id}>"
+
+    @abstractmethod
+    def status(self) -> dict[str, Any]:
+        """Its current status, with ``state``, ``kind``, ``round``, ``rounds`` and ``reason``."""
+
+    @abstractmethod
+    def cancel(self) -> None:
+        """Ends a job that waits or runs. What its rounds have cost stays charged."""
+
+    @abstractmethod
+    def _result(self, status: Mapping[str, Any]) -> Any:
+        """Fetches the result of the job, which is done."""
+
+    @property
+    def state(self) -> str:
+        """``"waiting"``, ``"training"``, ``"done"`` or ``"failed"``."""
+        return str(self.status()["state"])
+
+    def wait(
+        self, timeout: float | None = None, *, progress: bool | None = None
+    ) -> Any:
+        """Waits for the job, and returns what the call that started it would: a ``TrainedModel``, a frame or an analysis.
+
+        Neither Ctrl-C nor a timeout ends the job.
+
+        Raises:
+            FederationError: If the job fails or was cancelled, with the reason.
+            TimeoutError: After ``timeout`` seconds.
+        """
+        shown: Display | None = None
+        try:
+            for status in poll(self.status, timeout, f"job {self.id} has not ended"):
+                is_over = status["state"] in FINAL_STATES
+                if shown is None and not is_over:
+                    shown = display(self._progress if progress is None else progress)
+                if shown is not None:
+                    shown.done, shown.of, shown.text = (
+                        status["round"],
+                        status["rounds"] or None,
+                        _activity(status),
+                    )
+                    shown.draw()
+                if is_over:
+                    break
+        except KeyboardInterrupt:
+            Display().say(comeback_hint(self.id))
+            raise
+        finally:
+            if shown is not None:
+                shown.close()
+        if status["state"] != "done":
+            raise FederationError(
+                f"job {self.id} failed: {status['reason']}", job=self.id
+            )
+        return self._result(status)
+
+
+def jobs_frame(statuses: Iterable[Mapping[str, Any]]) -> pandas.DataFrame:
+    """One row for each job."""
+    return frame(statuses, JOB_COLUMNS)
+
+
+def _activity(status: Mapping[str, Any]) -> str:
+    """What a job does or waits for, for the progress bar."""
+    if status["state"] in FINAL_STATES:
+        return str(status["state"])
+    deferring = ", ".join(
+        deferral["agency"] for deferral in status.get("deferrals", [])
+    )
+    return str(
+        status["reason"]
+        or (
+            f"waiting for {deferring}"
+            if deferring
+            else status.get("step") or status["state"]
+        )
+    )

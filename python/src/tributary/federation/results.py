@@ -1,0 +1,209 @@
+"""What all results of analyses have in common: cost, figure, display in notebooks, and files."""
+
+from __future__ import annotations
+
+import base64
+import csv
+import html
+import json
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import NormalDist
+from typing import TYPE_CHECKING, Any
+
+from .._scenario import AnyPath
+from ._tables import records_frame
+
+if TYPE_CHECKING:
+    import pandas
+
+#: The beginning of a text that a spreadsheet would evaluate. A negative number, also with its interval, is none.
+FORMULA = re.compile(r"\s*([=+@]|-(?![\d.,]*( \(([-\d.,% ]| to )*\))?$))")
+
+
+@dataclass(frozen=True, repr=False)
+class Figure:
+    """A plot, which notebooks display."""
+
+    #: A standalone SVG document.
+    svg: str
+
+    def __repr__(self) -> str:
+        return "<SVG figure: save('figure.svg') writes it>"
+
+    def _repr_svg_(self) -> str:
+        return self.svg
+
+    def save(self, path: AnyPath) -> Path:
+        """Writes the figure into a file whose name ends in ``.svg``."""
+        file = Path(path).expanduser()
+        if file.suffix.lower() != ".svg":
+            raise ValueError(
+                f"{file.name}: figures are SVG, so the file's name must end in .svg"
+            )
+        file.write_text(self.svg, encoding="utf-8")
+        return file
+
+
+class Result(ABC):
+    """The result of an analysis. It is plain data, and can be pickled."""
+
+    def __init__(self, data: Mapping[str, Any]) -> None:
+        #: The command's JSON output.
+        self.data = dict(data)
+        #: The cost to each agency; ``None`` for an exact result.
+        self.epsilon: float | None = data.get("epsilon")
+        self.delta: float | None = data.get("delta")
+        #: The identifier for ``federation.job``; ``None`` for local files.
+        self.job: str | None = data.get("job")
+        #: The warnings that came with it.
+        self.warnings: list[str] = list(data.get("warnings", []))
+        #: The plot, if the analysis has one.
+        self.figure = Figure(data["svg"]) if data.get("svg") else None
+
+    @abstractmethod
+    def summary(self) -> pandas.DataFrame:
+        """The main table."""
+
+    @abstractmethod
+    def _title(self) -> str:
+        """The line above the table."""
+
+    def _remarks(self) -> list[str]:
+        """The analysis' own lines below the table."""
+        return []
+
+    def __repr__(self) -> str:
+        return "\n".join(
+            [self._title(), self._shown().to_string(na_rep="-"), *self._footer()]
+        )
+
+    def _repr_html_(self) -> str:
+        parts = [
+            f"<p><b>{html.escape(self._title())}</b></p>",
+            self._shown().to_html(na_rep="-"),
+        ]
+        parts += [f"<p>{html.escape(line)}</p>" for line in self._footer()]
+        if self.figure:
+            # As an image, the figure's styles cannot reach the notebook's page.
+            source = base64.b64encode(self.figure.svg.encode()).decode()
+            parts.append(
+                f'<img alt="{html.escape(self._title())}" src="data:image/svg+xml;base64,{source}">'
+            )
+        return "\n".join(parts)
+
+    def save(self, path: AnyPath) -> Path:
+        """Writes a file by its extension: the table (``.csv``), the figure (``.svg``), both (``.html``), or ``.json``."""
+        file = Path(path).expanduser()
+        suffix = file.suffix.lower()
+        if suffix == ".csv":
+            table = self.summary().reset_index()
+            rows = [
+                list(table.columns),
+                *table.astype(object).where(table.notna(), None).to_numpy().tolist(),
+            ]
+            with file.open("w", encoding="utf-8", newline="") as stream:
+                csv.writer(stream).writerows(map(_inert, row) for row in rows)
+        elif suffix == ".svg":
+            if self.figure is None:
+                raise ValueError(
+                    "this result has no figure: save it as .csv, .html or .json"
+                )
+            self.figure.save(file)
+        elif suffix == ".html":
+            head = f'<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>{html.escape(self._title())}</title>\n'
+            file.write_text(f"{head}{self._repr_html_()}\n</html>\n", encoding="utf-8")
+        elif suffix == ".json":
+            file.write_text(
+                json.dumps(self.data, indent=2, ensure_ascii=False) + "\n",
+                encoding="utf-8",
+            )
+        else:
+            raise ValueError(
+                f"{file.name}: the name must end in .csv, .svg, .html or .json; a Table 1 also in .md"
+            )
+        return file
+
+    def _shown(self) -> pandas.DataFrame:
+        """The table as it is displayed: without columns that are empty."""
+        table = self.summary()
+        return table.dropna(axis="columns", how="all") if len(table) else table
+
+    def _footer(self) -> list[str]:
+        cost = (
+            "Exact, without noise"
+            if self.epsilon is None
+            else f"Epsilon {self.epsilon:.3g} at delta {self.delta:g}"
+        )
+        source = f"job {self.job}" if self.job else "local files"
+        return [
+            *self._remarks(),
+            *(f"Warning: {warning}" for warning in self.warnings),
+            f"{cost}; {source}.",
+        ]
+
+
+class Plan:
+    """What a call would cost, and how exact its result would be. Nothing was submitted."""
+
+    def __init__(
+        self,
+        data: Mapping[str, Any],
+        job_file: str | None = None,
+    ) -> None:
+        #: The command's JSON output.
+        self.data = dict(data)
+        #: The cost to each agency; ``None`` without differential privacy.
+        self.epsilon: float | None = data.get("epsilon")
+        self.delta: float | None = data.get("delta")
+        #: Of a training job, the text of its job file.
+        self.job_file = job_file
+
+    @property
+    def widths(self) -> pandas.DataFrame:
+        """The expected widths of the intervals. The plan of a training job has none."""
+        if "count_noise" in self.data:
+            half_width = NormalDist().inv_cdf(0.975) * self.data["count_noise"]
+            return records_frame([{"figure": "count", "noise_half_width": half_width}])
+        table = records_frame(self.data.get("widths") or self.data.get("terms") or [])
+        # Names come before numbers.
+        return table[
+            sorted(table.columns, key=lambda name: table[name].dtype.kind in "if")
+        ]
+
+    def __repr__(self) -> str:
+        return "\n".join(
+            [
+                *self._lines(),
+                self.job_file or self.widths.to_string(index=False, na_rep="-"),
+            ]
+        )
+
+    def _repr_html_(self) -> str:
+        details = (
+            f"<pre>{html.escape(self.job_file)}</pre>"
+            if self.job_file
+            else self.widths.to_html(index=False, na_rep="-")
+        )
+        return "\n".join(
+            [*(f"<p>{html.escape(line)}</p>" for line in self._lines()), details]
+        )
+
+    def _lines(self) -> list[str]:
+        cost = (
+            "no differential privacy"
+            if self.epsilon is None
+            else f"epsilon {self.epsilon:.3g} at delta {self.delta:g}"
+        )
+        return [
+            *self.data.get("releases", []),
+            f"Cost to each agency: {cost}. Nothing was submitted.",
+        ]
+
+
+def _inert(cell: Any) -> Any:
+    """A cell of a CSV file, with an apostrophe before a text that a spreadsheet would take for a formula."""
+    return f"'{cell}" if isinstance(cell, str) and FORMULA.match(cell) else cell

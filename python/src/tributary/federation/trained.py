@@ -1,0 +1,85 @@
+"""The model of a finished training job, with the methods that users of scikit-learn know."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from .._scenario import AnyPath
+from ..model import load_model
+
+if TYPE_CHECKING:
+    import numpy
+    from numpy.typing import NDArray
+
+    from .._prediction import Table
+
+CARD_FILE = "model-card.md"
+
+
+class TrainedModel:
+    """What ``wait()`` of a training job returns. It holds its files in memory, and can be pickled."""
+
+    def __init__(self, job: str, folder: Path) -> None:
+        #: The identifier of the job that trained it.
+        self.job = job
+        #: The released model: its parameters, its columns and its description.
+        self.model = load_model(folder)
+        self._files = {
+            file.name: file.read_bytes()
+            for file in sorted(folder.iterdir())
+            if file.is_file()
+        }
+
+    def __repr__(self) -> str:
+        return f"<model of job {self.job}, which reads {', '.join(self.model.columns)}>"
+
+    @property
+    def card(self) -> str:
+        """The model card as Markdown: purpose, privacy and measured quality."""
+        return self._files.get(CARD_FILE, b"").decode()
+
+    @property
+    def classes_(self) -> NDArray[Any] | None:
+        """The labels as texts, in the order of the columns of ``predict_proba``; ``None`` for a model of numbers."""
+        import numpy
+
+        label = self.model.description["data"].get("label", {})
+        if "classes" in label:
+            return numpy.array(label["classes"])
+        if "positive" in label:
+            return numpy.array(
+                [label.get("negative", f"not {label['positive']}"), label["positive"]]
+            )
+        return None
+
+    def predict(self, table: Table, **more: Any) -> NDArray[Any]:
+        """The most probable label of each row, or the expected number. Arguments are those of ``Model.predict``."""
+        classes = self.classes_
+        if classes is None:
+            return self.model.predict(table, **more)
+        labels: NDArray[Any] = classes[self.predict_proba(table, **more).argmax(axis=1)]
+        return labels
+
+    def predict_proba(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
+        """The probability of each label, ``[rows, labels]`` in the order of ``classes_``."""
+        import numpy
+
+        if self.classes_ is None:
+            raise AttributeError(
+                "this model predicts numbers, which have no probabilities: use predict()"
+            )
+        rows = self.model.predict(table, **more)
+        return rows if rows.ndim == 2 else numpy.stack([1 - rows, rows], axis=1)
+
+    def to_xgboost(self, table: Table, **more: Any) -> tuple[Any, Any]:
+        """The trees as an XGBoost booster, and the table as its inputs: see ``Model.to_xgboost``."""
+        return self.model.to_xgboost(table, **more)
+
+    def save(self, folder: AnyPath) -> Path:
+        """Writes the model, its card and the files for other software into a folder, which ``load_model`` reads."""
+        path = Path(folder).expanduser()
+        path.mkdir(parents=True, exist_ok=True)
+        for name, content in self._files.items():
+            (path / name).write_bytes(content)
+        return path

@@ -1,0 +1,244 @@
+//! The catalogue of a folder of local tables: what each agency has, read from the files in the shape of dataset cards.
+//!
+//! Bounds and values are those of the records, so the result is as sensitive as the tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufWriter, Write as _};
+use std::path::Path;
+
+use serde::Serialize;
+use tributary_data::query::survey::Most;
+use tributary_data::source::{column_key, table_name};
+use tributary_job::catalogue::{CategoryCard, ColumnCard, DateCard, NumberCard};
+use tributary_job::query::{MAX_VALUES, TimeUnit};
+use tributary_sql::Kind;
+use tributary_value::calendar::Moment;
+
+use super::files::{Tables, entries};
+use super::table::FileSettings;
+use crate::error::SimulationError;
+use crate::tables::own_tables::{NumberColumns, TableFile, has_table_name, with_options};
+use crate::tables::text_table::{TextTable, add_line, cells};
+
+const DISTINCT_VALUES: Most = Most { numbers: MAX_VALUES, texts: MAX_VALUES };
+
+/// One agency's table.
+#[derive(Debug, Clone, Serialize)]
+pub struct LocalTable {
+    /// The name of the agency's folder.
+    pub agency: String,
+    /// The file's name without its extension.
+    pub dataset: String,
+    /// Its rows.
+    pub records: u64,
+    /// Its columns. Their bounds and values are read only where one table is asked for.
+    pub columns: BTreeMap<String, ColumnCard>,
+}
+
+/// Lists every table of every agency, with its rows and the names of its columns. The second list has an error message
+/// for each file that cannot be read.
+///
+/// # Errors
+/// If the folder cannot be read, or has no tables.
+pub fn list(
+    folder: &Path,
+    settings: &FileSettings,
+) -> Result<(Vec<LocalTable>, Vec<String>), SimulationError> {
+    settings.check()?;
+    let mut names = BTreeSet::new();
+    for agency in entries(folder)?.iter().filter(|path| path.is_dir()) {
+        let files = entries(agency)?.into_iter().filter(|path| has_table_name(path));
+        names.extend(files.map(|path| table_name(&path)));
+    }
+    if names.is_empty() {
+        return Err(SimulationError::Data(format!(
+            "{} has no tables: it needs a folder for each agency, as in DATADIR/AGENCY/TABLE.csv",
+            folder.display()
+        )));
+    }
+    // `Tables::find` ignores case, so two spellings of a name find the same files.
+    let (mut tables, mut problems, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for name in names {
+        match read(folder, &name, settings, false) {
+            Ok(found) => tables.extend(
+                found.into_iter().filter(|t| seen.insert((t.agency.clone(), t.dataset.clone()))),
+            ),
+            Err(error) => problems.push(format!("without {name}: {error}")),
+        }
+    }
+    Ok((tables, problems))
+}
+
+/// Describes one table at each agency that has it, with the bounds or values of each column.
+///
+/// # Errors
+/// If no agency has it, or a file cannot be read.
+pub fn describe(
+    folder: &Path,
+    table: &str,
+    settings: &FileSettings,
+) -> Result<Vec<LocalTable>, SimulationError> {
+    settings.check()?;
+    read(folder, table, settings, true)
+}
+
+fn read(
+    folder: &Path,
+    table: &str,
+    settings: &FileSettings,
+    with_ranges: bool,
+) -> Result<Vec<LocalTable>, SimulationError> {
+    let mut tables = Tables::find(folder, table, settings)?;
+    let mut described = Vec::new();
+    for own in std::mem::take(&mut tables.agencies) {
+        let file = settings.tables.unseen(own.path()).map_err(with_options)?;
+        let names = TextTable::open(&file).map_err(with_options)?.names().to_vec();
+        let (agency, dataset) = (own.agency.clone(), table_name(own.path()));
+        tables.agencies = vec![own];
+        let surveyed = if with_ranges { names.as_slice() } else { &[] };
+        let survey = tables.survey(surveyed, DISTINCT_VALUES, settings)?;
+        let mut columns: BTreeMap<_, _> =
+            names.into_iter().map(|name| (name, ColumnCard::default())).collect();
+        columns.extend(survey.columns.into_iter().map(|(name, kind)| (name, column_card(kind))));
+        described.push(LocalTable { agency, dataset, records: survey.rows.iter().sum(), columns });
+    }
+    Ok(described)
+}
+
+fn column_card(kind: Kind) -> ColumnCard {
+    let mut card = ColumnCard::default();
+    match kind {
+        Kind::Number { min, max, values } => {
+            // The survey widens the bounds of a constant column, which is not what the file holds.
+            let max = values.and_then(|values| values.last().copied()).unwrap_or(max);
+            card.number = Some(NumberCard { min, max, unit: String::new() });
+        }
+        Kind::Truth => {
+            card.category = Some(CategoryCard { values: vec!["false".into(), "true".into()] });
+        }
+        Kind::Days(days) => {
+            let day = |moment: Moment| Moment { seconds: None, ..moment }.to_string();
+            let time = days.unit == TimeUnit::Second;
+            card.date = Some(DateCard { min: day(days.first), max: day(days.last), time });
+        }
+        Kind::Text { values, .. } => {
+            card.category =
+                values.filter(|values| !values.is_empty()).map(|values| CategoryCard { values });
+        }
+    }
+    card
+}
+
+/// What [`pool`] has written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Pooled {
+    /// The added column that names each row's agency.
+    pub site: String,
+    /// Columns that are left out because some agency lacks them.
+    pub left_out: Vec<String>,
+}
+
+/// Writes the rows of all agencies into one CSV file, with the columns that all of them have.
+///
+/// # Errors
+/// If no agency has the table, a file cannot be read, or `out` exists or cannot be written.
+pub fn pool(
+    folder: &Path,
+    table: &str,
+    settings: &FileSettings,
+    out: &Path,
+) -> Result<Pooled, SimulationError> {
+    settings.check()?;
+    let mut files = Vec::new();
+    for own in Tables::find(folder, table, settings)?.agencies {
+        let file = settings.tables.file(own.path(), &NumberColumns::every());
+        files.push((own.agency, file.map_err(with_options)?));
+    }
+    let mut headers = Vec::new();
+    for (_, file) in &files {
+        headers.push(TextTable::open(file).map_err(with_options)?.names().to_vec());
+    }
+    let has = |header: &[String], name: &str| {
+        header.iter().any(|own| column_key(own) == column_key(name))
+    };
+    let is_shared = |name: &&String| headers.iter().all(|header| has(header, name));
+    let shared = headers.iter().take(1).flatten().filter(is_shared);
+    let shared: Vec<&str> = shared.map(String::as_str).collect();
+    let left_out: BTreeSet<&String> =
+        headers.iter().flatten().filter(|name| !is_shared(name)).collect();
+    let mut site = "agency".to_owned();
+    while headers.iter().any(|header| has(header, &site)) {
+        site.push_str("_folder");
+    }
+    let target = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;
+    write_rows(&files, &shared, &site, target, out).inspect_err(|_| {
+        // The error that matters is the one above, and a part of a table must not pass for the whole.
+        let _ = std::fs::remove_file(out);
+    })?;
+    Ok(Pooled { site, left_out: left_out.into_iter().cloned().collect() })
+}
+
+fn write_rows(
+    files: &[(String, TableFile)],
+    columns: &[&str],
+    site: &str,
+    target: std::fs::File,
+    out: &Path,
+) -> Result<(), SimulationError> {
+    let (mut writer, mut line) = (BufWriter::new(target), Vec::new());
+    add_line(columns.iter().chain([&site]), &mut line);
+    writer.write_all(&line).map_err(SimulationError::io(out))?;
+    for (agency, file) in files {
+        let mut rows = TextTable::open_columns(file, columns).map_err(with_options)?;
+        while let Some(row) = rows.next().map_err(with_options)? {
+            line.clear();
+            add_line(cells(row).iter().map(Vec::as_slice).chain([agency.as_bytes()]), &mut line);
+            writer.write_all(&line).map_err(SimulationError::io(out))?;
+        }
+    }
+    writer.flush().map_err(SimulationError::io(out))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn folder() -> tempfile::TempDir {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in [
+            ("east/visits.csv", "age;agency;extra\n1,5;a;x\n2,25;b;y\n"),
+            ("north/visits.jsonl", "{\"agency\": \"c\", \"age\": 7}\n"),
+            ("north/broken.csv", "a,b\n1,2\n1,2,3\n"),
+        ] {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        root
+    }
+
+    #[test]
+    fn tables_are_described_by_agency_and_a_broken_one_hides_no_other() {
+        let (root, settings) = (folder(), FileSettings::default());
+        let (tables, problems) = list(root.path(), &settings).unwrap();
+        let rows: Vec<_> = tables.iter().map(|t| (t.agency.as_str(), t.records)).collect();
+        assert_eq!(rows, [("east", 2), ("north", 1)]);
+        assert!(problems[0].starts_with("without broken"), "{problems:?}");
+        let visits = describe(root.path(), "visits", &settings).unwrap();
+        let ages: Vec<_> = visits.iter().map(|table| table.columns["age"].range()).collect();
+        assert_eq!(ages, ["1.5 to 2.25", "7 to 7"]);
+    }
+
+    #[test]
+    fn pooling_aligns_columns_and_formats_and_replaces_no_file() {
+        let (root, settings) = (folder(), FileSettings::default());
+        let out = root.path().join("pooled.csv");
+        let pooled = pool(root.path(), "visits", &settings, &out).unwrap();
+        assert_eq!(pooled, Pooled { site: "agency_folder".into(), left_out: vec!["extra".into()] });
+        assert!(pool(root.path(), "visits", &settings, &out).is_err());
+        let expected = "age,agency,agency_folder\n1.5,a,east\n2.25,b,east\n7,c,north\n";
+        assert_eq!(fs::read_to_string(&out).unwrap(), expected);
+    }
+}

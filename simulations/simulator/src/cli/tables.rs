@@ -1,0 +1,25 @@
+//! The options of `simulate tables`.
+
+use std::path::PathBuf;
+
+use tributary_federation::query::FileSettings;
+
+/// Arguments of `tables`.
+#[derive(Debug, clap::Args)]
+pub struct TablesArgs {
+    /// Show the columns of this table, with their bounds or values.
+    #[arg(value_name = "TABLE")]
+    pub table: Option<String>,
+    /// Folder with a folder for each agency.
+    #[arg(long, value_name = "DATADIR")]
+    pub data: PathBuf,
+    /// Write the rows of all agencies into this new CSV file instead, with a column that names each row's agency.
+    #[arg(long, value_name = "FILE.csv", requires = "table")]
+    pub pool: Option<PathBuf>,
+    /// As JSON.
+    #[arg(long)]
+    pub json: bool,
+    /// What the files do not show of their own format.
+    #[command(flatten)]
+    pub files: FileSettings,
+}

@@ -1,0 +1,66 @@
+//! `simulate tables`: the catalogue of a folder of local tables.
+
+use anyhow::Result;
+use tributary_federation::query::catalogue::{self, LocalTable};
+use tributary_value::number::thousands;
+use tributary_value::terminal::{aligned, printable};
+
+use crate::cli::TablesArgs;
+
+/// Runs the command.
+pub fn run(args: &TablesArgs) -> Result<()> {
+    let tables = match (&args.table, &args.pool) {
+        (Some(table), Some(out)) => {
+            let pooled = catalogue::pool(&args.data, table, &args.files, out)?;
+            if !pooled.left_out.is_empty() {
+                let names = printable(&pooled.left_out.join(", "));
+                eprintln!("note: without the columns that some agency lacks: {names}");
+            }
+            if args.json {
+                println!("{}", serde_json::to_string(&pooled)?);
+            } else {
+                println!("{}: column {} names each row's agency", out.display(), pooled.site);
+            }
+            return Ok(());
+        }
+        (Some(table), None) => catalogue::describe(&args.data, table, &args.files)?,
+        (None, _) => {
+            let (tables, problems) = catalogue::list(&args.data, &args.files)?;
+            problems.iter().for_each(|problem| eprintln!("warning: {problem}"));
+            tables
+        }
+    };
+    if args.json {
+        println!("{}", serde_json::to_string_pretty(&tables)?);
+    } else {
+        let lines = if args.table.is_some() { column_lines(&tables) } else { table_lines(&tables) };
+        lines.iter().for_each(|line| println!("{line}"));
+    }
+    Ok(())
+}
+
+fn table_lines(tables: &[LocalTable]) -> Vec<String> {
+    let mut rows = vec![["table", "agency", "rows", "columns"].map(str::to_owned).to_vec()];
+    for LocalTable { agency, dataset, records, columns } in tables {
+        rows.push(vec![
+            dataset.clone(),
+            agency.clone(),
+            thousands(records),
+            thousands(columns.len()),
+        ]);
+    }
+    aligned(&rows, |column| column >= 2)
+}
+
+fn column_lines(tables: &[LocalTable]) -> Vec<String> {
+    let mut rows = Vec::new();
+    for table in tables {
+        let columns = table.columns.iter();
+        rows.extend(
+            columns.map(|(name, card)| vec![name.clone(), table.agency.clone(), card.range()]),
+        );
+    }
+    rows.sort();
+    rows.insert(0, ["column", "agency", "holds"].map(str::to_owned).to_vec());
+    aligned(&rows, |_| false)
+}

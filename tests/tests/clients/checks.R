@@ -1,0 +1,21 @@
+
+# What the guide's code must have produced.
+stopifnot(
+  nrow(datasets) == 3,
+  identical(columns$ward$category$values[[1]], c("01", "02", "X1")),
+  identical(by_ward$ward[1:3], c("01", "02", "X1")),
+  abs(sum(by_ward$n[1:3]) - 24000) < 1000,
+  is.null(rehearsal$epsilon),
+  plan$epsilon <= 1.001,
+  identical(fit$terms$term[1:2], c("(Intercept)", "age")),
+  fit$terms$low[2] > 0,
+  identical(dim(fit$covariance), c(3L, 3L)),
+  identical(again$terms, fit$terms),
+  length(curves$curves$points) == 2,
+  grepl("<svg", paste(readLines("survival.svg"), collapse = "")),
+  nrow(read.csv("table1.csv")) > 2,
+  status$state == "done",
+  predictions[[1]][2] > predictions[[1]][1]
+)
+refusal <- try(tributary("query", "--format", "json", "SELECT AVG(agee) FROM visits"), silent = TRUE)
+stopifnot(inherits(refusal, "try-error"), grepl("agee", refusal))

@@ -1,0 +1,274 @@
+"""``tributary.local`` with the real program: frames and their types, errors, results, and jobs that outlive Python."""
+
+import csv
+import os
+import pickle
+import subprocess
+import sys
+import tempfile
+import unittest
+import warnings
+from pathlib import Path
+from unittest import mock
+
+import numpy
+import pandas
+import tributary
+import visits
+from tributary.federation import Regression
+from tributary.federation._waiting import poll
+
+TODAY = pandas.DataFrame(
+    {"age": [20, 88], "sex": ["female", "male"], "ward": ["01", "01"]}
+)
+
+
+class Local(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        temporary = tempfile.TemporaryDirectory()
+        cls.addClassCleanup(temporary.cleanup)
+        cls.root = Path(temporary.name)
+        os.environ["XDG_CACHE_HOME"] = str(cls.root / "cache")
+        # An identity in the environment must not redirect calls to real agencies.
+        os.environ["TRIBUTARY_IDENTITY"] = str(cls.root / "no-identity")
+        cls.folder = cls.root / "-tables"
+        visits.write(cls.folder, 600)
+        for agency in visits.AGENCIES:
+            text = "-x,zip,flag,day\n1,01001,true,2020-01-05\n2,02002,false,2020-03-01\n,1001,true,2020-02-01\n"
+            (cls.folder / agency / "-odd.csv").write_text(text)
+        cls.rows = pandas.concat(map(pandas.read_csv, cls.folder.glob("*/visits.csv")))
+        cls.federation = tributary.local(cls.folder, progress=False)
+
+    def setUp(self):
+        warnings.simplefilter("ignore", tributary.TributaryWarning)
+
+    def test_the_catalogue_lists_datasets_and_columns(self):
+        datasets = self.federation.catalogue(search="ward")
+        self.assertEqual(
+            datasets[["dataset", "records", "columns"]].to_numpy().tolist(),
+            [["visits", 600, 5]] * 3,
+        )
+        self.assertEqual(
+            list(self.federation.catalogue(search="nothing").columns),
+            list(datasets.columns),
+        )
+        columns = self.federation.catalogue("-odd").set_index("column")
+        self.assertEqual(
+            columns.loc["-x", ["type", "min", "max", "agencies"]].tolist(),
+            ["number", 1, 2, 3],
+        )
+        self.assertEqual(columns.loc["zip", "values"], ["01001", "02002", "1001"])
+        self.assertEqual(columns.loc["day", "last"], pandas.Timestamp("2020-03-01"))
+        self.assertEqual(len(self.federation.catalogue("-odd", by_agency=True)), 12)
+
+    def test_answers_keep_their_types(self):
+        sql = '-- a comment first\nSELECT zip, "-x", flag, COUNT(*) AS n FROM "-odd" GROUP BY 1, 2, 3 ORDER BY 1'
+        with self.assertWarnsRegex(
+            tributary.TributaryWarning, "nothing is protected"
+        ) as warned:
+            answer = self.federation.query(sql, noise=0)
+        self.assertEqual(warned.filename, __file__)
+        self.assertEqual(sorted(answer["zip"]), ["01001", "02002", "1001"])
+        self.assertEqual(
+            [str(answer[name].dtype) for name in ("-x", "flag", "n")],
+            ["Int64", "bool", "int64"],
+        )
+        empty = self.federation.query(
+            "SELECT sex, COUNT(*) AS n FROM visits GROUP BY sex HAVING n > 9999",
+            noise=0,
+        )
+        self.assertEqual((list(empty.columns), len(empty)), (["sex", "n"], 0))
+
+    def test_a_noisy_answer_has_intervals_and_the_cost_of_its_plan(self):
+        sql = "SELECT COUNT(*) AS n FROM visits"
+        answer, plan = (
+            self.federation.query(sql, seed=1),
+            self.federation.query(sql, plan=True),
+        )
+        self.assertEqual(
+            answer.dtypes.to_dict(),
+            dict.fromkeys(["n", "n_low", "n_high"], numpy.dtype(float)),
+        )
+        self.assertAlmostEqual(answer.attrs["epsilon"], plan.epsilon)
+        self.assertAlmostEqual(
+            plan.widths["half_width"][0], (answer["n_high"] - answer["n"])[0], delta=1
+        )
+
+    def test_errors_have_the_commands_message(self):
+        for call, words in [
+            (lambda: self.federation.query("SELECT AVG(agee) FROM visits"), "agee"),
+            (lambda: self.federation.catalogue("vists"), "is visits meant"),
+            (
+                lambda: self.federation.regress("back ~ agee", "visits", epsilon=1),
+                "agee",
+            ),
+            (lambda: self.federation.query("SELECT 1", nois=1), "--nois"),
+            (lambda: self.federation.fit("visits", target="--help"), "--help"),
+            (
+                lambda: self.federation.fit(
+                    "visits", target="back", settings={"model.dept": 1}
+                ),
+                "dept",
+            ),
+            (lambda: self.federation.job("../x"), "no job"),
+            (lambda: tributary.local(self.root / "none"), "is no folder"),
+            (tributary.connect, "no-identity"),
+        ]:
+            with (
+                self.subTest(words),
+                self.assertRaisesRegex(tributary.FederationError, words) as raised,
+            ):
+                call()
+            self.assertNotIn("Usage:", str(raised.exception))
+            self.assertEqual(
+                pickle.loads(pickle.dumps(raised.exception)).code, raised.exception.code
+            )
+
+    def test_an_exact_regression_is_least_squares_with_robust_errors(self):
+        fit = self.federation.regress(
+            "days ~ age + sex", "visits", epsilon=None, where="-5 < age"
+        )
+        design = numpy.column_stack(
+            [numpy.ones(len(self.rows)), self.rows["age"], self.rows["sex"] == "male"]
+        )
+        bread = numpy.linalg.inv(design.T @ design)
+        expected = bread @ design.T @ self.rows["days"].to_numpy()
+        scores = design * (self.rows["days"].to_numpy() - design @ expected)[:, None]
+        numpy.testing.assert_allclose(fit.params, expected, rtol=1e-5)
+        numpy.testing.assert_allclose(
+            fit.cov_params(), bread @ scores.T @ scores @ bread, rtol=1e-2
+        )
+        numpy.testing.assert_allclose(
+            fit.conf_int(0.1)[1], fit.params + 1.644854 * fit.bse, rtol=1e-5
+        )
+        numpy.testing.assert_allclose(
+            fit.conf_int()[0], fit.params - 1.959964 * fit.bse, rtol=1e-5
+        )
+        self.assertEqual((fit.nobs, fit.epsilon, fit.job), (1800, None, None))
+        self.assertLess(fit.pvalues["age"], 1e-6)
+        self.assertIn("<svg", fit.figure._repr_svg_())
+        self.assertEqual(repr(pickle.loads(pickle.dumps(fit))), repr(fit))
+
+    def test_withheld_terms_are_nan_and_names_stay_text(self):
+        name = "=<script>"
+        terms = [{"term": name, "estimate": None, "withheld": "noise dominates"}]
+        data = {
+            "family": "linear",
+            "formula": name,
+            "ratio_name": None,
+            "references": {},
+            "records": 5,
+        }
+        fit = Regression({**data, "terms": terms, "covariance": [None]})
+        self.assertTrue(
+            numpy.isnan([fit.params[name], fit.cov_params().loc[name, name]]).all()
+        )
+        self.assertNotIn("<script>", fit.save(self.root / "fit.html").read_text())
+        with fit.save(self.root / "fit.csv").open() as file:
+            self.assertEqual(list(csv.reader(file))[1][:2], [f"'{name}", ""])
+        for file in ("fit.svg", "fit.png"):
+            self.assertRaises(ValueError, fit.save, self.root / file)
+
+    def test_descriptive_results_agree_with_pandas(self):
+        table = self.federation.table1(
+            "visits", ["age", "ward"], by="sex", epsilon=None
+        )
+        means = table.statistics.query("column == 'age'")["mean"]
+        expected = [self.rows["age"].mean(), *self.rows.groupby("sex")["age"].mean()]
+        numpy.testing.assert_allclose(sorted(means), sorted(expected), rtol=1e-6)
+        self.assertIn("01", table.statistics["level"].tolist())
+        self.assertEqual(table.differences["smd"].dtype, float)
+        self.assertIn("<table", table._repr_html_())
+        curves = self.federation.survival(
+            "Surv(days, back) ~ sex", "visits", breaks=[100, 365], epsilon=None
+        )
+        last = curves.curves.groupby("group")["survival"].last()
+        numpy.testing.assert_allclose(
+            last, 1 - self.rows.groupby("sex")["back"].mean(), atol=0.02
+        )
+        self.assertEqual(curves.summary()["n"].sum(), 1800)
+        self.assertLess(curves.log_rank["p_value"], 1e-3)
+
+    def test_every_analysis_has_a_plan(self):
+        for plan in [
+            self.federation.regress(
+                "back ~ age", "visits", family="logistic", epsilon=1, plan=True
+            ),
+            self.federation.survival(
+                "Surv(days, back) ~ sex", "visits", epsilon=1, plan=True
+            ),
+            self.federation.table1("visits", "age", by="sex", epsilon=1, plan=True),
+            self.federation.synthesize("visits", epsilon=1, plan=True),
+            self.federation.fit("visits", target="back", epsilon=1, plan=True),
+        ]:
+            self.assertAlmostEqual(plan.epsilon, 1, delta=0.05)
+            self.assertTrue(plan.job_file or len(plan.widths), plan.data)
+            self.assertIn("Nothing was submitted", plan._repr_html_())
+
+    def test_synthetic_tables_are_a_federation_and_a_frame(self):
+        synthetic = self.federation.synthesize("visits", from_cards=True)
+        rows = synthetic.to_frame()
+        self.assertEqual(
+            (set(rows["ward"]), rows["age"].dtype.kind in "if"),
+            ({"01", "02", "X1"}, True),
+        )
+        copy = tributary.local(synthetic.save(self.root / "kept"), progress=False)
+        self.assertEqual(
+            copy.query("SELECT COUNT(*) AS n FROM visits", noise=0)["n"][0], len(rows)
+        )
+
+    def test_a_job_outlives_the_process_that_started_it(self):
+        start = "print(tributary.local(sys.argv[1]).fit('visits', target='back', epsilon=None, rounds=5, ignore='days').id)"
+        command = [sys.executable, "-c", f"import sys, tributary; {start}", self.folder]
+        id = subprocess.run(
+            command, capture_output=True, text=True, check=True
+        ).stdout.strip()
+        job = self.federation.job(id)
+        model = pickle.loads(pickle.dumps(job.wait()))
+        probabilities = model.predict_proba(TODAY)
+        self.assertEqual(
+            (probabilities.shape, model.predict(TODAY).tolist()), ((2, 2), ["0", "1"])
+        )
+        self.assertEqual(self.federation.jobs(state="done")["id"].tolist(), [id])
+        self.assertIn(
+            'agencies = ["east", "north", "south"]',
+            (job.folder / "job.toml").read_text(),
+        )
+        self.assertFalse((job.folder / "table.csv").exists())
+        saved = tributary.load_model(model.save(self.root / "model"))
+        numpy.testing.assert_array_equal(saved.predict(TODAY), probabilities[:, 1])
+
+    def test_a_job_survives_a_timeout_and_can_be_cancelled(self):
+        job = self.federation.fit(
+            "visits", target="back", family="mlp", rounds=5000, epsilon=None
+        )
+        self.assertRaises(TimeoutError, job.wait, 0)
+        with mock.patch("time.sleep", side_effect=KeyboardInterrupt):
+            self.assertRaises(KeyboardInterrupt, job.wait)
+        self.assertEqual(self.federation.jobs(state="open")["id"].tolist(), [job.id])
+        job.cancel()
+        self.assertRaisesRegex(tributary.FederationError, "cancelled", job.wait)
+
+    def test_a_wait_outlasts_a_mock_outage_but_not_a_first_failure(self):
+        outage = tributary.FederationError("no connection")
+        statuses = poll(mock.Mock(side_effect=["waiting", outage, "done"]), None, "")
+        self.assertEqual([next(statuses), next(statuses)], ["waiting", "done"])
+        statuses = poll(mock.Mock(side_effect=outage), None, "")
+        self.assertRaises(tributary.FederationError, next, statuses)
+
+    def test_a_script_for_real_agencies_runs_unchanged(self):
+        study = self.federation.request_study(
+            "visits", title="T", purpose="P", epsilon=1, until="2030-01-01"
+        )
+        scoped = self.federation.using(study.wait(), project="heart")
+        self.assertEqual(
+            len(scoped.query("SELECT COUNT(*) FROM visits", again=True)), 1
+        )
+        self.assertEqual(
+            (scoped.studies()["approved"].tolist(), len(scoped.projects())), ([3], 0)
+        )
+
+
+if __name__ == "__main__":
+    unittest.main()

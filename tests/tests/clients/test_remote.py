@@ -1,0 +1,207 @@
+"""``tributary.connect`` against real daemons. Agency south wants an approval of everything outside a study."""
+
+import contextlib
+import datetime
+import io
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+import pandas
+import steward
+import tributary
+
+UNTIL = datetime.datetime.now(datetime.timezone.utc).date() + datetime.timedelta(
+    days=90
+)
+TODAY = pandas.DataFrame(
+    {"age": [20, 88], "sex": ["female", "male"], "ward": ["01", "01"]}
+)
+
+
+def request(federation, title):
+    return federation.request_study(
+        "visits", title=title, purpose='Who comes "back"?', epsilon=10, until=UNTIL
+    )
+
+
+class Remote(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.plain = tributary.connect(
+            identity=os.environ["TRIBUTARY_IDENTITY"], progress=False
+        )
+        with steward.deciding_once():
+            cls.study = request(cls.plain, "-Returns").wait(120)
+        cls.federation = cls.plain.using(cls.study)
+
+    def test_the_catalogue_has_the_cards(self):
+        datasets = self.federation.catalogue(search="-hospital")
+        self.assertEqual(
+            datasets[["title", "records"]].to_numpy().tolist(),
+            [["Hospital visits", 8000]] * 3,
+        )
+        columns = self.federation.catalogue("visits").set_index("column")
+        self.assertEqual(
+            columns.loc["age", ["min", "max", "unit"]].tolist(), [18, 90, "years"]
+        )
+        self.assertEqual(columns.loc["ward", "values"], ["01", "02", "X1"])
+        self.assertRaisesRegex(
+            tributary.FederationError,
+            "mean 'visits'",
+            self.federation.catalogue,
+            "vists",
+        )
+
+    def test_a_study_is_listed_and_found_again(self):
+        found = tributary.connect().study(self.study.hash[:8])
+        self.assertEqual(
+            (found.title, set(found.status()["standing"])), ("-Returns", {"approved"})
+        )
+        listed = self.federation.studies().set_index("hash").loc[found.hash]
+        self.assertEqual((listed["approved"], listed["until"].date()), (3, UNTIL))
+
+    def test_a_study_that_is_refused_or_closed_ends_the_wait(self):
+        with (
+            steward.deciding_once("deny"),
+            self.assertRaisesRegex(tributary.FederationError, "south: refused"),
+        ):
+            study = request(self.plain, "Refused")
+            study.wait(120, at_least=3)
+        study.close()
+        self.assertRaisesRegex(tributary.FederationError, "is over", study.wait)
+
+    def test_questions_and_analyses_are_found_again_by_their_job(self):
+        restarted = tributary.connect(progress=False)
+        answer = self.federation.query(
+            "SELECT ward, COUNT(*) AS n FROM visits GROUP BY ward"
+        )
+        self.assertEqual(
+            (answer["ward"].tolist()[:3], answer.attrs["agencies"]),
+            (["01", "02", "X1"], 3),
+        )
+        pandas.testing.assert_frame_equal(
+            restarted.job(answer.attrs["job"]).wait(), answer
+        )
+        for result in [
+            self.federation.regress(
+                "back ~ age + sex", "visits", family="logistic", epsilon=1
+            ),
+            self.federation.survival("Surv(days, back) ~ sex", "visits", epsilon=1),
+            self.federation.table1("visits", ["age", "ward"], by="sex", epsilon=1),
+        ]:
+            pandas.testing.assert_frame_equal(
+                restarted.job(result.job).wait().summary(), result.summary()
+            )
+        synthetic = self.federation.synthesize("visits", epsilon=1)
+        self.assertIn("age", restarted.job(synthetic.job).wait().summary().index)
+        repeated = restarted.using(self.study.hash).synthesize("visits", epsilon=1)
+        self.assertEqual(repeated.job, synthetic.job)
+        pandas.testing.assert_frame_equal(repeated.to_frame(), synthetic.to_frame())
+        done = restarted.jobs(dataset="visits", state="done").set_index("id")
+        self.assertEqual(done.loc[synthetic.job, "kind"], "query")
+
+    def test_a_regression_is_near_the_exact_one_on_the_same_files(self):
+        arguments = {
+            "formula": "back ~ age + ward",
+            "table": "visits",
+            "family": "logistic",
+        }
+        exact = tributary.local(os.environ["TEST_TABLES"], progress=False).regress(
+            **arguments, epsilon=None
+        )
+        noisy = self.federation.regress(**arguments, epsilon=2)
+        self.assertTrue(
+            ((noisy.params - exact.params).abs() < 6 * noisy.bse).all(), noisy
+        )
+
+    def test_a_model_is_trained_and_predicts(self):
+        options = {"target": "back", "epsilon": 2, "ignore": ["days"], "rounds": 10}
+        before = len(self.federation.jobs())
+        self.assertAlmostEqual(
+            self.federation.fit("visits", **options, plan=True).epsilon, 2, delta=0.1
+        )
+        self.assertEqual(len(self.federation.jobs()), before)
+        job = self.federation.fit("visits", **options)
+        with contextlib.redirect_stderr(io.StringIO()) as shown:
+            model = tributary.connect().job(job.id).wait(300)
+        self.assertRegex(shown.getvalue(), r"(\d+) of \1  done")
+        young, old = model.predict_proba(TODAY)[:, 1]
+        self.assertLess(young + 0.2, old)
+        self.assertIn("Predicts back", model.card)
+
+    def test_a_waiting_job_survives_a_timeout_and_can_be_cancelled(self):
+        job = self.plain.fit("visits", target="back", epsilon=1, rounds=3)
+        self.assertRaises(TimeoutError, job.wait, 0.2)
+        self.assertIn(job.id, self.plain.jobs(state="open")["id"].tolist())
+        job.cancel()
+        self.assertRaisesRegex(tributary.FederationError, "cancel", job.wait, 120)
+
+    def test_ctrl_c_leaves_a_question_and_an_analysis_running(self):
+        for call in [
+            "query('SELECT AVG(age) AS age FROM visits')",
+            "regress('days ~ age', 'visits', epsilon=1)",
+        ]:
+            with self.subTest(call):
+                earlier = set(steward.waiting())
+                code = f"import signal, tributary\nsignal.signal(2, signal.default_int_handler)\ntributary.connect().{call}"
+                command = [sys.executable, "-c", code]
+                with subprocess.Popen(
+                    command, stderr=subprocess.PIPE, text=True, start_new_session=True
+                ) as child:
+                    next(line for line in child.stderr if "data steward" in line)
+                    os.killpg(child.pid, signal.SIGINT)
+                    said = child.stderr.read()
+                self.assertIn("KeyboardInterrupt", said)
+                job = self.plain.job(
+                    re.search(r"federation\.job\('(.*?)'\)", said).group(1)
+                )
+                while not (requests := set(steward.waiting()) - earlier):
+                    time.sleep(0.1)
+                steward.decide("approve", requests.pop())
+                self.assertIn("age", str(job.wait(120)))
+
+    def test_a_token_creates_an_identity_once_and_projects_are_listed(self):
+        operator = ["--data-dir", os.environ["TEST_AGGREGATOR_DIR"]]
+        token = steward.call(
+            "aggregator",
+            "role",
+            "token",
+            "--role",
+            "researcher",
+            "--name",
+            "bob",
+            *operator,
+        )
+        with tempfile.TemporaryDirectory() as folder:
+            Path(folder, "token").write_text(token.splitlines()[-1])
+            Path(folder, "project.toml").write_text(
+                'name = "heart"\ntitle = "Heart"\npurpose = "Returns."\nmembers = ["researcher/bob"]\n'
+                f'datasets = ["toy"]\nepsilon = 1.0\nuntil = "{UNTIL}"\n'
+            )
+            for _ in range(2):
+                url = os.environ["TEST_AGGREGATOR_URL"]
+                bob = tributary.connect(
+                    Path(folder, "bob"),
+                    aggregator=url,
+                    token_file=Path(folder, "token"),
+                )
+            steward.call(
+                "project", "create", str(Path(folder, "project.toml")), *operator
+            )
+            self.assertEqual(
+                bob.projects()[["name", "is_member"]].to_numpy().tolist(),
+                [["heart", True]],
+            )
+            with self.assertRaisesRegex(tributary.FederationError, "lung"):
+                bob.using(project="lung").query("SELECT COUNT(*) FROM visits")
+
+
+if __name__ == "__main__":
+    unittest.main()
