@@ -3,6 +3,7 @@
 //! The model is a mixture of equally likely classes, within which the columns are independent, as in relaxed projection
 //! (Aydore and others 2021). Adam minimises the squared distance to each table, weighted by its inverse variance. The fit
 //! stops early on purpose: further steps would reproduce the noise.
+#![allow(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use tributary_analyses::marginals::{BinnedColumn, CellValue, CountTable, Counts};
 
@@ -198,20 +199,24 @@ fn through_softmax(probabilities: &[PerClass], gradients: &mut [PerClass]) {
 
 fn product(a: &PerClass, b: &PerClass) -> PerClass {
     let mut result = *a;
-    result.iter_mut().zip(b).for_each(|(a, b)| *a *= b);
+    for class in 0..CLASSES {
+        result[class] *= b[class];
+    }
     result
 }
 
 fn add_scaled(sums: &mut PerClass, factor: f32, values: &PerClass) {
-    sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += factor * value);
+    for class in 0..CLASSES {
+        sums[class] += factor * values[class];
+    }
 }
 
 /// Uses 16 partial sums, which lets the compiler vectorise the loop.
 fn dot(a: &PerClass, b: &PerClass) -> f32 {
     let mut sums = [0.0; 16];
-    for (a, b) in a.as_chunks::<16>().0.iter().zip(b.as_chunks::<16>().0) {
-        for ((sum, a), b) in sums.iter_mut().zip(a).zip(b) {
-            *sum += a * b;
+    for chunk in 0..CLASSES / 16 {
+        for lane in 0..16 {
+            sums[lane] += a[16 * chunk + lane] * b[16 * chunk + lane];
         }
     }
     sums.iter().sum()

@@ -1,0 +1,37 @@
+//! The guide to synthetic tables, by its own commands on local files.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+
+use super::guide::{chapter, page, run_script, script};
+
+#[test]
+fn the_guide_writes_tables_on_which_questions_and_jobs_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = run_script(&script(&page("researchers/synthetic.md")), dir.path());
+    for (title, expected) in [
+        (
+            "From the cards",
+            &["No privacy budget was spent", "not for conclusions", "ear, nose"][..],
+        ),
+        ("From a measurement", &["Noise in a count", "For every two columns", "ear, nose"]),
+        ("More rows for free", &["5,000", "No privacy budget was spent"]),
+        ("Persons", &["patient, ", "patients"]),
+    ] {
+        let output = chapter(&output, title);
+        assert!(expected.iter().all(|text| output.contains(text)), "{title}: {output}");
+    }
+    let lines = |path: &str| fs::read_to_string(dir.path().join(path)).unwrap().lines().count();
+    assert!((3600..4400).contains(&lines("results/data/test.csv")));
+    assert!((3000..3400).contains(&lines("results/data/north/train.csv")));
+    assert!(dir.path().join("results/model.safetensors").is_file());
+    // The real mean ages are 64 in the heart ward and 39 in the others. Independent columns give 47 everywhere.
+    let table = fs::read_to_string(dir.path().join("mock/north/visits.csv")).unwrap();
+    assert!(table.starts_with("day,ward,age,cost,back\n"), "{:?}", table.lines().next());
+    let heart = table.lines().filter_map(|line| line.split_once(",heart,")?.1.split(',').next());
+    let ages: Vec<u32> =
+        heart.filter(|age| !age.is_empty()).map(|age| age.parse().unwrap()).collect();
+    let mean = f64::from(ages.iter().sum::<u32>()) / ages.len() as f64;
+    assert!((58.0..68.0).contains(&mean), "{mean}");
+}
