@@ -144,7 +144,11 @@ impl Scenario {
             |section: PartitionSection| section.resolve(&job, folder, format.clone(), file.seed);
         let partition = file.partition.map(resolve);
         let sources = [
-            file.data.map(|data| DataSource::Folder(OwnTables::new(folder.join(data), format))),
+            file.data.map(|data| {
+                DataSource::Folder(
+                    OwnTables::new(folder.join(data), format).with_dataset(&job.dataset),
+                )
+            }),
             file.synthetic.map(DataSource::Synthetic),
             file.synthetic_text.map(DataSource::SyntheticText),
             file.synthetic_income.map(DataSource::SyntheticIncome),
@@ -228,6 +232,9 @@ impl Scenario {
         let data = match &self.source {
             DataSource::Folder(own) => {
                 let data = own.data(&self.job, made, spoilt)?;
+                if own.unsplit_tables(agencies).is_some() {
+                    tell("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
+                }
                 // What lies in a user's folder stays as it is.
                 if data == own.as_it_is() {
                     return Ok(data.with_assets(assets));

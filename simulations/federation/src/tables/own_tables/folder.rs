@@ -1,5 +1,5 @@
 //! A folder of tables that somebody brings: `<agency>/train.csv` for each agency and `test.csv`, or the same as Parquet,
-//! each in one file or a folder of several.
+//! each in one file or a folder of several. A folder without `test.csv` may have `<agency>/<dataset>.csv` instead.
 //!
 //! Simulations read plain CSV. Tables in other formats are copied into it first.
 
@@ -15,19 +15,35 @@ use tributary_job::spec::DataSpec;
 use super::{NumberColumns, TableFile, TableFormat, tables_named};
 use crate::error::{SimulationError, make_folder};
 use crate::tables::data::{DataDir, missing};
-use crate::tables::partition::write_plain;
+use crate::tables::partition::{hold_out, write_plain};
 
 /// The folder.
 #[derive(Debug, Clone, PartialEq)]
 pub struct OwnTables {
     root: PathBuf,
     format: TableFormat,
+    /// The job's dataset, after which the agencies' tables may be named.
+    dataset: Option<String>,
 }
 
 impl OwnTables {
     /// A folder of tables in this format; reads nothing yet.
     pub fn new(root: PathBuf, format: TableFormat) -> Self {
-        Self { root, format }
+        Self { root, format, dataset: None }
+    }
+
+    /// The same folder, in which the tables may be named after this dataset, as `synthesize` and `query` name them.
+    #[must_use]
+    pub fn with_dataset(self, dataset: &str) -> Self {
+        Self { dataset: Some(dataset.to_owned()), ..self }
+    }
+
+    /// Returns each agency's table if the folder has the dataset's tables and no test records, which then are held out.
+    pub fn unsplit_tables(&self, agencies: &[String]) -> Option<Vec<PathBuf>> {
+        let dataset = self.dataset.as_ref().filter(|_| !is_table(&found(&self.root, "test")))?;
+        let tables: Vec<PathBuf> =
+            agencies.iter().map(|agency| found(&self.root.join(agency), dataset)).collect();
+        tables.iter().any(|path| is_table(path)).then_some(tables)
     }
 
     /// How its tables are written.
@@ -42,6 +58,9 @@ impl OwnTables {
 
     /// The table of each agency, and the common one.
     pub fn paths(&self, agencies: &[String]) -> Vec<PathBuf> {
+        if let Some(tables) = self.unsplit_tables(agencies) {
+            return tables;
+        }
         let trains = agencies.iter().map(|agency| found(&self.root.join(agency), "train"));
         trains.chain([found(&self.root, "test")]).collect()
     }
@@ -68,7 +87,9 @@ impl OwnTables {
         let is_plain =
             |path: &Path| self.format.file(path, &numbers).is_ok_and(|file| file.is_plain());
         let files = self.copies(&job.agencies, &self.as_it_is());
-        self.check(&job.agencies).is_err() || files.iter().all(|(from, _)| is_plain(from))
+        let is_split = self.unsplit_tables(&job.agencies).is_none();
+        self.check(&job.agencies).is_err()
+            || (is_split && files.iter().all(|(from, _)| is_plain(from)))
     }
 
     /// The tables as plain CSV: where they are or, if they have another format or will be `spoilt` by an attack, as copies
@@ -86,7 +107,8 @@ impl OwnTables {
         let (numbers, copies) = (NumberColumns::of(&job.data), self.copies(&job.agencies, &to));
         let files = copies.iter().map(|(from, _)| self.format.file(from, &numbers));
         let files = files.collect::<Result<Vec<TableFile>, _>>()?;
-        if !spoilt && files.iter().all(TableFile::is_plain) {
+        let is_split = self.unsplit_tables(&job.agencies).is_none();
+        if is_split && !spoilt && files.iter().all(TableFile::is_plain) {
             return Ok(self.as_it_is());
         }
         make_folder(to.root())?;
@@ -96,9 +118,14 @@ impl OwnTables {
             let text = format!("{path}: copies would replace your own tables: name another --out");
             return Err(SimulationError::Data(text));
         }
-        for (file, (_, to)) in files.iter().zip(&copies) {
-            if file.is_plain() { copy(file.path(), to)? } else { write_plain(file, to)? }
-        }
+        let to = if is_split {
+            for (file, (_, to)) in files.iter().zip(&copies) {
+                if file.is_plain() { copy(file.path(), to)? } else { write_plain(file, to)? }
+            }
+            to
+        } else {
+            hold_out(files.get(..job.agencies.len()).unwrap_or_default(), job, to)?
+        };
         if let (assets, Some(folder)) = (self.as_it_is().assets(), to.assets().folder()) {
             let there = assets.folder().and_then(|folder| std::fs::read_dir(folder).ok());
             for file in there.into_iter().flatten().flatten().filter(|file| file.path().is_file()) {

@@ -4,6 +4,7 @@
 //! not grow with the table but for a number a row. Knows the job's label and agencies, and nothing of training.
 
 mod deal;
+mod hold_out;
 mod rows;
 mod writing;
 
@@ -19,6 +20,7 @@ use crate::tables::data::DataDir;
 use crate::tables::own_tables::{NumberColumns, TableFile, TableFormat, is_table};
 use crate::tables::text_table::TextTable;
 use deal::{HELD_OUT, deal};
+pub(crate) use hold_out::hold_out;
 use rows::Rows;
 pub use rows::agency_name;
 use writing::TableWriter;
