@@ -40,7 +40,9 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
     let is_noisy = terms.iter().any(|term| term.noise_error > 3.0 * term.sampling_error);
     let warning = "Noise will far exceed the sampling error, and terms may be withheld. Use fewer terms or a larger epsilon.";
     Ok(Report {
-        sections: vec![Section::new(model.title()).table(table).say(assumptions)],
+        sections: vec![
+            Section::new("Expected precision").about(&model.title()).table(table).say(assumptions),
+        ],
         csv: to_csv(&["term", "half_width", "noise_half_width"], &objects),
         json: into_fields(json!({
             "analysis": "regression",

@@ -179,7 +179,8 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         ("standard errors", errors),
     ];
     let table = Table::of_numbers("Estimates", ["term", heading, "95 % interval", "p-value"]);
-    let section = Section::new(model.title())
+    let section = Section::new("Regression")
+        .about(&model.title())
         .table(table.rows(terms.iter().map(|term| term.cells(is_ratio))))
         .facts(facts);
 
