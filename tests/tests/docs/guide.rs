@@ -100,6 +100,13 @@ fn the_tutorial_leads_from_nothing_through_all_its_chapters() {
 }
 
 #[test]
+fn the_set_up_of_the_tutorial_fits_on_a_screen_of_24_lines() {
+    let tutorial = page("tutorial.md");
+    let (set_up, _) = tutorial.split_once("## 1. ").unwrap();
+    assert!(script(set_up).lines().count() <= 24);
+}
+
+#[test]
 fn a_project_is_made_joined_used_and_closed() {
     let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("tutorial.md"));
     let (set_up, _) = tutorial.split_once("## 1. ").unwrap();
@@ -139,7 +146,7 @@ print({"hhs": "hhs.txt --layout hhs.csv", "usda": "usda.parquet"}.get(agency, na
 PYTHON
   )
   if [ $agency = usda ]; then tributary node dataset convert usda.dta; fi
-  tributary node dataset add visits --data-dir $agency --path $options"#;
+  tributary node setup invitations"#;
 
 #[test]
 fn five_agencies_with_five_file_formats_train_and_answer() {
@@ -150,14 +157,13 @@ fn five_agencies_with_five_file_formats_train_and_answer() {
     let path = folder.map(|folder| format!("```sh\nPATH='{}':$PATH\n```\n", folder.display()));
     let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("tutorial.md"));
     let (chapters, _) = tutorial.split_once("## 3. ").unwrap();
-    let add =
-        "tributary node dataset add visits --data-dir $agency --path tables/$agency/visits.csv";
-    assert!(chapters.contains(add));
+    let (setup, table) = ("tributary node setup invitations", "--path tables/$agency/visits.csv");
+    assert!(chapters.contains(setup) && chapters.contains(table));
     let count = "## Count\n```sh\ntributary query --identity ada --format csv 'SELECT COUNT(*) FROM visits WHERE age >= 20'\n```\n";
     let end = "## End\n```sh\nkill $(jobs -p)\nwait\n```\n";
     let parts = [
         &path.unwrap_or_default(),
-        &chapters.replace(add, OTHER_FORMATS),
+        &chapters.replace(setup, OTHER_FORMATS).replace(table, "--dataset visits --path $options"),
         count,
         &page("agency/files.md"),
         end,
@@ -181,19 +187,21 @@ fn five_agencies_with_five_file_formats_train_and_answer() {
     }
 }
 
-fn page(name: &str) -> String {
+pub(super) fn page(name: &str) -> String {
     fs::read_to_string(tributary_tests::root().join("docs").join(name)).unwrap()
 }
 
 /// What one chapter has printed.
-fn chapter<'a>(said: &'a str, title: &str) -> &'a str {
+pub(super) fn chapter<'a>(said: &'a str, title: &str) -> &'a str {
     let (_, rest) = said.split_once(&format!("{CHAPTER}{title}\n")).unwrap();
     rest.split(CHAPTER).next().unwrap()
 }
 
 /// Does what a page says in a folder; returns what that printed.
 fn follow(page: &str, dir: &Path) -> String {
-    let script = script(page);
+    // The tutorial runs in a folder of the clone.
+    let docs = format!("source '{}'/docs/", tributary_tests::root().display());
+    let script = script(page).replace("source ../docs/", &docs);
     assert!(script.contains("aggregator init") && !script.contains("cargo build"));
     // All are taken before one is free again.
     let taken = PORTS.map(|port| (port, TcpListener::bind("127.0.0.1:0").unwrap()));
@@ -201,6 +209,11 @@ fn follow(page: &str, dir: &Path) -> String {
         script.replace(port, &format!(":{}", free.local_addr().unwrap().port()))
     });
     drop(taken);
+    run_script(&script, dir)
+}
+
+/// Runs a bash script in a folder with this test run's programs; returns what it printed.
+pub(super) fn run_script(script: &str, dir: &Path) -> String {
     let folder = binaries::path(Program::Tributary).parent().unwrap().to_owned();
     let search = std::env::var_os("PATH").unwrap_or_default();
     let search = std::env::join_paths([folder].into_iter().chain(std::env::split_paths(&search)));
@@ -226,7 +239,7 @@ fn follow(page: &str, dir: &Path) -> String {
 }
 
 /// All `sh` fences without a further word, one after the other; each chapter says its title first.
-fn script(guide: &str) -> String {
+pub(super) fn script(guide: &str) -> String {
     let mut out = String::new();
     let mut inside = false;
     for line in guide.lines() {

@@ -3,17 +3,17 @@
 use serde_json::{Map, Value};
 
 /// Rounds to 12 significant digits, which removes floating-point error such as that of 3 * 0.1.
-pub(super) fn tidy(value: f64) -> f64 {
+pub(crate) fn tidy(value: f64) -> f64 {
     format!("{value:.11e}").parse().unwrap_or(value)
 }
 
 /// Writes a count as a whole number with thousands separators.
-pub(super) fn format_count(count: f64) -> String {
+pub(crate) fn format_count(count: f64) -> String {
     tributary_value::number::thousands(count.max(0.0).round() as u64)
 }
 
 /// Writes a number with this many decimals, and without the sign of a negative zero.
-pub(super) fn format_fixed(value: f64, decimals: usize) -> String {
+pub(crate) fn format_fixed(value: f64, decimals: usize) -> String {
     let text = format!("{value:.decimals$}");
     match text.strip_prefix('-') {
         Some(digits) if digits.bytes().all(|byte| matches!(byte, b'0' | b'.')) => digits.to_owned(),
@@ -22,7 +22,7 @@ pub(super) fn format_fixed(value: f64, decimals: usize) -> String {
 }
 
 /// Returns the decimals that show `digits` significant digits of `magnitude`.
-pub(super) fn decimals_for(magnitude: f64, digits: i32) -> usize {
+pub(crate) fn decimals_for(magnitude: f64, digits: i32) -> usize {
     if magnitude > 0.0 {
         (f64::from(digits - 1) - magnitude.log10().floor()).clamp(0.0, 12.0) as usize
     } else {
@@ -31,13 +31,13 @@ pub(super) fn decimals_for(magnitude: f64, digits: i32) -> usize {
 }
 
 /// Writes "estimate (low to high)".
-pub(super) fn format_interval(values: [f64; 3], decimals: usize) -> String {
+pub(crate) fn format_interval(values: [f64; 3], decimals: usize) -> String {
     let [estimate, low, high] = values.map(|value| format_fixed(value, decimals));
     format!("{estimate} ({low} to {high})")
 }
 
 /// Returns the fields of a JSON object.
-pub(super) fn into_fields(object: Value) -> Map<String, Value> {
+pub(crate) fn into_fields(object: Value) -> Map<String, Value> {
     match object {
         Value::Object(fields) => fields,
         _ => Map::new(),

@@ -1,10 +1,10 @@
 //! The commands `survival` and `table1`: their options, and the estimates and reports that follow from their one sum.
 
-mod display;
+pub(crate) mod display;
 mod groups;
 pub(crate) mod survival;
 pub(crate) mod table1;
 mod totals;
 
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;

@@ -10,9 +10,9 @@ use tributary_analyses::{
 use crate::{ColumnInfo, ColumnKind, Outcome, Request, Schema};
 
 /// A row: `time`, `event`, `arm` (a, b), `stage` (I, II, III) and `weight`.
-pub(super) type Row = [f64; 5];
+pub(crate) type Row = [f64; 5];
 
-pub(super) fn schema(is_exact: bool) -> Schema {
+pub(crate) fn schema(is_exact: bool) -> Schema {
     let number = |max| ColumnKind::Number { min: 0.0, max, is_whole: None, values: None };
     let category = |values: &[&str]| ColumnKind::Category {
         values: values.iter().map(|value| (*value).into()).collect(),
@@ -36,13 +36,13 @@ pub(super) fn schema(is_exact: bool) -> Schema {
 }
 
 /// Parses options, and adds the table's name.
-pub(super) fn parse<R: Args + FromArgMatches>(options: &[&str]) -> anyhow::Result<R> {
+pub(crate) fn parse<R: Args + FromArgMatches>(options: &[&str]) -> anyhow::Result<R> {
     let words = ["test"].iter().chain(options).chain(&["trial"]);
     Ok(R::from_arg_matches(&R::augment_args(Command::new("test")).try_get_matches_from(words)?)?)
 }
 
 /// Runs a request. The sums are exact if `noise` is 0.
-pub(super) fn run(
+pub(crate) fn run(
     request: &dyn Request,
     rows: &[Row],
     noise: f64,
@@ -77,28 +77,28 @@ pub(super) fn run(
 }
 
 /// A linear congruential generator, which makes the simulations repeatable.
-pub(super) struct Random(pub(super) u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
     /// Returns a number between 0 and 1, exclusive.
-    pub(super) fn uniform(&mut self) -> f64 {
+    pub(crate) fn uniform(&mut self) -> f64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((self.0 >> 12) as f64 + 0.5) / (1_u64 << 52) as f64
     }
 
-    pub(super) fn normal(&mut self) -> f64 {
+    pub(crate) fn normal(&mut self) -> f64 {
         (-2.0 * self.uniform().ln()).sqrt() * (TAU * self.uniform()).cos()
     }
 }
 
 /// Asserts that a JSON number is close to the expected one.
 #[track_caller]
-pub(super) fn assert_close(found: &serde_json::Value, expected: f64) {
+pub(crate) fn assert_close(found: &serde_json::Value, expected: f64) {
     assert!((found.as_f64().unwrap() - expected).abs() < 1e-6, "{found} is not {expected}");
 }
 
 /// Whether the interval `low` to `high` of a JSON object contains a value.
-pub(super) fn covers(object: &serde_json::Value, truth: f64) -> bool {
+pub(crate) fn covers(object: &serde_json::Value, truth: f64) -> bool {
     (object["low"].as_f64().unwrap()..=object["high"].as_f64().unwrap()).contains(&truth)
 }

@@ -9,6 +9,9 @@ use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS};
 /// A mean or a share needs a denominator of this many standard deviations of its noise.
 pub(super) const MIN_DENOMINATOR_DEVIATIONS: f64 = 6.0;
 
+/// On the scale of [-1, 1], floating-point error can give a constant column a variance up to this.
+const ROUNDING_VARIANCE: f64 = 1e-12;
+
 /// The first two moments of a numeric column, in its own units.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moments {
@@ -62,7 +65,10 @@ impl Moments {
         Some(Self {
             count: if noise > 0.0 { count } else { (count * 1e4).round() / 1e4 },
             mean: min + half * (1.0 + mean.clamp(-1.0, 1.0)),
-            variance: half * half * bessel * if noise > 0.0 { variance } else { variance.max(0.0) },
+            variance: half
+                * half
+                * bessel
+                * if noise > 0.0 || variance > ROUNDING_VARIANCE { variance } else { 0.0 },
             mean_sampling: half * half * bessel * residual_squares.max(0.0) / (count * count),
             inverse_size,
             mean_noise: [noise, 0.0, -mean * count_noise].map(|effect| effect * half / count),

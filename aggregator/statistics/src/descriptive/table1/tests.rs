@@ -48,6 +48,15 @@ fn exact_figures_equal_those_of_tableone() {
 }
 
 #[test]
+fn a_column_that_is_constant_in_each_group_has_no_difference() {
+    let row = |index: u32| [7.3 + f64::from(index % 2), 0.0, f64::from(index % 2), 0.0, 1.0];
+    let rows: Vec<Row> = (0..999).map(row).collect();
+    let json = analyse("--by arm --columns time", &rows, 0.0, &mut Random(0)).unwrap().json;
+    assert!(json["rows"][1]["sd"] == 0.0 && json["rows"][2]["sd"] == 0.0);
+    assert!(json["differences"][0]["withheld"].as_str().unwrap().contains("does not vary"));
+}
+
+#[test]
 fn a_weight_counts_like_copies_of_its_record() {
     let weighted: Vec<Row> =
         pattern().into_iter().map(|[a, b, c, d, _]| [a, b, c, d, d + 1.0]).collect();
