@@ -119,7 +119,7 @@ fn a_weighted_mean_from_the_sums_of_the_database_equals_its_own() {
     spec.answer.columns[0].formula = Formula::WeightedMean { table: 0, column, weight };
     let own = server.records_with(None, QUERY, "", "").snapshot().unwrap();
     let counted = count(&server.records_with(None, QUERY, "", SUMS), &own, &spec);
-    assert_eq!(counted.received, Some(1), "the database sums the products");
+    assert_eq!(counted.received, Some(52), "sums by ward arrive, not 10,000 rows");
     let answer = spec.answer(&counted.sums.sums, Accuracy::exact(Grid::finest(10_000))).unwrap();
     let AnswerValue::Figure(figure) = answer.rows[0][0] else { panic!("{answer:?}") };
     let error =
