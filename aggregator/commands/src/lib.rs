@@ -51,7 +51,8 @@ First steps:
   aggregator init --data-dir /var/lib/tributary-aggregator --host aggregator.example.gov
   export TRIBUTARY_AGGREGATOR_DIR=/var/lib/tributary-aggregator
   aggregator serve
-  aggregator enrol token --agency nih
+  aggregator invite nih va doe hhs usda
+  aggregator doctor
   aggregator job submit job.toml
 
 On this machine commands call the running service through control.sock in the data directory; where
@@ -95,6 +96,14 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// List what still prevents work, each with the command that fixes it. Exit code 1 until nothing does.
+    Doctor(administration::doctor::Doctor),
+    /// Write an invitation file for each of many agencies and people.
+    ///
+    /// Agencies that are enrolled, and files that have not expired, are left as they are, so the command can be repeated.
+    Invite(members::invite::Invite),
+    /// List the agencies' keys and, as the last line, the one fingerprint by which agencies pin them all.
+    Roster(members::invite::ShowRoster),
     /// Enrol agencies.
     #[command(alias = "enroll")]
     Enrol(Anywhere<members::node::Enrol>),
@@ -138,6 +147,17 @@ enum Command {
     /// Each figure has a 95 % interval. What was asked before costs nothing.
     #[command(after_help = research::query::EXAMPLES)]
     Query(research::query::Query),
+    /// Fit a regression with standard errors: linear, logistic, Poisson or Cox.
+    Regress(research::query::RemoteAnalysis<tributary_statistics::RegressArgs>),
+    /// Write synthetic tables for preparing analyses.
+    #[command(alias = "synthesise")]
+    Synthesize(research::query::RemoteAnalysis<tributary_statistics::SynthesizeArgs>),
+    /// Describe groups in a Table 1, with standardised differences.
+    Table1(research::query::RemoteAnalysis<tributary_statistics::Table1Args>),
+    /// Estimate Kaplan-Meier curves by group, with bands and a log-rank test.
+    Survival(research::query::RemoteAnalysis<tributary_statistics::SurvivalArgs>),
+    /// See what has happened to your studies and jobs, and choose where that is mailed.
+    Notifications(Anywhere<members::notifications::Notifications>),
     /// Open the web pages in your browser, signed in with your role.
     Portal(members::portal::Portal),
     /// The aggregator's own record of who did what and when.
@@ -220,6 +240,9 @@ impl Cli {
             Command::Status { dir, json } => {
                 administration::status::status(&dir.open()?, json).await
             }
+            Command::Doctor(doctor) => doctor.run().await,
+            Command::Invite(invite) => invite.run().await,
+            Command::Roster(roster) => roster.run().await,
             Command::Enrol(group) => group.command.run(&group.target).await,
             Command::Node(group) => group.command.run(&group.target).await,
             Command::Role(role) => role.run().await,
@@ -235,6 +258,11 @@ impl Cli {
             Command::Study(group) => group.command.run(&group.target).await,
             Command::Project(group) => group.command.run(&group.target).await,
             Command::Query(query) => query.run().await,
+            Command::Regress(analysis) => analysis.run().await,
+            Command::Synthesize(analysis) => analysis.run().await,
+            Command::Table1(analysis) => analysis.run().await,
+            Command::Survival(analysis) => analysis.run().await,
+            Command::Notifications(group) => group.command.run(&group.target).await,
             Command::Portal(portal) => portal.run().await,
             Command::Audit(audit) => audit.run().await,
             Command::Follow(command) => administration::follow::run(command).await,

@@ -13,15 +13,22 @@ use tributary_value::calendar::utc_day;
 
 use crate::audit::{Act, Actor};
 use crate::error::{OperationError, invalid};
+use crate::forecast::{self, Allowance, Spending};
 use crate::jobs::job_names::job;
 use crate::jobs::resource_estimate::ResourceEstimate;
 use crate::jobs::{older_software, open_settings};
 use crate::models::predecessor;
 use crate::view::View;
-use crate::{projects, studies, unix_now};
+use crate::{catalogue, projects, studies, unix_now};
 
 /// Jobs that one person may have in the queue, the running ones included.
 const MOST_JOBS: usize = 100;
+
+/// Refusals that one error message names.
+pub const MAX_REFUSALS: usize = 20;
+
+/// Warnings about possible refusals. The protocol carries only a few notes, and the plan has to be among them.
+const MAX_WARNINGS: usize = 3;
 
 /// Records of an agency where no table is known yet.
 const STAND_IN_RECORDS: u64 = 10_000;
@@ -37,11 +44,25 @@ pub struct Submission {
     pub notes: Vec<String>,
 }
 
+/// What would happen to a job if it were submitted now.
+#[derive(Debug)]
+pub struct Preview {
+    /// The job with its defaults chosen.
+    pub spec: JobSpec,
+    /// Its plan, with stand-ins for the agencies' record counts.
+    pub plan: Plan,
+    /// Which defaults were chosen, and why.
+    pub default_notes: Vec<String>,
+    /// Its cost, and warnings that do not stop it.
+    pub notes: Vec<String>,
+    /// Every foreseeable refusal, one line each. The job is only queued if there is none.
+    pub refusals: Vec<String>,
+}
+
 /// Checks a job and queues it. `from_job` names one that is over, from whose model it goes on.
 ///
 /// # Errors
-/// [`OperationError::Invalid`] for a job that cannot run, [`OperationError::Refused`] for one that does not fit to
-/// the other, and as [`projects::check_job`] and [`studies::check_job`].
+/// As [`preview`], and [`OperationError::Refused`] with a line for each foreseeable refusal.
 pub async fn submit(
     store: &Store,
     spec: &JobSpec,
@@ -49,6 +70,37 @@ pub async fn submit(
     submitter: &str,
     actor: &Actor,
 ) -> Result<Submission, OperationError> {
+    let Preview { spec, plan, default_notes, notes, refusals } =
+        preview(store, spec, from_job, submitter).await?;
+    if !refusals.is_empty() {
+        return Err(OperationError::Refused(refusal_message(&refusals)));
+    }
+    let mut nonce = [0u8; 4];
+    tributary_dp::SecretRng::from_os().map_err(invalid)?.fill_bytes(&mut nonce);
+    let id = format!("{}-{}", spec.name, hex::encode(nonce));
+    let text = spec.to_full_toml().map_err(invalid)?;
+    if let Some(project) = &spec.project {
+        store.put_in_project(&id, project).await?;
+    }
+    store.submit(&id, &spec.name, &text, submitter, unix_now(), from_job).await?;
+    tracing::info!(job = %id, %submitter, "job submitted");
+    let epsilon = plan.epsilon().map_err(invalid)?.map(|planned| planned.epsilon);
+    let from_job = from_job.map(str::to_owned);
+    actor.note(store, Act::JobSubmitted { job: id.clone(), epsilon, from_job }).await?;
+    Ok(Submission { id, default_notes, notes })
+}
+
+/// Runs all checks of [`submit`] and stores nothing.
+///
+/// # Errors
+/// [`OperationError::Invalid`] for a job that cannot run anywhere, [`OperationError::Refused`] for one that does not fit
+/// `from_job`, and [`OperationError::Unknown`] for a study, a project or a dataset that the submitter does not see.
+pub async fn preview(
+    store: &Store,
+    spec: &JobSpec,
+    from_job: Option<&str>,
+    submitter: &str,
+) -> Result<Preview, OperationError> {
     let view = &View::of_submitter(store, submitter);
     let (mut settled, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
     let versions = store.manifest_versions().await?;
@@ -83,8 +135,24 @@ pub async fn submit(
              plan is about this one alone"
         ));
     }
-    notes.extend(projects::check_job(view, spec).await?);
-    notes.extend(studies::check_job(store, spec, &plan.kinds(), submitter).await?);
+    let mut refusals = Vec::new();
+    let of_project = projects::check_job(view, spec).await;
+    for checked in [of_project, studies::check_job(store, spec, &plan.kinds(), submitter).await] {
+        match checked {
+            Ok(more) => notes.extend(more),
+            Err(error @ (OperationError::Unknown(_) | OperationError::Store(_))) => {
+                return Err(error);
+            }
+            Err(error) => refusals.extend(error.to_string().lines().map(str::to_owned)),
+        }
+    }
+    let entries = catalogue::of_dataset(view, &spec.dataset).await?;
+    let findings = forecast::findings(spec, &plan, &entries, &allowances(view, spec).await?);
+    refusals.extend(forecast::lines(findings.iter().filter(|finding| finding.is_certain)));
+    let doubts = forecast::lines(findings.iter().filter(|finding| !finding.is_certain));
+    notes.extend(
+        doubts.iter().take(MAX_WARNINGS).map(|doubt| format!("warning: it may be refused {doubt}")),
+    );
     let planned = plan.epsilon().map_err(invalid)?;
     if let Some(epsilon) = &planned {
         let unit = match spec.unit() {
@@ -118,19 +186,42 @@ pub async fn submit(
             unknown.join(", ")
         ));
     }
-    let mut nonce = [0u8; 4];
-    tributary_dp::SecretRng::from_os().map_err(invalid)?.fill_bytes(&mut nonce);
-    let id = format!("{}-{}", spec.name, hex::encode(nonce));
-    let text = spec.to_full_toml().map_err(invalid)?;
-    if let Some(project) = &spec.project {
-        store.put_in_project(&id, project).await?;
+    Ok(Preview { spec: settled, plan, default_notes, notes, refusals })
+}
+
+/// The epsilon of the job's study and project, with what their other jobs have taken.
+async fn allowances(view: &View, spec: &JobSpec) -> Result<Vec<Allowance>, OperationError> {
+    let mut all = Vec::new();
+    if let Some(hash) = &spec.study {
+        let status = studies::status(view, hash).await?;
+        let (name, epsilon) = (format!("study {}", status.short()), status.study.epsilon);
+        all.push(Allowance {
+            name,
+            epsilon,
+            spending: Spending::of_study(view, &status.hash).await?,
+        });
     }
-    store.submit(&id, &spec.name, &text, submitter, unix_now(), from_job).await?;
-    tracing::info!(job = %id, %submitter, "job submitted");
-    let epsilon = planned.map(|planned| planned.epsilon);
-    let from_job = from_job.map(str::to_owned);
-    actor.note(store, Act::JobSubmitted { job: id.clone(), epsilon, from_job }).await?;
-    Ok(Submission { id, default_notes, notes })
+    if let Some(name) = &spec.project {
+        let epsilon = projects::status(view, name).await?.project.epsilon;
+        let spending = Spending::of_project(view, name, &spec.dataset).await?;
+        all.push(Allowance { name: format!("project {name}"), epsilon, spending });
+    }
+    Ok(all)
+}
+
+/// One refusal as it is, or several under a heading. The message travels in an HTTP header, so its lines are bounded.
+fn refusal_message(refusals: &[String]) -> String {
+    if let [only] = refusals {
+        return only.clone();
+    }
+    let mut message = format!("the job is not submitted, for {} reasons:", refusals.len());
+    for refusal in refusals.iter().take(MAX_REFUSALS) {
+        message += &format!("\n- {}", tributary_wire::Text::clipped(refusal));
+    }
+    if refusals.len() > MAX_REFUSALS {
+        message += &format!("\n- and {} more", refusals.len() - MAX_REFUSALS);
+    }
+    message
 }
 
 /// Checks a file that describes a study and keeps it for the agencies that it concerns. Whoever asks for the same on the

@@ -182,6 +182,17 @@ impl View {
         Ok(all.filter(|(_, is_member)| sees_all || *is_member).collect())
     }
 
+    /// The projects that the viewer does not see, closed ones included.
+    pub(crate) async fn unseen_projects(&self) -> Result<Vec<Project>, StoreError> {
+        let sight = self.sight().await?;
+        sight.projects.iter().filter(|stored| !sight.sees(&stored.name)).map(Project::of).collect()
+    }
+
+    /// Whether the viewer has not signed in.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        matches!(self.viewer, Viewer::Nobody)
+    }
+
     async fn seen(&self, mut all: Vec<Job>) -> Result<Vec<StoredJob>, StoreError> {
         let walls = self.job_walls().await?;
         all.retain(|job| walls.shows(&job.id));

@@ -101,6 +101,26 @@ impl Store {
         Ok(rows.into_iter().map(read).collect())
     }
 
+    /// Replaces the limits that an agency publishes; `None` removes them.
+    pub async fn put_limits(&self, agency: &str, limits: Option<&str>) -> Result<(), StoreError> {
+        let statement = match limits {
+            Some(limits) => query(
+                "INSERT INTO agency_limits (agency, limits) VALUES ($1, $2)
+                 ON CONFLICT (agency) DO UPDATE SET limits = excluded.limits",
+            )
+            .bind(agency)
+            .bind(limits),
+            None => query("DELETE FROM agency_limits WHERE agency = $1").bind(agency),
+        };
+        statement.execute(&self.pool).await.map(drop)
+    }
+
+    /// The published limits, by agency.
+    pub async fn limits(&self) -> Result<BTreeMap<String, String>, StoreError> {
+        let select = query_as::<(String, String)>("SELECT agency, limits FROM agency_limits");
+        Ok(select.fetch_all(&self.pool).await?.into_iter().collect())
+    }
+
     /// Keeps a card, if the agency's node has named it by this hash and it is not here yet; says whether it was kept.
     pub async fn put_card(
         &self,

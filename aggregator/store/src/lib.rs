@@ -10,6 +10,7 @@ mod copy;
 mod failure_cause;
 pub mod jobs;
 pub mod model;
+pub mod notifications;
 pub mod presence;
 pub mod projects;
 pub mod records;

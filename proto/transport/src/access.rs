@@ -38,6 +38,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
         "/tributary.v1.Membership/Renew",
         &[Agency, Person(Operator), Person(Researcher), Person(Auditor)],
     ),
+    ("/tributary.v1.Membership/ShowRoster", &[Agency]),
     ("/tributary.v1.Control/SubmitJob", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ListJobs", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     ("/tributary.v1.Control/JobStatus", &[Person(Operator), Person(Researcher), Person(Auditor)]),
@@ -78,6 +79,8 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
     ("/tributary.v1.Control/ChangeProject", &[Person(Operator)]),
+    // Only the caller's own. Auditors submit nothing, so they have none.
+    ("/tributary.v1.Control/Notifications", &[Person(Operator), Person(Researcher)]),
 ];
 
 impl Caller {

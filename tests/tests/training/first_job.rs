@@ -11,14 +11,14 @@ use tributary_tests::{Federation, Node, SOON, eventually};
 use crate::identity::help::{elsewhere, person};
 
 /// What an agency says about the table that every test node has.
-const CARD: &str = "title = \"Made-up records\"\ndescription = \"For a test.\"\n\
+pub(super) const CARD: &str = "title = \"Made-up records\"\ndescription = \"For a test.\"\n\
                     contact = { name = \"Data office\", email = \"data@north.example\" }\n\
                     terms = { permission = \"GRU\" }\n\
                     [columns.x1]\nnumber = { min = -2, max = 2 }\n\
                     [columns.kind]\ncategory = { values = [\"red\", \"green\", \"blue\"] }\n";
-const TARGET: &str = "[columns.y]\nnumber = { min = 0, max = 1 }\n";
+pub(super) const TARGET: &str = "[columns.y]\nnumber = { min = 0, max = 1 }\n";
 
-fn publish(node: &Node, file: &PathBuf, card: &str) {
+pub(super) fn publish(node: &Node, file: &PathBuf, card: &str) {
     fs::write(file, card).unwrap();
     node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
 }

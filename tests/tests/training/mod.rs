@@ -5,6 +5,7 @@ mod end_to_end;
 mod first_job;
 mod going_on;
 mod latency;
+mod limits;
 mod queue;
 mod throughput;
 mod trainer;

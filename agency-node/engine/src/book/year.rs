@@ -47,6 +47,32 @@ impl DatasetBook {
     /// What is charged in the 365 days up to `now`, and all that open jobs have reserved. Without a time everything
     /// counts. In Gaussian differential privacy, where the first release of a job costs most, a job counts as a whole.
     pub(super) fn committed_since(&self, now: Option<OffsetDateTime>) -> Spent {
+        self.spent_since(now, true)
+    }
+
+    /// The share of the limit that is left within both the limit and a yearly one, rounded up to a thousandth: after the jobs
+    /// that are over, and after the reservations of open jobs too. Neither changes with the rounds of a running job.
+    pub fn remaining_shares(&self, per_year: f64, now: Option<OffsetDateTime>) -> (f64, f64) {
+        let terms = self.limit.terms();
+        let used = |spent: Spent| terms.part(&Spent::default(), &spent);
+        let yearly = match terms.tightened(per_year) {
+            Some(year) => {
+                let gaussian = year.gaussian.map_or(0.0, |limit| limit.mu_squared);
+                let whole = terms.gaussian.map_or(f64::INFINITY, |limit| limit.mu_squared);
+                (gaussian / whole).max(year.rdp / terms.rdp)
+            }
+            None if per_year >= terms.epsilon => 1.0,
+            None => 0.0,
+        };
+        let left = |all: Spent, in_year: Spent| {
+            let share = (1.0 - used(all)).min(yearly - used(in_year));
+            ((share * 1000.0).ceil() / 1000.0).clamp(0.0, 1.0).abs()
+        };
+        let finished = left(self.settled, self.spent_since(now, false));
+        (finished, left(self.committed(), self.committed_since(now)))
+    }
+
+    fn spent_since(&self, now: Option<OffsetDateTime>, with_open: bool) -> Spent {
         let begin = now.and_then(|now| now.checked_sub(Duration::days(DAYS_OF_A_YEAR)));
         let recent = |charge: &&Charge| match (charge.at, begin) {
             (Some(at), Some(begin)) => at > begin,
@@ -54,7 +80,7 @@ impl DatasetBook {
         };
         let closed = |charge: &&Charge| !self.open.contains_key(&charge.job);
         let charges = || self.history.iter().filter(closed).filter(recent);
-        let open = self.open.values().map(Reservation::reserved);
+        let open = self.open.values().filter(|_| with_open).map(Reservation::reserved);
         let rdp = charges().map(|charge| charge.rdp).chain(open.clone().map(|open| open.rdp));
         let jobs: BTreeSet<&str> = charges().map(|charge| charge.job.as_str()).collect();
         let paid = jobs.into_iter().filter_map(|job| self.paid.get(job).copied());

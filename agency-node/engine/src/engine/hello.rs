@@ -33,6 +33,7 @@ impl Engine {
         // What waits is offered again.
         self.waiting.clear();
         self.told_studies.forget();
+        self.told_limits.clear();
         let datasets = self.setup.datasets.iter().filter_map(|(name, source)| {
             self.check_withdrawn(name).ok()?;
             let (card, declared_records) = (self.card(name), source.declared_records);

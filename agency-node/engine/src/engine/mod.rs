@@ -21,6 +21,7 @@ mod input;
 mod job;
 mod model;
 mod permission;
+mod published_limits;
 mod studies;
 mod trainer;
 pub mod unmasked;
@@ -93,6 +94,8 @@ pub struct DatasetSource {
     pub load: DatasetLoader,
     /// Counts a question's sums in the whole table. What it answers decides what the aggregator is told, as above.
     pub count: QueryCounter,
+    /// Reads the rows that a statistical analysis uses. No cell may make it fail, as above.
+    pub read_analysis: AnalysisReader,
     /// Names what the source holds now: equal for equal bytes, and nothing that anybody else could
     /// compute. Asked before every round, so it should be quick where nothing has changed.
     pub version: DatasetVersion,
@@ -101,6 +104,11 @@ pub struct DatasetSource {
 /// Counts a question's sums, in steps of a grid. The names are those of columns that count as missing.
 pub type QueryCounter = Box<
     dyn Fn(&QuerySpec, &[String], Grid, &mut SecretRng) -> Result<Vec<i64>, DatasetProblem> + Send,
+>;
+
+/// Reads the rows of an analysis. The names are those of the columns that it must not read.
+pub type AnalysisReader = Box<
+    dyn Fn(&QuerySpec, &[String], &mut SecretRng) -> Result<tributary_job::analyses::Table, DatasetProblem> + Send,
 >;
 
 /// Names what a dataset holds now.
@@ -134,6 +142,8 @@ pub struct Engine {
     withdrawals: Vec<Withdrawal>,
     refusals: admission::refusals::Refusals,
     told_studies: studies::ToldStudies,
+    /// The limits that the aggregator was told in this session, by dataset.
+    told_limits: BTreeMap<String, tributary_job::catalogue::Limits>,
 }
 
 /// A stored job that cannot be resumed.
@@ -389,6 +399,7 @@ impl Engine {
             withdrawals: Vec::new(),
             refusals: admission::refusals::Refusals::default(),
             told_studies: studies::ToldStudies::default(),
+            told_limits: BTreeMap::new(),
         }
     }
 

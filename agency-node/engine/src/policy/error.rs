@@ -38,6 +38,11 @@ pub enum PolicyError {
     /// `max_training_jobs` is out of range.
     #[error("max_training_jobs must be from 1 to {MAX_TRAINING_JOBS}")]
     TrainingJobs,
+    /// `publish_budget` is set without `publish_limits`.
+    #[error(
+        "publish_budget needs publish_limits = true: the remaining budget is published with the limits"
+    )]
+    BudgetWithoutLimits,
     /// This entry of `graphs` is not a hash.
     #[error(
         "graphs: {0:?} is not the hash of a network: 64 digits, as `agency-node study show` has them"

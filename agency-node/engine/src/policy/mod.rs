@@ -85,6 +85,14 @@ pub struct Policy {
     /// Most sums that a question may ask for.
     #[serde(default = "default_max_cells")]
     pub max_cells: u32,
+    /// Whether a statistical analysis may run without noise (`--epsilon none`), which also needs the mode `none`. A
+    /// researcher who compares exact results can learn the values of single records.
+    #[serde(default)]
+    pub exact_analyses: bool,
+    /// Whether a regression may have a term for each agency. Its result shows this agency's adjusted level of the outcome
+    /// beside the agency's name.
+    #[serde(default)]
+    pub agency_effects: bool,
     /// Per dataset, the column that says whose a record is. A job that protects persons must name
     /// exactly this one: with another, near-unique column every record would pass for a person.
     #[serde(default)]
@@ -113,6 +121,13 @@ pub struct Policy {
     /// without conditions, restrict nothing.
     #[serde(default)]
     pub terms: TermsRule,
+    /// Whether the catalogue shows this policy's limits and the total of each dataset's budget, so that researchers write
+    /// jobs that fit; false if left out.
+    #[serde(default)]
+    pub publish_limits: bool,
+    /// Whether it also shows how much of each budget is left; false if left out. It needs `publish_limits`.
+    #[serde(default)]
+    pub publish_budget: bool,
     /// Whose approval a job needs; a data steward's if left out.
     #[serde(default)]
     pub approval: Approval,
@@ -255,6 +270,9 @@ impl Policy {
         if !(1..=MAX_TRAINING_JOBS).contains(&policy.max_training_jobs) {
             return Err(PolicyError::TrainingJobs);
         }
+        if policy.publish_budget && !policy.publish_limits {
+            return Err(PolicyError::BudgetWithoutLimits);
+        }
         policy.check_graphs()?;
         policy.check_model_types()?;
         policy.approval.check(&policy.datasets)?;
@@ -319,7 +337,10 @@ impl Policy {
             return refuse(RefusalCode::PolicyOperation, format!("operation {}", kind.name()));
         }
         self.check_size(job)?;
-        if spec.privacy.mode.is_private() && spec.unit() == Unit::Person {
+        self.check_analysis(job)?;
+        // An exact analysis clusters by the column that it names, which may be hidden otherwise.
+        let clusters = spec.analysis().is_some() && spec.person_column().is_some();
+        if clusters || (spec.privacy.mode.is_private() && spec.unit() == Unit::Person) {
             let column = spec.person_column();
             if column != self.person_columns.get(&spec.dataset) || column.is_none() {
                 let text = "persons by another column than the one this agency has set";
@@ -353,6 +374,20 @@ impl Policy {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks the two kinds of analyses that need the agency's explicit consent.
+    fn check_analysis(&self, job: &Job) -> Result<(), Refusal> {
+        let Some(analysis) = job.spec().analysis() else { return Ok(()) };
+        if !job.spec().privacy.mode.is_private() && !self.exact_analyses {
+            let text = "an analysis without noise, and the policy does not set exact_analyses";
+            return Err(Refusal::new(RefusalCode::PolicyMode, text));
+        }
+        if analysis.method().singles_out_agencies() && !self.agency_effects {
+            let text = "a term for each agency, and the policy does not set agency_effects";
+            return Err(Refusal::new(RefusalCode::PolicyOperation, text));
+        }
+        Ok(())
     }
 
     /// Whether a job's family, network and model type are allowed.

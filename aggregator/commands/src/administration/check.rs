@@ -22,6 +22,16 @@ use tributary_store::Store;
 /// # Errors
 /// With the first thing that would keep the service from starting.
 pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
+    let mut warnings = check_machine(dir, config)?;
+    // The service starts while the provider is away.
+    if let Some(Err(why)) = SignIn::of(config, dir.path())?.map(|own| own.try_provider()) {
+        warnings.push(format!("nobody can sign in by [sign_in] now: {why}"));
+    }
+    Ok(warnings)
+}
+
+/// As [`check`], without the organisation's sign-in.
+pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let (database, is_file) = (dir.database(), config.store.database.is_none());
     ensure!(
         !is_file || database.exists(),
@@ -39,13 +49,11 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
         portal_tls(dir, portal)?;
     }
     let mut warnings = modes(dir)?;
-    // The service starts while the provider is away.
-    if let Some(Err(why)) = SignIn::of(config, dir.path())?.map(|own| own.try_provider()) {
-        warnings.push(format!("nobody can sign in by [sign_in] now: {why}"));
-    }
     let key = config.portal.as_ref().and_then(|portal| portal.key.as_ref());
     warnings.extend(key.and_then(|key| file_modes::exposed_key(&dir.path().join(key))));
     warnings.extend(follow::check(&notices::targets(dir, config)?));
+    let mail_problem = notices::mailer(dir, config)?.and_then(|mailer| mailer.check().err());
+    warnings.extend(mail_problem.map(|problem| format!("[mail]: {problem}")));
     if let Err(error) = signed_release::key::fingerprint(dir) {
         warnings.push(format!("no signed release can be made: {error:#}"));
     }

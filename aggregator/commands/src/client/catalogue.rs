@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use tributary_control_plane::catalogue::Entry;
+use tributary_control_plane::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_job::catalogue::Study;
 use tributary_wire::control::{
@@ -84,7 +85,7 @@ impl Client {
     /// # Errors
     /// The aggregator's words.
     pub async fn studies(&mut self) -> anyhow::Result<Vec<StudyStatus>> {
-        let stream = self.client.list_studies(v1::ListStudiesRequest {}).await;
+        let stream = self.client.list_studies(v1::ListStudiesRequest::default()).await;
         let reports = collect(stream.map_err(newer(STUDIES))?.into_inner()).await?;
         reports.iter().map(|report| StudyStatus::from_afar(&report.json)).collect()
     }
@@ -96,6 +97,17 @@ impl Client {
     pub async fn study(&mut self, hash: &str) -> anyhow::Result<StudyStatus> {
         let all = self.studies().await?;
         Ok(studies::named(all, hash, |study| study.hash.clone())?)
+    }
+
+    /// What the jobs of a study have taken; `None` from an aggregator that is too old to say.
+    ///
+    /// # Errors
+    /// The aggregator's words.
+    pub async fn study_spending(&mut self, hash: &str) -> anyhow::Result<Option<Spending>> {
+        let request = v1::ListStudiesRequest { spending_of: hex::decode(hash)? };
+        let stream = self.client.list_studies(request).await.map_err(newer(STUDIES))?;
+        let reports = collect(stream.into_inner()).await?;
+        Ok(reports.iter().find_map(|report| serde_json::from_str(&report.spending_json).ok()))
     }
 
     /// Where a model or an answer comes from, or what a dataset is in: one JSON object.

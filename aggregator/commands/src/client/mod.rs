@@ -12,6 +12,7 @@ mod jobs;
 #[cfg(all(test, unix))]
 mod local_tests;
 mod members;
+mod notifications;
 #[cfg(test)]
 mod older_software_tests;
 mod projects;
@@ -27,6 +28,7 @@ use tonic::{Code, Status, Streaming};
 use tributary_control_plane::api::caller::Named;
 use tributary_control_plane::api::local;
 use tributary_control_plane::data_dir::{DataDir, running};
+use tributary_control_plane::submission::MAX_REFUSALS;
 use tributary_control_plane::view::LOCAL;
 use tributary_secagg::VerifyingKey;
 use tributary_transport::client::address;
@@ -167,7 +169,12 @@ fn words(status: Status) -> anyhow::Error {
                 Text::clipped(status.message())
             )
         }
-        None => anyhow::anyhow!("the aggregator says: {}", Text::clipped(status.message())),
+        None => {
+            // A refused job has a heading, a line for each reason, and a count of the rest.
+            let lines = status.message().lines().take(MAX_REFUSALS + 2);
+            let lines: Vec<String> = lines.map(|line| Text::clipped(line).into_string()).collect();
+            anyhow::anyhow!("the aggregator says: {}", lines.join("\n  "))
+        }
     }
 }
 

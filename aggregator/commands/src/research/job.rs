@@ -8,12 +8,11 @@ use tributary_control_plane::jobs::arrange;
 use tributary_control_plane::jobs::job_list::{self, Found, JobFilter, STATES};
 use tributary_job::JobSpec;
 use tributary_process::eprintln_hint;
-use tributary_wire::Text;
-use tributary_wire::control::{Arrangement, Wanted};
+use tributary_wire::control::Arrangement;
 
 use crate::administration::archive;
 use crate::output;
-use crate::research::first_job::{self, Wish};
+use crate::research::first_job::{self, JobOptions};
 use crate::target::TargetArgs;
 
 /// Jobs in a list that does not say how many it is to have.
@@ -24,18 +23,24 @@ const LISTED: usize = 50;
 pub enum JobCommand {
     /// Print a job file that predicts a column of a dataset, with the bounds and values that agencies publish.
     ///
-    /// Names the agencies whose cards describe the column. Change what you like, and submit it.
+    /// Names the agencies whose cards describe the column, and keeps within the limits that they publish. Change what you like, and submit it.
     #[command(
         after_help = "Example:\n  aggregator job new flights --target late > job.toml\n  aggregator job submit job.toml"
     )]
     New {
         #[command(flatten)]
-        wish: Box<Wish>,
+        options: Box<JobOptions>,
+        /// For this study (its hash, or the beginning of it): within its agencies, its columns and what is left of its
+        /// epsilon. Without it the job names no study, but keeps within the epsilon of your newest one, unless this is `none`.
+        #[arg(long)]
+        study: Option<String>,
         /// For this project and its agencies, or `none`. Without it: your one project that has the dataset.
         #[arg(long)]
         project: Option<String>,
     },
     /// Check a job file and queue it. Prints the job's identifier as the last line.
+    ///
+    /// A job that published limits, its study or its project would refuse is not queued, and all reasons are named.
     Submit {
         /// The job, TOML.
         #[arg(value_name = "JOB.toml")]
@@ -127,30 +132,9 @@ pub struct Which {
 impl JobCommand {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
-            Self::New { wish, project } => {
-                let (mut client, wanted) =
-                    (target.open().await?, |words: &str| Wanted::Words(Text::clipped(words)));
-                let mut entries = client.find(wanted(&wish.dataset)).await?;
-                if first_job::of_dataset(&entries, &wish.dataset).next().is_none() {
-                    // Among all there may be one with nearly that name.
-                    entries = client.find(wanted("")).await?;
-                }
-                let project = client.choose_project(project.as_deref(), &wish.dataset, &[]).await?;
-                if let Some(project) = &project {
-                    entries.retain(|entry| {
-                        project
-                            .project
-                            .has(entry.report.agency.as_str(), entry.report.dataset.as_str())
-                    });
-                }
-                let written = first_job::write(&wish, &entries, &mut |question| {
-                    tributary_process::prompt::choose(&question.text, &question.choices)
-                });
-                let (text, notes) = written.map_err(anyhow::Error::msg)?;
-                notes.iter().for_each(|note| eprintln_hint!("{note}"));
-                project.iter().for_each(|project| println!("project = \"{}\"", project.name()));
-                print!("{text}");
-                Ok(())
+            Self::New { options, project, study } => {
+                let (client, wish) = (target.open().await?, (*options).into());
+                first_job::run(client, &wish, project.as_deref(), study.as_deref()).await
             }
             Self::Submit { job, rounds, agencies, mut from_job, study, project } => {
                 let text = std::fs::read_to_string(&job)

@@ -27,6 +27,7 @@ use crate::api::caller::Caller;
 use crate::audit::{Act, Actor};
 use crate::data_dir::{DataDir, running};
 use crate::error::OperationError;
+use crate::forecast::Spending;
 use crate::identity::authorities::Authorities;
 use crate::identity::trust::Trust;
 use crate::identity::{admission, agencies, links};
@@ -35,7 +36,7 @@ use crate::jobs::{StoredJob, arrange, cancellation, job_names};
 use crate::models::fairness;
 use crate::models::transfer::file_sender::FileSender;
 use crate::view::View;
-use crate::{catalogue, projects, studies, submission};
+use crate::{catalogue, notifications, projects, studies, submission};
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -332,7 +333,30 @@ impl Control for ControlService {
         request: Request<v1::ListStudiesRequest>,
     ) -> Reply<Self::ListStudiesStream> {
         let view = self.view(&Caller::of(&request)?);
-        reports(&studies::all(&view).await?, |json| v1::StudyReport { json })
+        let (wanted, mut all) = (hex::encode(request.into_inner().spending_of), Vec::new());
+        for status in studies::all(&view).await? {
+            let mut report = v1::StudyReport { json: json(&status)?, ..Default::default() };
+            if status.hash == wanted {
+                let spending = Spending::of_study(&view, &wanted).await;
+                report.spending_json = json(&spending.map_err(OperationError::from)?)?;
+            }
+            all.push(report);
+        }
+        Ok(answers(all))
+    }
+
+    async fn notifications(
+        &self,
+        request: Request<v1::NotificationsRequest>,
+    ) -> Reply<v1::NotificationsReply> {
+        let (caller, change) = read(request)?;
+        let (member, has_mailer) =
+            (caller.submitter(), self.dir.config().is_ok_and(|own| own.mail.is_some()));
+        notifications::change(&self.store, has_mailer, &member, change).await?;
+        let inbox = notifications::inbox(&self.store, has_mailer, &member).await;
+        Ok(Response::new(v1::NotificationsReply {
+            json: json(&inbox.map_err(OperationError::from)?)?,
+        }))
     }
 
     async fn list_projects(

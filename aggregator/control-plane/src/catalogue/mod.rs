@@ -5,6 +5,7 @@
 
 pub mod croissant;
 pub mod dcat;
+pub mod limits;
 pub mod search;
 #[cfg(test)]
 mod tests;
@@ -13,11 +14,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
-use tributary_job::catalogue::{DatasetCard, card_digest};
+use tributary_job::catalogue::{DatasetCard, Limits, card_digest};
 use tributary_secagg::VerifyingKey;
 use tributary_store::Offered;
 use tributary_wire::control::{CatalogueEntry, Wanted};
 
+use self::limits::VisibleLimits;
 use crate::error::OperationError;
 use crate::view::View;
 
@@ -41,12 +43,7 @@ pub async fn find(view: &View, wanted: &Wanted) -> Result<Vec<Entry>, OperationE
     // Nobody closes it: an error cannot be.
     let _turn = SEARCHES.acquire().await;
     let mut all = view.offered().await?;
-    let connected = view.store().connected().await?.into_iter().map(|connected| connected.agency);
-    let connected: BTreeSet<String> = connected.collect();
-    let entry = move |offered: Offered| {
-        let away = !connected.contains(&offered.agency);
-        entry(offered, away)
-    };
+    let entry = entry_reader(view).await?;
     match wanted {
         Wanted::Words(words) => {
             let words = words.clone();
@@ -78,8 +75,31 @@ pub async fn all(view: &View) -> Result<Vec<Entry>, OperationError> {
     find(view, &Wanted::Words(Default::default())).await
 }
 
-fn entry(offered: Offered, away: bool) -> Option<Entry> {
+/// The entries of one dataset at all agencies, by agency.
+///
+/// # Errors
+/// From the store.
+pub async fn of_dataset(view: &View, dataset: &str) -> Result<Vec<Entry>, OperationError> {
+    let offered = view.offered().await?.into_iter().filter(|offer| offer.dataset == dataset);
+    Ok(offered.filter_map(entry_reader(view).await?).collect())
+}
+
+/// Returns a function that adds its agency's presence and limits to an offer.
+async fn entry_reader(
+    view: &View,
+) -> Result<impl Fn(Offered) -> Option<Entry> + use<>, OperationError> {
+    let connected = view.store().connected().await?.into_iter().map(|connected| connected.agency);
+    let connected: BTreeSet<String> = connected.collect();
+    let limits = VisibleLimits::read(view).await?;
+    Ok(move |offered: Offered| {
+        let away = !connected.contains(&offered.agency);
+        entry(offered, away, &limits)
+    })
+}
+
+fn entry(offered: Offered, away: bool, limits: &VisibleLimits) -> Option<Entry> {
     Some(Entry::read(CatalogueEntry {
+        limits: limits.of_dataset(&offered.agency, &offered.dataset),
         agency: offered.agency.parse().ok()?,
         dataset: offered.dataset.parse().ok()?,
         declared_records: offered.records,
@@ -100,6 +120,11 @@ impl Entry {
         Self { report, card }
     }
 
+    /// The limits that its agency publishes, if any.
+    pub fn limits(&self) -> Option<Limits> {
+        Limits::from_json(self.report.limits.as_deref()?)
+    }
+
     /// Agency and dataset, as in `nih/flights`.
     pub fn name(&self) -> String {
         format!("{}/{}", self.report.agency, self.report.dataset)
@@ -114,6 +139,7 @@ impl Entry {
             "declared_records": self.report.declared_records,
             "signing_key": hex::encode(self.report.signing_key),
             "card": self.card,
+            "limits": self.limits(),
             "signature": signature.map(|(_, signature)| hex::encode(signature)),
         })
     }

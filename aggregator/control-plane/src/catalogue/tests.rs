@@ -19,6 +19,7 @@ fn entry(agency: &str, dataset: &str, text: Option<&str>) -> Entry {
         signing_key: key.verifying_key().0,
         card: text.map(|text| signed(&key, &written(text, agency, dataset))),
         away: false,
+        limits: None,
     })
 }
 

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_coordinator::{Capacity, Timeouts};
-use tributary_daemon::follow::{FollowConfig, Target};
+use tributary_daemon::follow::{FollowConfig, Mailer, MailerConfig, Sender, Target};
 use tributary_daemon::settings::{self, ConfigError};
 use tributary_transport::{AgencyName, ForeignName};
 
@@ -73,6 +73,9 @@ pub struct Config {
     /// Who is told what happens here, or gets a copy of the aggregator's own record.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<FollowConfig>,
+    /// The mail server by which people hear of their own studies and jobs; without it they only have their list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mail: Option<MailerConfig>,
     /// Agencies whose certificates come from an authority of their own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pki: Vec<PkiConfig>,
@@ -208,6 +211,11 @@ impl Config {
             cluster.check(config.store.database.is_some())?;
         }
         Target::all(&config.follow, &NOTICE_KINDS, Path::new(""))?;
+        if let Some(mail) = &config.mail {
+            let sender = Sender { program: "", name: String::new() };
+            Mailer::new(mail, Path::new(""), sender)
+                .map_err(|problem| format!("mail: {problem}"))?;
+        }
         let t = config.timeouts;
         let all = [t.gather_seconds, t.step_seconds, t.train_seconds, t.rejoin_seconds];
         if all.contains(&0) {

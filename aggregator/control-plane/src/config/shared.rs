@@ -12,7 +12,8 @@ use tributary_model_files::provenance::sha256;
 use super::Config;
 
 /// Keys and sections that describe one machine. So does every key that ends in `_file`.
-const PER_MACHINE: [&str; 21] = [
+const PER_MACHINE: [&str; 22] = [
+    "mail.ca",
     "listen",
     "hosts",
     "log_json",

@@ -6,9 +6,8 @@
 
 use tributary_job::JobSpec;
 use tributary_job::query::Person;
-use tributary_sql::Question;
 
-use super::{Inquiry, Noise, remembered};
+use super::{Inquiry, Noise, Subject, remembered};
 use crate::catalogue::Entry;
 use crate::error::OperationError;
 use crate::jobs::status::JobStatus;
@@ -64,8 +63,8 @@ pub trait QueryBackend {
 
 /// A question with the user's options.
 pub struct QueryRequest<'a> {
-    /// The parsed SQL.
-    pub question: &'a Question,
+    /// The parsed SQL, or an analysis.
+    pub question: &'a dyn Subject,
     /// How much noise the answer has.
     pub noise: Noise,
     /// The column that identifies persons, where agencies protect persons.
@@ -151,13 +150,15 @@ pub async fn next_step<B: QueryBackend>(
     inquiry: &mut Inquiry,
     reuse: Reuse,
 ) -> Result<NextStep, B::Error> {
-    let earlier = match reuse {
-        Reuse::Allowed => {
-            let jobs = backend.jobs().await?;
-            remembered(inquiry, &jobs)
-        }
-        Reuse::Never => None,
+    let jobs = match reuse {
+        Reuse::Allowed => backend.jobs().await?,
+        Reuse::Never => Vec::new(),
     };
+    // A stored answer costs nothing, so it is looked for before any agency is left out for its limits.
+    let mut earlier = remembered(inquiry, &jobs);
+    while earlier.is_none() && inquiry.leave_out_refusing() {
+        earlier = remembered(inquiry, &jobs);
+    }
     if let Some(earlier) = earlier {
         let spec = inquiry.job(&earlier.agencies).map_err(QueryError::Question)?;
         if backend.has_spec(&earlier.job, &spec).await? {

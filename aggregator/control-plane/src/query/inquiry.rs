@@ -9,10 +9,11 @@ use tributary_job::query::{Person, QuerySpec};
 use tributary_job::spec::USUAL_SURVIVORS;
 use tributary_job::{JobSpec, Plan};
 use tributary_settings::nearest::nearest;
-use tributary_sql::{DELTA, Forecast, Options, Question};
+use tributary_sql::{DELTA, Forecast, Options};
 
 use super::columns::Columns;
 use super::outliers::UsualBounds;
+use super::subject::Subject;
 use crate::catalogue::Entry;
 use crate::projects::ProjectStatus;
 use crate::studies::StudyStatus;
@@ -30,6 +31,8 @@ pub enum Noise {
     Multiplier(f64),
     /// So much that a count is exact to so many rows, in 95 of 100 cases.
     Within(f64),
+    /// The least noise with which all rounds of an analysis cost this epsilon.
+    Epsilon(f64),
 }
 
 impl Noise {
@@ -112,6 +115,8 @@ pub struct Inquiry {
     pub left_out: Vec<LeftOut>,
     /// What is to be said beside the answer, a line each.
     pub remarks: Vec<String>,
+    /// The dataset at the agencies that publish limits, without their cards.
+    pub(super) published: Vec<Entry>,
 }
 
 impl Inquiry {
@@ -123,7 +128,7 @@ impl Inquiry {
     pub fn within(
         project: Option<&ProjectStatus>,
         study: Option<&StudyStatus>,
-        question: &Question,
+        question: &dyn Subject,
         catalogue: &[Entry],
         person: Option<Person>,
         noise: Noise,
@@ -187,10 +192,10 @@ impl Inquiry {
         let columns = Columns::of(cards.iter().map(|(_, card)| *card));
         let noise_multiplier = match noise {
             Noise::Multiplier(multiplier) => multiplier,
-            Noise::Within(_) => USUAL_NOISE,
+            Noise::Within(_) | Noise::Epsilon(_) => USUAL_NOISE,
         };
         let options = Options { noise_multiplier, person, ..Options::default() };
-        let (query, remarks) = question.ask_with_remarks(&columns.schema(), &options)?;
+        let (query, remarks) = question.compile(&cards, &options)?;
         let mut agencies = Vec::new();
         for (entry, card) in cards {
             let lacks = query.sources().into_iter().find_map(|name| columns.lacks(card, name));
@@ -205,10 +210,16 @@ impl Inquiry {
         }
         let study = study.map(|study| study.hash.clone());
         let project = project.map(|project| project.name().to_owned());
-        let inquiry = Self { dataset, query, study, project, agencies, left_out, remarks };
+        let published =
+            catalogue.iter().filter(is_wanted).filter(|entry| entry.report.limits.is_some());
+        let published =
+            published.map(|entry| Entry { report: entry.report.clone(), card: None }).collect();
+        let inquiry =
+            Self { dataset, query, study, project, agencies, left_out, remarks, published };
         match noise {
             Noise::Multiplier(_) => Ok(inquiry),
             Noise::Within(rows) => inquiry.exact_to(rows),
+            Noise::Epsilon(epsilon) => inquiry.calibrated_for(epsilon),
         }
     }
 
@@ -220,6 +231,21 @@ impl Inquiry {
             self.left_out.push(LeftOut { agency: agency.clone(), why: why.to_owned() });
         }
         self.agencies.len() < before
+    }
+
+    /// Leaves out the connected agencies whose published limits refuse the question; whether there were any. The others may
+    /// then be too few for their own limits, so callers repeat it.
+    pub fn leave_out_refusing(&mut self) -> bool {
+        if self.published.is_empty() {
+            return false;
+        }
+        let there = self.there();
+        let (Ok(spec), Ok(plan)) = (self.job(&there), self.plan(&there)) else { return false };
+        let refusing = crate::forecast::refusing(&spec, &plan, &self.published);
+        for (agency, why) in &refusing {
+            self.leave_out(std::slice::from_ref(agency), &format!("it would refuse: {why}"));
+        }
+        !refusing.is_empty()
     }
 
     /// Names of the agencies that have a session.
@@ -240,6 +266,14 @@ impl Inquiry {
         // Three digits, and never more than was wished.
         let digits = format!("{:.2e}", 0.995 * multiplier);
         self.query.noise_multiplier = digits.parse().unwrap_or(multiplier).max(0.1);
+        Ok(self)
+    }
+
+    /// Returns the same analysis with the least noise at which it costs this epsilon.
+    fn calibrated_for(mut self, epsilon: f64) -> anyhow::Result<Self> {
+        let there = self.there();
+        self.query.noise_multiplier =
+            self.job(&there)?.noise_for_epsilon(&self.declared(&there), epsilon)?;
         Ok(self)
     }
 
@@ -282,14 +316,23 @@ impl Inquiry {
 
     /// The question's one release.
     fn release(&self, agencies: &[String]) -> anyhow::Result<Release> {
-        let job = self.job(agencies)?;
+        self.plan(agencies)?.main().release().cloned().context("a question without noise")
+    }
+
+    /// Returns the plan of the job that asks these agencies.
+    ///
+    /// # Errors
+    /// As [`Inquiry::job`].
+    pub fn plan(&self, agencies: &[String]) -> anyhow::Result<Plan> {
+        Ok(Plan::expected(&self.job(agencies)?, &self.declared(agencies), false)?)
+    }
+
+    fn declared(&self, agencies: &[String]) -> Vec<u64> {
         let records = |name: &String| {
             let agency = self.agencies.iter().find(|agency| agency.name == *name);
             agency.map_or(1, |agency| agency.records.max(1))
         };
-        let declared: Vec<u64> = agencies.iter().map(records).collect();
-        let plan = Plan::expected(&job, &declared, false)?;
-        plan.main().release().cloned().context("a question without noise")
+        agencies.iter().map(records).collect()
     }
 }
 
@@ -358,7 +401,7 @@ pub fn agencies_in_words(count: usize) -> String {
 }
 
 /// Why there is no such table.
-fn unknown(table: &str, catalogue: &[Entry]) -> String {
+pub(super) fn unknown(table: &str, catalogue: &[Entry]) -> String {
     let names = catalogue.iter().map(|entry| entry.report.dataset.as_str());
     let meant = nearest(table, names).map(|meant| format!("; is {meant} meant?"));
     let meant = meant.unwrap_or_default();

@@ -33,6 +33,7 @@ impl Inquiry {
         let (query, study) = (spec.query.clone()?, spec.study.clone());
         let (dataset, remarks) = (spec.dataset.clone(), Vec::new());
         Some(Self {
+            published: Vec::new(),
             dataset,
             query,
             study,

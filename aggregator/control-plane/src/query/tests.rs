@@ -43,6 +43,7 @@ fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
         signing_key: [7; 32],
         card: None,
         away: false,
+        limits: None,
     };
     Entry { report, card }
 }

@@ -5,7 +5,7 @@ use tributary_render::{Section, Table};
 use tributary_secagg::VerifyingKey;
 pub use tributary_value::number::thousands;
 
-use crate::catalogue::{Entry, search};
+use crate::catalogue::{Entry, limits, search};
 use crate::studies::{AgencyStanding, Standing, StudyStatus};
 
 /// Columns that are named under a dataset.
@@ -102,6 +102,16 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
         facts.push(("", format!("and {} other titles", titles.len() - TITLES)));
     }
     facts.extend(terms.iter().map(|terms| ("terms", whose(terms))));
+    let published = || entries.iter().filter_map(|e| Some((e.report.agency.as_str(), e.limits()?)));
+    let summaries = grouped(published().map(|(agency, own)| (limits::summary(&own), agency)));
+    let left =
+        grouped(published().filter_map(|(agency, own)| Some((limits::remaining(&own)?, agency))));
+    for (label, groups) in [("limits", summaries), ("remaining", left)] {
+        facts.extend(groups.iter().take(TITLES).map(|group| (label, whose(group))));
+        if groups.len() > TITLES {
+            facts.push(("", format!("and {} others", groups.len() - TITLES)));
+        }
+    }
     let mut columns: Vec<String> = Vec::new();
     for (name, column) in cards().flat_map(|(_, card)| search::columns(card, words)) {
         let range = column.range();
@@ -127,10 +137,12 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
 pub fn card(entry: &Entry) -> Section {
     let (section, name) = (Section::new("What it is"), entry.name());
     let records = thousands(entry.report.declared_records);
+    let published = entry.limits().map(|own| limits::in_words(&own)).unwrap_or_default();
     let Some(card) = &entry.card else {
         let forged = "There is a card, which is not valid and is left out.";
         return section
             .about(&format!("{name}: {records} records declared; the agency has published no card"))
+            .facts(published)
             .warn(entry.is_forged().then_some(forged));
     };
     let text = entry.report.card.as_ref().map(|(text, _)| text.as_slice()).unwrap_or_default();
@@ -145,6 +157,7 @@ pub fn card(entry: &Entry) -> Section {
     let columns =
         columns.map(|(name, column)| [name.clone(), column.range(), column.about.clone()]);
     let table = Table::of_words("Columns of the dataset", ["column", "range", "about"]);
+    facts.extend(published);
     section.about(&format!("{name}: {}", card.title)).facts(facts).table(table.rows(columns))
 }
 

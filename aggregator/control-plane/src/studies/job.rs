@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::Unshown;
+use tributary_job::catalogue::{DatasetCard, Fit, Unshown, fit};
 use tributary_job::{JobSpec, Operation};
 use tributary_store::Store;
 
-use super::{StudyStatus, holders, may_use_all, status};
+use super::catalogue_text::grouped;
+use super::{Standing, StudyStatus, asks, holders, may_use_all, status};
 use crate::error::OperationError;
 use crate::view::View;
 
@@ -15,7 +16,8 @@ use crate::view::View;
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for a study that is not known, [`OperationError::Invalid`] for one that does not cover
-/// the job, [`OperationError::Refused`] for one that is over or somebody else's.
+/// the job, [`OperationError::Refused`] for one that is over, another person's or refused, and with a line each for
+/// several problems.
 pub async fn check_job(
     store: &Store,
     spec: &JobSpec,
@@ -26,6 +28,7 @@ pub async fn check_job(
     let view = &View::of_submitter(store, submitter);
     let status = status(view, hash).await?;
     let (short, study) = (status.short(), &status.study);
+    let mut problems = Vec::new();
     if let Some(day) = &status.ended_on {
         let problem = match status.is_closed() {
             true => format!(
@@ -36,26 +39,25 @@ pub async fn check_job(
                 status.submitter
             ),
         };
-        return Err(OperationError::Refused(problem));
-    }
-    if status.is_over {
-        return Err(OperationError::Refused(format!(
+        problems.push(OperationError::Refused(problem));
+    } else if status.is_over {
+        problems.push(OperationError::Refused(format!(
             "study {short} was for jobs until {}: ask for access again (`aggregator access request`)",
             study.until
         )));
     }
     if status.submitter != submitter && !may_use_all(submitter) {
-        return Err(OperationError::Refused(format!(
+        problems.push(OperationError::Refused(format!(
             "study {short} is one of {}: ask for access yourself (`aggregator access request`)",
             status.submitter
         )));
     }
     if let Some(project) = study.project.as_ref().filter(|_| study.project != spec.project) {
         let problem = format!("study {short} is for jobs of project {project} alone");
-        return Err(OperationError::Invalid(problem));
+        problems.push(OperationError::Invalid(problem));
     }
     if study.dataset != spec.dataset {
-        return Err(OperationError::Invalid(format!(
+        problems.push(OperationError::Invalid(format!(
             "study {short} is about the dataset {}, and the job about {}",
             study.dataset, spec.dataset
         )));
@@ -63,16 +65,24 @@ pub async fn check_job(
     let others = kinds.iter().filter(|kind| !study.operations.contains(kind));
     let others: Vec<&str> = others.copied().map(Operation::name).collect();
     if !others.is_empty() {
-        return Err(OperationError::Invalid(format!(
+        problems.push(OperationError::Invalid(format!(
             "study {short} is not for {}, which the job needs: ask for access with these `operations`, too",
             others.join(", ")
         )));
     }
     if !spec.privacy.mode.is_private() {
-        return Err(OperationError::Invalid(format!(
+        problems.push(OperationError::Invalid(format!(
             "study {short} allows epsilon {} at most, and a job of mode \"none\" has no epsilon that could be below it",
             study.epsilon
         )));
+    }
+    problems.extend(refusals(view, spec, &status).await?.into_iter().map(OperationError::Refused));
+    if problems.len() > 1 {
+        let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
+        return Err(OperationError::Refused(lines.join("\n")));
+    }
+    if let Some(only) = problems.pop() {
+        return Err(only);
     }
     let missing = spec.agencies.iter().filter(|agency| status.lacks(agency).is_some());
     let missing: Vec<&str> = missing.map(String::as_str).collect();
@@ -88,6 +98,42 @@ pub async fn check_job(
         ));
     }
     Ok(notes)
+}
+
+/// The job's agencies that have refused the study, whose terms exclude it, or that it does not ask; a line for each reason.
+async fn refusals(
+    view: &View,
+    spec: &JobSpec,
+    status: &StudyStatus,
+) -> Result<Vec<String>, OperationError> {
+    let entries = holders(view, &status.study).await?;
+    let reasons = spec.agencies.iter().filter_map(|agency| {
+        let entry = entries.iter().find(|entry| entry.report.agency.as_str() == agency);
+        Some((
+            refusal_at(status, agency, entry.and_then(|entry| entry.card.as_ref()))?,
+            agency.as_str(),
+        ))
+    });
+    let line = |(why, agencies): (String, Vec<&str>)| format!("at {}: {why}", agencies.join(", "));
+    Ok(grouped(reasons).into_iter().map(line).collect())
+}
+
+/// Why an agency with this card refuses every job of a study; `None` if it has approved the study or may yet do so.
+pub fn refusal_at(
+    status: &StudyStatus,
+    agency: &str,
+    card: Option<&DatasetCard>,
+) -> Option<String> {
+    let short = status.short();
+    if !asks(&status.study, agency) {
+        return Some(format!("study {short} does not name the agency"));
+    }
+    if let Some(Fit::Excluded(codes)) = card.map(|card| fit(&card.terms, &status.study)) {
+        return Some(format!("the dataset's terms exclude study {short}: {}", codes.join("; ")));
+    }
+    let answer = status.agencies.iter().find(|one| one.agency == agency)?;
+    matches!(answer.standing, Standing::Refused | Standing::Terms)
+        .then(|| format!("study {short} is {}", answer.words()))
 }
 
 /// Which columns the approval of a study does not cover, so that data stewards have to look at the job itself.

@@ -201,7 +201,7 @@ async fn call(
                     v1::LineageRequest { dataset: "nih/flights".into(), ..none() }
                 )
         }
-        "ListStudies" => many!(list_studies, v1::ListStudiesRequest {}),
+        "ListStudies" => many!(list_studies, v1::ListStudiesRequest { spending_of: hex::decode(study).unwrap() }),
         "CloseStudy" => {
             one!(close_study, v1::CloseStudyRequest { study: hex::decode(study).unwrap() })
         }
@@ -209,6 +209,8 @@ async fn call(
         // The next two are in `projects::tests`, and the last ones for operators alone.
         "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,
         "IssueToken" | "Revoke" | "WaiveModel" | "ChangeProject" => return None,
+        // Its walls are in `notifications::tests`.
+        "Notifications" => return None,
         other => panic!("what does {other} tell of a project?"),
     })
 }
@@ -291,6 +293,8 @@ fn pages_and_calls_read_nothing_around_the_view() {
         sources(&root.join(name), &mut found);
     }
     assert!(found.len() > 20);
+    // Only operators get that page, and they see every project; `tests::operations` checks the first.
+    found.retain(|(file, _)| !Path::new(file).ends_with("content/operations.rs"));
     let wrong: Vec<_> =
         found.iter().filter_map(|(file, code)| Some((file, around(code)?))).collect();
     assert!(

@@ -64,6 +64,8 @@ impl Hub {
 
     /// Keeps a card, if it is the one that the agency's node has named, and signed.
     pub(super) async fn take_card(&mut self, agency: &str, card: Card) {
+        // A job that is drafted as soon as the card appears has to find the limits.
+        self.write_limits(agency).await;
         let dataset = card.dataset.clone();
         match self.keep_card(agency, card).await {
             Ok(card) => {

@@ -22,6 +22,7 @@ mod ended_jobs;
 mod ended_studies;
 mod jobs;
 mod joined;
+mod limits;
 mod presence;
 mod queue;
 mod room;
@@ -94,6 +95,7 @@ pub struct Hub {
     withdrawals: withdrawals::Named,
     shown: presence::Shown,
     recorded_sessions: cards::RecordedSessions,
+    unwritten_limits: limits::UnwrittenLimits,
     studies: studies::KnownStudies,
     begun: ended_jobs::BegunJobs,
 }
@@ -148,6 +150,7 @@ impl Hub {
             withdrawals: Default::default(),
             shown: Default::default(),
             recorded_sessions: Default::default(),
+            unwritten_limits: Default::default(),
             studies: Default::default(),
             begun: Default::default(),
         }
@@ -246,6 +249,7 @@ impl Hub {
         self.check_queue().await?;
         self.break_deadlock().await?;
         self.note_withdrawals().await;
+        self.note_limits().await;
         self.note_offers().await;
         // Agencies do not say when they are free.
         if self.busy_asked.elapsed() >= Duration::from_millis(self.timeouts.step) {

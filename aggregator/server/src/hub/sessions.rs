@@ -125,6 +125,7 @@ impl Hub {
         }
         self.remind(agency, hello, known, frames);
         self.withdrawals.hear(agency, hello);
+        self.forget_limits(agency);
         let told = match self.let_go(agency, hello, frames).await {
             Ok(()) => self.answer_for_waiting(hello, frames).await,
             failed => failed,
@@ -156,6 +157,7 @@ impl Hub {
         }
         match frame {
             FromNode::Card(card) => self.take_card(&agency, card).await,
+            FromNode::Limits(json) => self.hear_limits(&agency, &json),
             FromNode::Book(book) => self.hear_book(&agency, book),
             FromNode::StudyReply(reply) => self.take_study_reply(&agency, &reply),
             frame => {

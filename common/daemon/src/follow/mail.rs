@@ -27,6 +27,8 @@ const MAX_SUBJECT_CHARS: usize = 120;
 #[derive(Debug, Clone)]
 pub(super) struct Mail {
     to: Vec<Mailbox>,
+    /// Lines at the end of every message.
+    footer: String,
     from: Mailbox,
     server: Server,
     encryption: Encryption,
@@ -56,10 +58,11 @@ enum Encryption {
 impl Mail {
     pub(super) fn parse(to: &str, config: &FollowConfig, dir: &Path) -> Result<Self, String> {
         config.has_only(&["smtp", "from", "user", "password_file", "token_file", "ca"])?;
-        let mailbox = |text: &str| {
-            text.trim().parse::<Mailbox>().map_err(|_| format!("{text:?} is no mail address"))
-        };
         let to = to.split(',').map(mailbox).collect::<Result<_, _>>()?;
+        Ok(Self { to, ..Self::without_recipients(config, dir)? })
+    }
+
+    pub(super) fn without_recipients(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
         let from = mailbox(config.from.as_deref().ok_or("`from` has to name the sender")?)?;
         let smtp = config.smtp.as_deref().unwrap_or_default();
         let (encryption, usual) = match smtp.split_once("://") {
@@ -90,7 +93,14 @@ impl Mail {
             return Err("a password needs smtp+starttls:// or smtps://".into());
         }
         let ca = config.ca.as_ref().map(|ca| dir.join(ca));
-        Ok(Self { to, from, server, encryption, account, ca, settled: Arc::default() })
+        let (to, footer, settled) = Default::default();
+        Ok(Self { to, footer, from, server, encryption, account, ca, settled })
+    }
+
+    /// The same server and sender for one other recipient.
+    pub(super) fn addressed_to(&self, to: Address, footer: &str) -> Self {
+        let (to, footer) = (vec![Mailbox::new(None, to)], footer.to_owned());
+        Self { to, footer, settled: Arc::default(), ..self.clone() }
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
@@ -196,7 +206,8 @@ impl Mail {
         let text = clipped(&first.text, MAX_SUBJECT_CHARS).replace("=?", "= ?");
         let told = notices.iter().map(|one| format!("{} {}\n{}\n\n", one.at, one.kind, one.text));
         let Sender { program, name } = sender;
-        let body = format!("{}Sent by {program} at {name}.\n", told.collect::<String>());
+        let body =
+            format!("{}Sent by {program} at {name}.\n{}", told.collect::<String>(), self.footer);
         // Mailboxes show a message once whose identifier they know.
         let id = format!("<{}.{}@{}>", last.id, notices.len(), self.from.email.domain());
         let by_program = HeaderName::new_from_ascii_str("Auto-Submitted");
@@ -249,4 +260,8 @@ impl Account {
         let secret = network::secret(&self.secret_file)?;
         Ok(Credentials::new(self.user.clone(), secret.as_str().to_owned()))
     }
+}
+
+fn mailbox(text: &str) -> Result<Mailbox, String> {
+    text.trim().parse().map_err(|_| format!("{text:?} is no mail address"))
 }

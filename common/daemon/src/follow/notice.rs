@@ -46,7 +46,7 @@ pub(super) struct Notice {
 impl Notice {
     pub(super) fn of(entry: Entry, line: String, meaning: &Meaning) -> Self {
         let kind = meaning.kind.map_or(entry.kind, str::to_owned);
-        let text = clipped(&without_links(&printable(&meaning.text)), MAX_TEXT_CHARS);
+        let text = safe_text(&meaning.text);
         Self { id: entry.hash, at: entry.at, kind, text, line, sequence: entry.sequence }
     }
 
@@ -88,6 +88,11 @@ pub fn ends_soon(begins: SystemTime, ends: SystemTime, now: SystemTime) -> bool 
     const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
     let life = ends.duration_since(begins).unwrap_or_default();
     ends.duration_since(now).is_ok_and(|left| left < WEEK.min(life / 4))
+}
+
+/// Untrusted text as one bounded line without links.
+pub(super) fn safe_text(text: &str) -> String {
+    clipped(&without_links(&printable(text)), MAX_TEXT_CHARS)
 }
 
 /// Breaks up addresses: a notice comes under its sender's name, and may have anybody's words in it. The dots too, or mail

@@ -267,6 +267,13 @@ struct Counter {
 
 #[tonic::async_trait]
 impl Membership for Counter {
+    async fn show_roster(
+        &self,
+        _: Request<tributary_wire::v1::RosterRequest>,
+    ) -> Reached<tributary_wire::v1::RosterReply> {
+        reached()
+    }
+
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
         let (member, _) = require_member(&request)?;
         let invalid = |e: &dyn std::fmt::Display| Status::invalid_argument(e.to_string());
@@ -319,6 +326,12 @@ impl Control for NoControl {
         &self,
         _: Request<ChangeProjectRequest>,
     ) -> Reached<ChangeProjectReply> {
+        reached()
+    }
+    async fn notifications(
+        &self,
+        _: Request<tributary_wire::v1::NotificationsRequest>,
+    ) -> Reached<tributary_wire::v1::NotificationsReply> {
         reached()
     }
     async fn close_study(&self, _: Request<CloseStudyRequest>) -> Reached<AccessReply> {

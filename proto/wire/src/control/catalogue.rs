@@ -3,7 +3,7 @@
 use super::{read_notes, write_notes};
 use crate::convert::{array, bounded, optional};
 use crate::error::WireError;
-use crate::limits::{MAX_CARD_BYTES, MAX_STUDY_BYTES};
+use crate::limits::{MAX_CARD_BYTES, MAX_LIMITS_BYTES, MAX_STUDY_BYTES};
 use crate::names::{AgencyName, DatasetName, NameError};
 use crate::text::Text;
 use crate::v1;
@@ -73,6 +73,8 @@ pub struct CatalogueEntry {
     pub card: Option<(Vec<u8>, [u8; 64])>,
     /// Whether the agency's node is known to have no session now.
     pub away: bool,
+    /// The limits that the agency publishes for it, as JSON.
+    pub limits: Option<Vec<u8>>,
 }
 
 impl TryFrom<v1::CatalogueEntry> for CatalogueEntry {
@@ -90,6 +92,7 @@ impl TryFrom<v1::CatalogueEntry> for CatalogueEntry {
                 None => None,
             },
             away: m.away,
+            limits: optional("catalogue.limits", m.limits, MAX_LIMITS_BYTES)?,
         })
     }
 }
@@ -108,6 +111,7 @@ impl From<CatalogueEntry> for v1::CatalogueEntry {
             card,
             signature,
             away: m.away,
+            limits: m.limits.unwrap_or_default(),
         }
     }
 }

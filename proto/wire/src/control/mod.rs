@@ -4,12 +4,14 @@
 mod catalogue;
 mod jobs;
 mod members;
+mod notifications;
 mod projects;
 mod results;
 
 pub use self::catalogue::*;
 pub use self::jobs::*;
 pub use self::members::*;
+pub use self::notifications::*;
 pub use self::projects::*;
 pub use self::results::*;
 

@@ -12,7 +12,7 @@ use tributary_data::{Assets, Dataset, query};
 use tributary_dp::SecretRng;
 use tributary_engine::book::{Book, BudgetLimit, JobCost, ProtectedUnit};
 use tributary_engine::engine::{
-    AgencyModel, DatasetSource, Engine, MakeTrainerError, NewTrainer, Output, QueryCounter, Record,
+    AgencyModel, AnalysisReader, DatasetSource, Engine, MakeTrainerError, NewTrainer, Output, QueryCounter, Record,
     Setup,
 };
 use tributary_engine::policy::{Approval, Policy, RosterTrust, TermsRule};
@@ -184,6 +184,7 @@ impl VirtualNode {
             declared_records: node_setup.declared_records,
             load: Box::new(move |spec| Dataset::load_csv(&table, spec, &files).map_err(Into::into)),
             count: counter(node_setup.table.clone()),
+            read_analysis: analysis_reader(node_setup.table.clone()),
             version: Box::new(|| Ok("simulated".to_owned())),
         };
         let trainer = node_setup.trainer;
@@ -222,6 +223,14 @@ fn counter(table: PathBuf) -> QueryCounter {
     })
 }
 
+/// Reads the rows of analyses from a table.
+fn analysis_reader(table: PathBuf) -> AnalysisReader {
+    Box::new(move |spec, _, rng| {
+        let mut rows = source::open(&table, Reading::of(&table))?;
+        Ok(query::read_analysis_table(rows.as_mut(), spec, rng)?.0)
+    })
+}
+
 /// 32 bytes for one purpose from the scenario's seed.
 pub fn derive(seed: u64, purpose: &str, name: &str, count: u64) -> [u8; 32] {
     let parts: [&[u8]; 4] =
@@ -252,6 +261,8 @@ pub fn policy_for(job: &Job) -> Policy {
         max_parameters: plan.whole().total() as u64,
         max_local_epochs: u32::MAX,
         max_cells: u32::MAX,
+        exact_analyses: true,
+        agency_effects: true,
         person_columns: spec
             .person_column()
             .into_iter()
@@ -263,6 +274,8 @@ pub fn policy_for(job: &Job) -> Policy {
         max_memory_mib: u64::MAX,
         max_disk_mib: u64::MAX,
         max_threads: None,
+        publish_limits: false,
+        publish_budget: false,
         hours: Vec::new(),
         roster: RosterTrust::Aggregator,
         terms: TermsRule::Advise,

@@ -5,12 +5,13 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
-use tributary_control_plane::error::OperationError;
+use tributary_control_plane::error::{OperationError, invalid};
 use tributary_control_plane::studies::Requested;
+use tributary_control_plane::studies::proposal::{Proposal, excluded_everywhere, propose};
 use tributary_control_plane::view::View;
-use tributary_control_plane::{submission, unix_now};
+use tributary_control_plane::{catalogue, submission, unix_now};
 use tributary_job::Operation;
-use tributary_job::catalogue::Asked;
+use tributary_job::catalogue::{Asked, Study};
 use tributary_render::forms::{self, Field};
 use tributary_render::{boxes, one_of};
 use tributary_settings::Mistake;
@@ -48,7 +49,14 @@ pub struct About {
 /// From the store.
 pub async fn page(visitor: Visitor, Query(about): Query<About>) -> Result<PageContent, Problem> {
     let (_, token) = visitor.person()?;
-    sheet(&visitor.view(), &Draft::about(about.dataset), &[], token).await
+    let view = visitor.view();
+    let Proposal { research, until } =
+        propose(&catalogue::of_dataset(&view, &about.dataset).await?);
+    let research = research.unwrap_or_default();
+    let (research, disease) = research.split_once(':').unwrap_or((&research, ""));
+    let (research, disease) = (research.to_owned(), disease.to_owned());
+    sheet(&view, &Draft { research, disease, until, ..Draft::about(about.dataset) }, &[], token)
+        .await
 }
 
 /// Sends the study to the agencies that have its dataset, or says all that is wrong with it.
@@ -69,6 +77,7 @@ pub async fn send(
     let actor = visitor.actor()?;
     let requested = async {
         let file = projects::study_in(&view, &draft.project, &file, asked).await?;
+        check_terms(&view, &file, &who).await?;
         submission::request_study(&visitor.portal.store, &file, &who, &actor).await
     };
     match requested.await {
@@ -87,6 +96,16 @@ pub async fn send(
         }
         Err(error) => Err(error.into()),
     }
+}
+
+/// A study that every agency's terms exclude stays in the form, where it can be corrected.
+async fn check_terms(view: &View, file: &str, by: &str) -> Result<(), OperationError> {
+    let asked = Asked { by: by.to_owned(), on: utc_day(unix_now()) };
+    let study = Study::from_toml(file, asked).map_err(invalid)?;
+    let entries = catalogue::of_dataset(view, &study.dataset).await?;
+    let Some(terms) = excluded_everywhere(&study, &entries) else { return Ok(()) };
+    let problem = format!("the terms of every agency exclude this study: {terms}");
+    Err(OperationError::InvalidField { field: "research", problem, option: None })
 }
 
 fn sent(Requested { hash, notes }: &Requested) -> PageContent {

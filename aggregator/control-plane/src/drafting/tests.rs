@@ -1,11 +1,13 @@
 //! The job that follows from cards, as its own reader reads it.
 
 use tributary_job::JobSpec;
-use tributary_job::catalogue::Facts;
+use tributary_job::catalogue::{Facts, Limits};
 use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};
 use tributary_wire::control::CatalogueEntry;
 
 use super::*;
+use crate::fixtures::limits::{generous, with_remaining};
+use crate::fixtures::studies::approved;
 
 const CARD: &str = "title = \"Flights\"\ndescription = \"x\"\ncontact = { name = \"x\", email = \"a@b.example\" }\n\
                     terms = { permission = \"GRU\" }\n[columns.Late]\ncategory = { values = [\"0\", \"1\"] }\n\
@@ -29,30 +31,19 @@ fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
         signing_key: [7; 32],
         card: None,
         away: false,
+        limits: None,
     };
     Entry { report, card }
 }
 
 fn wish(target: &str) -> Wish {
-    Wish {
-        tuning: Tuning::default(),
-        dataset: "Flights".into(),
-        target: target.into(),
-        duration: None,
-        event: None,
-        positive: None,
-        ignore: Vec::new(),
-        kind: None,
-        exposure: None,
-        person: None,
-        epsilon: Promise::default(),
-        family: Some("mlp".into()),
-    }
+    let (dataset, family) = ("Flights".into(), Some("mlp".into()));
+    Wish { dataset, target: target.into(), family, ..Wish::default() }
 }
 
 /// Drafts the job without a terminal.
 fn write(wish: &Wish, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
-    super::write(wish, entries, &mut |_| None)
+    super::write(wish, &Scope { entries, ..Scope::default() }, &mut |_| None)
 }
 
 fn port(values: &str) -> String {
@@ -211,4 +202,80 @@ fn a_base_makes_a_tuning_job_that_is_still_to_be_pinned() {
         assert!(text.lines().any(|own| own == line), "{line}: {text}");
     }
     assert!(notes.last().unwrap().contains("simulate pin"), "{notes:?}");
+}
+
+/// Entries of five agencies, of which the first ones publish these limits.
+fn publishing(limits: &[Limits]) -> [Entry; 5] {
+    let mut entries = ["ua", "aa", "b6", "wn", "dl"]
+        .map(|agency| entry(agency, Some(&port("'x', 'y'")), "record"));
+    for (entry, limits) in entries.iter_mut().zip(limits) {
+        entry.report.limits = Some(limits.to_json().into_bytes());
+    }
+    entries
+}
+
+/// The drafted job, against which nothing may be foreseen.
+fn accepted(wish: &Wish, scope: &Scope<'_>) -> (JobSpec, String) {
+    let (text, notes) = super::write(wish, scope, &mut |_| None).unwrap();
+    let spec = JobSpec::from_toml(&text).unwrap();
+    let declared = vec![20_000; spec.agencies.len()];
+    let spec = spec.settled(&declared);
+    let plan = tributary_job::Plan::expected(&spec, &declared, false).unwrap();
+    assert_eq!(crate::forecast::findings(&spec, &plan, scope.entries, &[]), [], "{text}");
+    (spec, notes.join("\n"))
+}
+
+#[test]
+fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
+    let entries = publishing(&[
+        Limits { max_epsilon_per_job: 1.0, max_delta: 1e-8, ..generous() },
+        Limits { max_rounds: 12, ..generous() },
+        Limits { min_survivors: 5, min_colluders: 2, ..generous() },
+    ]);
+    let scope = Scope { entries: &entries, ..Scope::default() };
+    for (family, learning_curve) in [("trees", false), ("mlp", true)] {
+        let wish = Wish { family: Some(family.into()), learning_curve, ..wish("late") };
+        let (job, notes) = accepted(&wish, &scope);
+        assert_eq!(
+            (job.agencies.len(), job.privacy.epsilon, job.privacy.delta),
+            (5, Some(1.0), 1e-8)
+        );
+        assert_eq!(job.evaluation.is_some(), learning_curve);
+        assert!(notes.contains("max_rounds") && notes.contains("max_epsilon_per_job"), "{notes}");
+    }
+    // An epsilon that was asked for stays.
+    let (job, notes) =
+        accepted(&Wish { epsilon: Some(Promise(Some(1.5))), ..wish("late") }, &scope);
+    assert_eq!((job.agencies.len(), job.privacy.epsilon), (3, Some(1.5)), "{notes}");
+    assert!(notes.contains("without ua: the job plans") && notes.contains("without b6"), "{notes}");
+}
+
+#[test]
+fn a_draft_fits_the_remaining_budget_and_leaves_out_agencies_without_any() {
+    let only_mlp = Limits { model_families: vec!["mlp".into()], ..generous() };
+    let entries = publishing(&[with_remaining(0.0, false), with_remaining(0.01, false), only_mlp]);
+    let scope = Scope { entries: &entries, ..Scope::default() };
+    let (job, notes) = accepted(&Wish { family: None, ..wish("late") }, &scope);
+    assert_eq!((job.agencies.len(), job.model.policy_word()), (4, "mlp"), "{notes}");
+    assert!((0.4..1.0).contains(&job.privacy.epsilon.unwrap()), "{notes}");
+    let error =
+        write(&wish("late"), &publishing(&vec![with_remaining(0.0, false); 3])).unwrap_err();
+    assert!(error.contains("would accept the job") && error.contains("0.0 % is left"), "{error}");
+}
+
+#[test]
+fn a_draft_keeps_to_its_study() {
+    let (entries, mut status) = (publishing(&[]), approved(&["ua", "aa", "b6"]));
+    (status.study.epsilon, status.study.columns) = (1.0, vec!["late".into(), "Distance".into()]);
+    let scope = Scope { entries: &entries, study: Some(&status), ..Scope::default() };
+    let (job, notes) = accepted(&wish("late"), &scope);
+    assert_eq!((job.study.as_ref(), job.privacy.epsilon), (Some(&status.hash), Some(0.9)));
+    assert_eq!((job.agencies.len(), job.data.features.len()), (4, 1), "{notes}");
+    assert!(notes.contains("without dl: study 777777777777 is refused"), "{notes}");
+    let (job, _) = accepted(&wish("late"), &Scope { is_study_implied: true, ..scope });
+    assert_eq!((job.study, job.privacy.epsilon, job.agencies.len()), (None, Some(0.9), 5));
+    let too_much = Wish { epsilon: Some(Promise(Some(2.0))), ..wish("late") };
+    assert!(
+        super::write(&too_much, &scope, &mut |_| None).unwrap_err().contains("allows epsilon 1,")
+    );
 }

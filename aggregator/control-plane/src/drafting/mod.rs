@@ -1,84 +1,92 @@
-//! `aggregator job new`: a job file from what agencies publish about their datasets.
+//! Drafts a job file from what agencies publish, for `aggregator job new` and the portal.
 //!
-//! Bounds and values are those of the cards, so the job names nothing that is not public. Reads cards alone.
+//! Bounds and values are those of the cards, so the job names nothing that is not public. Agencies, epsilon, rounds and
+//! thresholds are fitted to the published limits, the study and the project.
 
+mod fitting;
 mod joined;
 
 use std::collections::BTreeMap;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use tributary_control_plane::catalogue::Entry;
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use tributary_job::draft::{
-    Ask, DEFAULT_FAMILY, Decision, Draft, FAMILIES, Kind, Promise, Target, Texts, Topic,
-    TuningDraft, name_of, up_to, usual_delta,
+    Ask, Decision, Draft, Kind, Promise, Target, Texts, Topic, TuningDraft, name_of, up_to,
+    usual_delta,
 };
 use tributary_job::spec::BoundsFrom;
 use tributary_process::shell::quoted;
 use tributary_settings::nearest::nearest;
 
+use self::fitting::{Attempt, Fitting};
 use self::joined::{Joined, feature, joined, learned, other_kind};
+use crate::catalogue::Entry;
+use crate::forecast::Spending;
+use crate::projects::ProjectStatus;
+use crate::studies::{StudyStatus, refusal_at};
 
 /// Fewest agencies of a job.
 const LEAST: usize = 3;
 
-/// What somebody wants to predict: the options of the command.
-#[derive(Debug, Clone, clap::Args)]
+/// What a researcher wants to predict.
+#[derive(Debug, Clone, Default)]
 pub struct Wish {
     /// The dataset, by the name that agencies have for it.
     pub dataset: String,
     /// What is to be predicted.
-    #[arg(long, value_name = "COLUMN")]
     pub target: String,
     /// How long each record was followed, where the target says whether something happened: then it is learned when it
     /// does.
-    #[arg(long, value_name = "COLUMN")]
     pub duration: Option<String>,
-    /// With --duration, the value of the target that means that the event happened.
-    #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
+    /// With `duration`, the value of the target that means that the event happened.
     pub event: Option<String>,
-    /// The class whose probability is predicted [default: the one that means yes, or else the second on the cards].
-    #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
+    /// The class whose probability is predicted. The default: the one that means yes, or else the second on the cards.
     pub positive: Option<String>,
     /// What the target holds, where its bounds or values could mean several things.
-    #[arg(long, value_name = "KIND",
-        value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
     pub kind: Option<Kind>,
     /// Of a count, the column that says how long, or how much, was counted.
-    #[arg(long, value_name = "COLUMN")]
     pub exposure: Option<String>,
     /// Which person a record belongs to, where people have several: then it is persons who are hidden.
-    #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Leave a column out. Repeatable.
-    #[arg(long, value_name = "COLUMN")]
+    /// Columns that are left out.
     pub ignore: Vec<String>,
-    /// Epsilon of the differential privacy, or `none` for a model without.
-    #[arg(long, value_name = "E", default_value_t)]
-    pub epsilon: Promise,
-    /// The model family [default: trees].
-    #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
+    /// Epsilon of the differential privacy, or `none` for a model without. The default is the largest that fits, up to 2.
+    pub epsilon: Option<Promise>,
+    /// The only columns that may be features; all if it is empty.
+    pub columns: Vec<String>,
+    /// Whether records are held out to measure the model during training.
+    pub learning_curve: bool,
+    /// The model family. The default: trees.
     pub family: Option<String>,
     /// Options for tuning a language model.
-    #[command(flatten)]
     pub tuning: Tuning,
 }
 
 /// The options of a job that tunes a pretrained language model.
-#[derive(Debug, Clone, Default, clap::Args)]
+#[derive(Debug, Clone, Default)]
 pub struct Tuning {
     /// Tune this pretrained language model on the texts of the target: a name on the Hugging Face hub, or a folder.
-    #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "positive", "kind", "exposure", "ignore", "family"])]
     pub base: Option<String>,
-    /// With --base, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
-    #[arg(long, value_name = "TEXT", requires = "base")]
+    /// With `base`, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
     pub prompt: Option<String>,
-    /// With --base, the target holds conversations [default: if it is called "messages"].
-    #[arg(long, requires = "base", conflicts_with = "prompt")]
+    /// With `base`, the target holds conversations. The default: if it is called "messages".
     pub conversations: bool,
-    /// With --base, the tokens of a record [default: 256, or 512 for conversations].
-    #[arg(long, value_name = "TOKENS", requires = "base")]
+    /// With `base`, the tokens of a record. The default: 256, or 512 for conversations.
     pub context: Option<u32>,
+}
+
+/// What a draft has to fit.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Scope<'a> {
+    /// The catalogue, or at least the dataset's entries.
+    pub entries: &'a [Entry],
+    /// The job's project.
+    pub project: Option<&'a ProjectStatus>,
+    /// The job's study.
+    pub study: Option<&'a StudyStatus>,
+    /// Whether the researcher has not named that study. The job then only keeps within its epsilon, and does not name it.
+    pub is_study_implied: bool,
+    /// What the study's earlier jobs have taken.
+    pub spending: Option<&'a Spending>,
 }
 
 impl Tuning {
@@ -105,12 +113,62 @@ pub fn of_dataset<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = 
 /// The job file, and the lines that tell its author what was decided. `ask` is called if the event is unclear.
 ///
 /// # Errors
-/// If no agency offers the dataset, or fewer than three describe the target; says what each of them lacks.
+/// If no agency offers the dataset, or fewer than three describe the target and would accept the job; says what each of
+/// them lacks.
 pub fn write(
     wish: &Wish,
-    entries: &[Entry],
+    scope: &Scope<'_>,
     ask: Ask<'_>,
 ) -> Result<(String, Vec<String>), String> {
+    let mut entries = scope.entries.to_vec();
+    if let Some(status) = scope.project {
+        entries.retain(|e| status.project.has(e.report.agency.as_str(), e.report.dataset.as_str()));
+    }
+    let mut refusing = BTreeMap::new();
+    if let Some(status) = scope.named_study() {
+        check_study(status, &wish.dataset)?;
+        refusing.extend(of_dataset(&entries, &wish.dataset).filter_map(|entry| {
+            let agency = entry.report.agency.as_str();
+            Some((agency.to_owned(), refusal_at(status, agency, entry.card.as_ref())?))
+        }));
+    }
+    // Each attempt that fails leaves out at least one more agency.
+    loop {
+        match attempt(wish, &Scope { entries: &entries, ..*scope }, &refusing, &mut *ask)? {
+            Attempt::Fits(text, notes) => return Ok((text, notes)),
+            Attempt::RefusedBy(agencies) => refusing.extend(agencies),
+        }
+    }
+}
+
+impl<'a> Scope<'a> {
+    /// The study that the job names.
+    fn named_study(&self) -> Option<&'a StudyStatus> {
+        self.study.filter(|_| !self.is_study_implied)
+    }
+}
+
+fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
+    let (short, about) = (status.short(), &status.study.dataset);
+    if status.is_over {
+        return Err(format!("study {short} is over: {}", status.in_short()));
+    }
+    if !about.eq_ignore_ascii_case(dataset) {
+        return Err(format!(
+            "study {short} is about the dataset {about}, and the job about {dataset}"
+        ));
+    }
+    Ok(())
+}
+
+/// Drafts the job for all agencies but those in `refusing`, which has the reason for each.
+fn attempt(
+    wish: &Wish,
+    scope: &Scope<'_>,
+    refusing: &BTreeMap<String, String>,
+    ask: Ask<'_>,
+) -> Result<Attempt, String> {
+    let entries = scope.entries;
     let mut own = of_dataset(entries, &wish.dataset).peekable();
     if own.peek().is_none() {
         let names = entries.iter().map(|entry| entry.report.dataset.as_str());
@@ -125,7 +183,7 @@ pub fn write(
     for entry in own {
         let agency = entry.report.agency.as_str();
         let why = match &entry.card {
-            Some(card) => match lacks(card, wish) {
+            Some(card) => match lacks(card, wish).or_else(|| refusing.get(agency).cloned()) {
                 Some(why) => why,
                 None => {
                     cards.push((agency, entry.report.declared_records, card));
@@ -138,8 +196,9 @@ pub fn write(
     }
     if cards.len() < LEAST {
         let reasons: String = notes.iter().map(|note| format!("\n  {note}")).collect();
+        let accept = if refusing.is_empty() { "" } else { " and would accept the job" };
         return Err(format!(
-            "{} agencies describe {:?} of the dataset {:?}, and a job needs {LEAST}: `aggregator catalogue search` shows what \
+            "{} agencies describe {:?} of the dataset {:?}{accept}, and a job needs {LEAST}: `aggregator catalogue search` shows what \
              there is{reasons}",
             cards.len(),
             wish.target,
@@ -151,8 +210,9 @@ pub fn write(
         cards.first().map_or(wish.dataset.as_str(), |(_, _, card)| card.facts.dataset.as_str());
     let origin =
         format!("Written by `aggregator job new` from the cards of {} agencies.", cards.len());
-    let agencies = cards.iter().map(|(agency, ..)| (*agency).to_owned()).collect();
-    let (dataset, delta, epsilon) = (name_of(first), usual_delta(records), wish.epsilon.0);
+    let agencies: Vec<String> = cards.iter().map(|(agency, ..)| (*agency).to_owned()).collect();
+    let fitting = Fitting::new(wish, scope, &agencies, usual_delta(records));
+    let (dataset, delta, epsilon) = (name_of(first), fitting.delta, fitting.epsilon);
     let notes = notes.iter().map(|note| format!("note: {note}"));
     if let Some(base) = wish.tuning.base.clone() {
         let (texts, context, person) =
@@ -161,7 +221,8 @@ pub fn write(
             TuningDraft { origin, dataset, agencies, base, texts, context, person, epsilon, delta };
         let pin = "Before you submit it, pin its base: `simulate pin JOB.toml --out pinned.toml`."
             .to_owned();
-        return Ok((draft.to_toml(), notes.chain([draft.texts.describe(), pin]).collect()));
+        let notes = notes.chain(fitting.notes()).chain([draft.texts.describe(), pin]);
+        return Ok(Attempt::Fits(fitting.complete(&draft.to_toml()), notes.collect()));
     }
     let columns = described(cards.iter().map(|(agency, _, card)| (*agency, *card)));
     let is = |key: &str, name: &str| key == name.to_lowercase();
@@ -186,6 +247,8 @@ pub fn write(
                 .push(((*name).to_owned(), "says how long, or how much, was counted".to_owned()));
         } else if wish.ignore.iter().any(|ignored| is(key, ignored)) {
             left_out.push(((*name).to_owned(), "is ignored on request".to_owned()));
+        } else if !wish.columns.is_empty() && !wish.columns.iter().any(|chosen| is(key, chosen)) {
+            left_out.push(((*name).to_owned(), "was not chosen".to_owned()));
         } else {
             match joined {
                 Ok(column) => features.push(feature(name, column)),
@@ -212,7 +275,7 @@ pub fn write(
         };
         target = target.at_time(name, ends).map_err(|why| format!("{column:?} {why}"))?;
     }
-    let draft = Draft {
+    let mut draft = Draft {
         origin,
         dataset,
         agencies,
@@ -225,12 +288,15 @@ pub fn write(
         epsilon,
         delta,
         records,
-        family: wish.family.clone().unwrap_or_else(|| DEFAULT_FAMILY.to_owned()),
+        family: fitting.family().to_owned(),
     };
-    let text = draft.to_toml().map_err(|error| error.to_string())?;
+    let (text, fitted) = match fitting.fit(&mut draft)? {
+        Attempt::Fits(text, fitted) => (text, fitted),
+        refused @ Attempt::RefusedBy(_) => return Ok(refused),
+    };
     let decisions = decisions(&draft, other_kind);
     let lines = decisions.iter().map(|decision| decision.line(|value| quoted(value)));
-    Ok((text, notes.chain(lines).collect()))
+    Ok(Attempt::Fits(text, notes.chain(fitted).chain(lines).collect()))
 }
 
 /// The kind of target, its positive class, event or exposure, and every column that is left out.
@@ -257,10 +323,11 @@ fn lacks(card: &DatasetCard, wish: &Wish) -> Option<String> {
         _ => {}
     }
     let protects_persons = card.facts.unit == "person";
-    (protects_persons && wish.person.is_none() && wish.epsilon.0.is_some()).then(|| {
-        "its budget protects each person: --person names the column that says whose a record is"
-            .to_owned()
-    })
+    (protects_persons && wish.person.is_none() && wish.epsilon.unwrap_or_default().0.is_some())
+        .then(|| {
+            "its budget protects each person: --person names the column that says whose a record is"
+                .to_owned()
+        })
 }
 
 /// All columns by their names without capitals.

@@ -1,0 +1,98 @@
+//! The limits that this node publishes, if its policy says so.
+//!
+//! They travel in a heartbeat, which older aggregators accept and ignore. Nothing in them depends on a record.
+
+use std::collections::BTreeMap;
+
+use tributary_job::catalogue::{Budget, Limits, Remaining, is_word};
+use tributary_wire::session::FromNode;
+
+use super::{Engine, Now};
+
+impl Engine {
+    /// The frame that tells the aggregator of the limits, if they have changed since the last one of this session.
+    pub fn limits_news(&mut self, now: &Now) -> Option<FromNode> {
+        let limits = self.published_limits(now);
+        if limits == self.told_limits {
+            return None;
+        }
+        let json = serde_json::to_vec(&limits).ok()?;
+        self.told_limits = limits;
+        Some(FromNode::Limits(json))
+    }
+
+    /// The limits of each dataset on offer; empty unless the policy publishes them.
+    fn published_limits(&self, now: &Now) -> BTreeMap<String, Limits> {
+        if !self.setup.policy.publish_limits || self.missing_policy().is_some() {
+            return BTreeMap::new();
+        }
+        let is_offered =
+            |name: &&String| !self.retired.contains(*name) && self.check_withdrawn(name).is_ok();
+        let offered = self.setup.datasets.keys().filter(is_offered);
+        offered.map(|name| (name.clone(), self.limits_of(name, now))).collect()
+    }
+
+    fn limits_of(&self, dataset: &str, now: &Now) -> Limits {
+        let policy = &self.setup.policy;
+        let families = policy.model_families.iter().filter(|family| is_word(family));
+        Limits {
+            allows_dataset: policy.datasets.iter().any(|allowed| allowed == dataset),
+            project_required: policy.approval.project_required,
+            modes: policy.modes.iter().map(|mode| mode.name().to_owned()).collect(),
+            model_families: families.cloned().collect(),
+            operations: policy.operations.iter().map(|kind| kind.name().to_owned()).collect(),
+            max_epsilon_per_job: policy.max_epsilon_per_job,
+            max_epsilon_per_year: policy.max_epsilon_per_year,
+            max_delta: policy.max_delta,
+            min_survivors: policy.min_survivors,
+            min_colluders: policy.min_colluders,
+            min_corrupt_fraction: policy.min_corrupt_fraction,
+            max_rounds: policy.max_rounds,
+            max_parameters: policy.max_parameters,
+            max_local_epochs: policy.max_local_epochs,
+            max_cells: policy.max_cells,
+            exact_analyses: policy.exact_analyses,
+            agency_effects: policy.agency_effects,
+            budget: self.budget_of(dataset, now),
+        }
+    }
+
+    fn budget_of(&self, dataset: &str, now: &Now) -> Option<Budget> {
+        let (policy, account) = (&self.setup.policy, self.book.account(dataset)?);
+        let remaining = policy.publish_budget.then(|| {
+            let (share, unreserved_share) =
+                account.remaining_shares(policy.max_epsilon_per_year, now.time());
+            let own = self.book.account_of(dataset);
+            let is_shared = self.book.shared().values().any(|shared| Some(shared.as_str()) == own);
+            Remaining { share, unreserved_share, is_shared }
+        });
+        Some(Budget { epsilon: account.limit.epsilon, delta: account.limit.delta, remaining })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{Federation, JOB, now, policy};
+    use crate::policy::Policy;
+
+    #[test]
+    fn nothing_is_sent_until_the_policy_says_so_and_then_only_changes() {
+        let mut federation = Federation::new(JOB);
+        let engine = &mut federation.engines[0];
+        let sent = |engine: &mut Engine, publish_limits, publish_budget| {
+            engine.set_policy(Policy { publish_limits, publish_budget, ..policy() });
+            let FromNode::Limits(json) = engine.limits_news(&now())? else { panic!() };
+            Some(Limits::by_dataset(&json))
+        };
+        let remaining =
+            |sent: Option<BTreeMap<String, Limits>>| sent.unwrap()["d"].budget.unwrap().remaining;
+        assert_eq!(sent(engine, false, false), None);
+        assert_eq!(remaining(sent(engine, true, false)), None);
+        assert_eq!(sent(engine, true, false), None);
+        assert_eq!(remaining(sent(engine, true, true)).unwrap().share, 1.0);
+        engine.hello("test");
+        assert_eq!(sent(engine, true, true).unwrap()["d"].max_rounds, policy().max_rounds);
+        assert_eq!(sent(engine, false, false), Some(BTreeMap::new()));
+    }
+}

@@ -1,0 +1,18 @@
+//! The caller's own notifications, by a client.
+
+use tributary_control_plane::notifications::Inbox;
+use tributary_wire::control::MailChange;
+use tributary_wire::v1;
+
+use super::{Client, newer};
+
+impl Client {
+    /// Changes the caller's mail settings, and returns their notifications.
+    ///
+    /// # Errors
+    /// The aggregator's words.
+    pub async fn notifications(&mut self, change: MailChange) -> anyhow::Result<Inbox> {
+        let reply = self.client.notifications(v1::NotificationsRequest::from(change)).await;
+        Ok(Inbox::from_afar(&reply.map_err(newer("has no notifications"))?.into_inner().json)?)
+    }
+}

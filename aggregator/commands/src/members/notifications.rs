@@ -1,0 +1,53 @@
+//! `aggregator notifications`: what has happened to your own studies and jobs, and where that is mailed.
+
+use clap::Subcommand;
+use tributary_process::println_hint;
+use tributary_wire::Text;
+use tributary_wire::control::MailChange;
+
+use crate::output;
+use crate::target::TargetArgs;
+
+/// See what has happened to your studies and jobs, and choose where that is mailed.
+#[derive(Debug, Subcommand)]
+pub enum Notifications {
+    /// List your notifications, the newest first, and show your mail settings.
+    List {
+        /// As JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Get mail at this address. A code is sent there, which `confirm` takes.
+    Address {
+        /// The address, such as ada@example.gov.
+        address: String,
+    },
+    /// Confirm your address with the code that was mailed to it.
+    Confirm {
+        /// The code.
+        code: String,
+    },
+    /// Get no mail. The list goes on.
+    Off,
+    /// Get mail again.
+    On,
+}
+
+impl Notifications {
+    pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
+        let mut change = MailChange::default();
+        match &self {
+            Self::List { .. } => {}
+            Self::Address { address } => change.address = Some(Text::clipped(address)),
+            Self::Confirm { code } => change.code = Some(Text::clipped(code)),
+            Self::Off => change.wants_mail = Some(false),
+            Self::On => change.wants_mail = Some(true),
+        }
+        let inbox = target.open().await?.notifications(change).await?;
+        if let Self::List { json } = self {
+            return output::one(json, &inbox, &[inbox.section()]);
+        }
+        println_hint!("{}", inbox.mail.with_next_step());
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! `aggregator job new`: its options, and the calls that give [`drafting`] the cards, the project and the study.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use tributary_control_plane::drafting::{self, Scope, Tuning, Wish};
+use tributary_control_plane::project_file::NONE;
+use tributary_control_plane::studies::StudyStatus;
+use tributary_job::draft::{FAMILIES, Kind, Promise};
+use tributary_process::eprintln_hint;
+use tributary_wire::Text;
+use tributary_wire::control::Wanted;
+
+use crate::client::Client;
+
+/// What a researcher wants to predict.
+#[derive(Debug, Clone, clap::Args)]
+pub struct JobOptions {
+    /// The dataset, by the name that agencies have for it.
+    pub dataset: String,
+    /// What is to be predicted.
+    #[arg(long, value_name = "COLUMN")]
+    pub target: String,
+    /// How long each record was followed, where the target says whether something happened: then it is learned when it
+    /// does.
+    #[arg(long, value_name = "COLUMN")]
+    pub duration: Option<String>,
+    /// With --duration, the value of the target that means that the event happened.
+    #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
+    pub event: Option<String>,
+    /// The class whose probability is predicted [default: the one that means yes, or else the second on the cards].
+    #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
+    pub positive: Option<String>,
+    /// What the target holds, where its bounds or values could mean several things.
+    #[arg(long, value_name = "KIND",
+        value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
+    pub kind: Option<Kind>,
+    /// Of a count, the column that says how long, or how much, was counted.
+    #[arg(long, value_name = "COLUMN")]
+    pub exposure: Option<String>,
+    /// Which person a record belongs to, where people have several: then it is persons who are hidden.
+    #[arg(long, value_name = "COLUMN")]
+    pub person: Option<String>,
+    /// Leave a column out. Repeatable.
+    #[arg(long, value_name = "COLUMN")]
+    pub ignore: Vec<String>,
+    /// Epsilon of the differential privacy, or `none` for a model without [default: 2, or less to fit published limits and
+    /// the study].
+    #[arg(long, value_name = "E")]
+    pub epsilon: Option<Promise>,
+    /// The model family [default: trees, unless more agencies allow another].
+    #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
+    pub family: Option<String>,
+    /// Options for tuning a language model.
+    #[command(flatten)]
+    pub tuning: TuningOptions,
+}
+
+/// The options of a job that tunes a pretrained language model.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub struct TuningOptions {
+    /// Tune this pretrained language model on the texts of the target: a name on the Hugging Face hub, or a folder.
+    #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "positive", "kind", "exposure", "ignore", "family"])]
+    pub base: Option<String>,
+    /// With --base, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
+    #[arg(long, value_name = "TEXT", requires = "base")]
+    pub prompt: Option<String>,
+    /// With --base, the target holds conversations [default: if it is called "messages"].
+    #[arg(long, requires = "base", conflicts_with = "prompt")]
+    pub conversations: bool,
+    /// With --base, the tokens of a record [default: 256, or 512 for conversations].
+    #[arg(long, value_name = "TOKENS", requires = "base")]
+    pub context: Option<u32>,
+}
+
+impl From<JobOptions> for Wish {
+    fn from(options: JobOptions) -> Self {
+        let TuningOptions { base, prompt, conversations, context } = options.tuning;
+        Self {
+            dataset: options.dataset,
+            target: options.target,
+            duration: options.duration,
+            event: options.event,
+            positive: options.positive,
+            kind: options.kind,
+            exposure: options.exposure,
+            person: options.person,
+            ignore: options.ignore,
+            epsilon: options.epsilon,
+            family: options.family,
+            tuning: Tuning { base, prompt, conversations, context },
+            ..Self::default()
+        }
+    }
+}
+
+/// Prints the job file, and its notes on standard error.
+pub(super) async fn run(
+    mut client: Client,
+    wish: &Wish,
+    project: Option<&str>,
+    study: Option<&str>,
+) -> anyhow::Result<()> {
+    let wanted = |words: &str| Wanted::Words(Text::clipped(words));
+    let mut entries = client.find(wanted(&wish.dataset)).await?;
+    if drafting::of_dataset(&entries, &wish.dataset).next().is_none() {
+        // Among all there may be one with nearly that name.
+        entries = client.find(wanted("")).await?;
+    }
+    let is_study_implied = study.is_none();
+    let study = match study {
+        Some(NONE) => None,
+        Some(hash) => Some(client.study(hash).await?),
+        None => newest_own_study(&mut client, &wish.dataset).await,
+    };
+    let of_study = study.as_ref().filter(|_| !is_study_implied);
+    let project = project.or(of_study.and_then(|status| status.study.project.as_deref()));
+    let project = client.choose_project(project, &wish.dataset, &[]).await?;
+    let spending = match &study {
+        Some(study) => client.study_spending(&study.hash).await?,
+        None => None,
+    };
+    let scope = Scope {
+        entries: &entries,
+        project: project.as_ref(),
+        study: study.as_ref(),
+        is_study_implied,
+        spending: spending.as_ref(),
+    };
+    let written = drafting::write(wish, &scope, &mut |question| {
+        tributary_process::prompt::choose(&question.text, &question.choices)
+    });
+    let (text, notes) = written.map_err(anyhow::Error::msg)?;
+    notes.iter().for_each(|note| eprintln_hint!("{note}"));
+    print!("{text}");
+    Ok(())
+}
+
+/// The caller's newest open study of a dataset that covers training. An aggregator that knows no studies has none.
+async fn newest_own_study(client: &mut Client, dataset: &str) -> Option<StudyStatus> {
+    client.studies().await.ok()?.into_iter().find(|status| {
+        !status.is_over
+            && status.submitter == client.member
+            && status.study.dataset.eq_ignore_ascii_case(dataset)
+            && status.study.operations.iter().any(|kind| kind.trains())
+    })
+}

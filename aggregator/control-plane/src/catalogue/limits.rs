@@ -1,0 +1,118 @@
+//! Published limits in the catalogue: which of them a reader sees, and how they read.
+//!
+//! A remaining budget falls with every job that pays from it, so it would tell when another project works and how much.
+//! It is therefore withheld from a reader if a project that they cannot see may pay from the same budget.
+
+use std::collections::BTreeMap;
+
+use tributary_job::catalogue::{Budget, Limits};
+use tributary_store::StoreError;
+
+use crate::project_file::Project;
+use crate::view::View;
+
+/// The limits that one reader sees.
+#[derive(Debug, Default)]
+pub(super) struct VisibleLimits {
+    /// By agency and dataset.
+    published: BTreeMap<String, BTreeMap<String, Limits>>,
+    unseen_projects: Vec<Project>,
+}
+
+/// What a node has sent, reduced to the valid fields that this software knows; `None` if nothing is left.
+pub fn normalise(json: &[u8]) -> Option<String> {
+    let limits = Limits::by_dataset(json);
+    serde_json::to_string(&limits).ok().filter(|_| !limits.is_empty())
+}
+
+impl VisibleLimits {
+    /// Limits are for people with a role, also where the catalogue is public.
+    pub(super) async fn read(view: &View) -> Result<Self, StoreError> {
+        if view.is_anonymous() {
+            return Ok(Self::default());
+        }
+        let parse =
+            |(agency, json): (String, String)| (agency, Limits::by_dataset(json.as_bytes()));
+        let published = view.store().limits().await?.into_iter().map(parse).collect();
+        // Read after the limits, so that it has every project that has spent some of them.
+        Ok(Self { published, unseen_projects: view.unseen_projects().await? })
+    }
+
+    /// The limits of one dataset as JSON.
+    pub(super) fn of_dataset(&self, agency: &str, dataset: &str) -> Option<Vec<u8>> {
+        let mut limits = self.published.get(agency)?.get(dataset)?.clone();
+        if let Some(Budget { remaining, .. }) = &mut limits.budget {
+            let is_shared = remaining.is_some_and(|remaining| remaining.is_shared);
+            let may_pay = |project: &Project| {
+                let mut datasets = project.datasets.iter();
+                datasets.any(|own| (is_shared || own == dataset) && project.has(agency, own))
+            };
+            if self.unseen_projects.iter().any(may_pay) {
+                *remaining = None;
+            }
+        }
+        Some(limits.to_json().into_bytes())
+    }
+}
+
+/// The limits as labelled lines for people.
+pub fn in_words(limits: &Limits) -> Vec<(&'static str, String)> {
+    let mut lines = vec![("limits", summary(limits))];
+    if !limits.allows_dataset {
+        return lines;
+    }
+    let list =
+        |words: &[String]| if words.is_empty() { "none".to_owned() } else { words.join(", ") };
+    let mut allowed = vec![
+        format!("modes {}", list(&limits.modes)),
+        format!("models {}", list(&limits.model_families)),
+        format!("operations {}", list(&limits.operations)),
+    ];
+    allowed.extend(limits.exact_analyses.then(|| "analyses without noise".to_owned()));
+    allowed.extend(limits.agency_effects.then(|| "agency effects".to_owned()));
+    allowed.extend(limits.project_required.then(|| "only in projects".to_owned()));
+    lines.push(("allows", allowed.join("; ")));
+    let Limits { max_parameters, max_local_epochs, max_cells, .. } = limits;
+    let sizes = format!(
+        "at most {max_parameters} parameters, {max_local_epochs} local epochs, {max_cells} sums"
+    );
+    lines.push(("sizes", sizes));
+    let (colluders, percent) = (limits.min_colluders, limits.min_corrupt_fraction * 100.0);
+    lines.push(("colluders", format!("at least {colluders}, and {percent:.0} % of the agencies")));
+    if let Some(Budget { epsilon, delta, .. }) = limits.budget {
+        let year = limits.max_epsilon_per_year;
+        lines.push((
+            "budget",
+            format!("epsilon {epsilon} at delta {delta:e}, at most {year} a year"),
+        ));
+    }
+    lines.extend(remaining(limits).map(|left| ("remaining", left)));
+    lines
+}
+
+/// The limits that most jobs meet first, in one line.
+pub fn summary(limits: &Limits) -> String {
+    if !limits.allows_dataset {
+        return "the policy allows no job on this dataset".to_owned();
+    }
+    let Limits { max_epsilon_per_job, max_delta, max_rounds, min_survivors, .. } = limits;
+    format!(
+        "at most epsilon {max_epsilon_per_job}, delta {max_delta:e} and {max_rounds} rounds a job; sums of at least \
+         {min_survivors} agencies"
+    )
+}
+
+/// What is left of the budget, if the reader sees that.
+pub fn remaining(limits: &Limits) -> Option<String> {
+    let budget = limits.budget?;
+    let left = budget.remaining?;
+    let mut text = format!("{:.1} % of the budget", left.share * 100.0);
+    if let Some(epsilon) = budget.epsilon_of_share(left.share) {
+        text += &format!(", enough for one job of about epsilon {epsilon:.2}");
+    }
+    if left.unreserved_share < left.share {
+        let reserved = (left.share - left.unreserved_share) * 100.0;
+        text += &format!("; running jobs have reserved {reserved:.1} %");
+    }
+    Some(text)
+}

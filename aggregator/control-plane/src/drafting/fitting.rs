@@ -1,0 +1,360 @@
+//! Fits a draft's family, epsilon, delta, rounds and thresholds to the published limits, the study and the project.
+//!
+//! The result is checked with the same [`forecast`] as a submitted job. Agencies that no setting satisfies are reported.
+
+use std::collections::BTreeMap;
+
+use tributary_job::catalogue::Limits;
+use tributary_job::draft::{DEFAULT_FAMILY, Draft, Promise};
+use tributary_job::spec::{FeatureSpec, STAND_IN_RECORDS, SecureAggregationSpec};
+use tributary_job::{JobSpec, Operation, Plan};
+
+use super::{Scope, Wish, of_dataset};
+use crate::forecast::{self, Allowance, Finding};
+use crate::studies::catalogue_text::grouped;
+
+/// The share of a limit on several jobs that one draft plans for. Agencies count a job at their own delta, and a little
+/// above its plan.
+const HEADROOM: f64 = 0.9;
+
+/// The smallest epsilon to which a budget lowers a draft. An agency with less left is not worth spoiling the model for.
+const MIN_EPSILON: f64 = 0.05;
+
+/// Adjustments after which a draft is taken as it is. Two or three are usual.
+const MAX_ADJUSTMENTS: usize = 12;
+
+/// Evaluations of a learning curve.
+const CURVE_POINTS: u32 = 8;
+
+/// The outcome of drafting for one set of agencies.
+pub(super) enum Attempt {
+    /// The job file and its notes.
+    Fits(String, Vec<String>),
+    /// These agencies would refuse it, for these reasons. There is at least one.
+    RefusedBy(BTreeMap<String, String>),
+}
+
+/// The settings of a draft that limits can change.
+pub(super) struct Fitting<'a> {
+    wish: &'a Wish,
+    scope: &'a Scope<'a>,
+    limits: Vec<Limits>,
+    allowances: Vec<Allowance>,
+    pub(super) epsilon: Option<f64>,
+    pub(super) delta: f64,
+    /// What has lowered epsilon last.
+    epsilon_reason: Option<String>,
+    /// Training rounds, if the usual ones are too many.
+    rounds: Option<u32>,
+    /// Thresholds, if the usual ones are too weak.
+    thresholds: Option<SecureAggregationSpec>,
+}
+
+impl<'a> Fitting<'a> {
+    /// The settings that follow from the limits without a plan.
+    pub(super) fn new(
+        wish: &'a Wish,
+        scope: &'a Scope<'a>,
+        agencies: &[String],
+        delta: f64,
+    ) -> Self {
+        let own = of_dataset(scope.entries, &wish.dataset);
+        let own =
+            own.filter(|entry| agencies.iter().any(|name| name == entry.report.agency.as_str()));
+        let limits: Vec<Limits> = own.filter_map(|entry| entry.limits()).collect();
+        let mut fitting = Self {
+            wish,
+            scope,
+            allowances: allowances(wish, scope),
+            epsilon: wish.epsilon.unwrap_or_default().0,
+            delta: limits.iter().map(|limits| limits.max_delta).fold(delta, f64::min),
+            epsilon_reason: None,
+            rounds: None,
+            thresholds: thresholds(&limits, agencies.len()),
+            limits,
+        };
+        let per_job = fitting.limits.iter().map(|limits| limits.max_epsilon_per_job);
+        let per_job = per_job.fold(f64::INFINITY, f64::min);
+        fitting.lower_epsilon(per_job, "the agencies' max_epsilon_per_job");
+        for Allowance { name, epsilon, .. } in fitting.allowances.clone() {
+            fitting.lower_epsilon(
+                two_digits(HEADROOM * epsilon),
+                &format!("{name} with its epsilon {epsilon}"),
+            );
+        }
+        fitting
+    }
+
+    /// The family that was asked for, or else the one that the most agencies allow.
+    pub(super) fn family(&self) -> &str {
+        let other = if self.wish.duration.is_some() { "cox" } else { "mlp" };
+        let allowing = |family: &str| {
+            let allows = |limits: &&Limits| limits.model_families.iter().any(|own| own == family);
+            self.limits.iter().filter(allows).count()
+        };
+        let best = if allowing(other) > allowing(DEFAULT_FAMILY) { other } else { DEFAULT_FAMILY };
+        self.wish.family.as_deref().unwrap_or(best)
+    }
+
+    /// Adjusts the draft until no refusal is foreseen.
+    pub(super) fn fit(mut self, draft: &mut Draft) -> Result<Attempt, String> {
+        let mut text = self.render(draft)?;
+        if self.limits.is_empty()
+            && self.allowances.is_empty()
+            && self.scope.named_study().is_none()
+        {
+            return Ok(Attempt::Fits(text, self.notes()));
+        }
+        let mut notes = self.keep_to_study_columns(draft, &text)?;
+        let mut findings = Vec::new();
+        for _ in 0..MAX_ADJUSTMENTS {
+            draft.epsilon = self.epsilon;
+            text = self.render(draft)?;
+            let (spec, plan) = self.plan(&text)?;
+            self.check_study_operations(&plan)?;
+            findings = forecast::findings(&spec, &plan, self.scope.entries, &self.allowances);
+            if !(self.shrink_epsilon(&findings) || self.shrink_rounds(&spec, &plan)) {
+                break;
+            }
+        }
+        let certain = findings.iter().filter(|finding| finding.is_certain);
+        let refusing =
+            grouped(certain.map(|finding| (finding.agency.clone(), finding.text.as_str())));
+        if !refusing.is_empty() {
+            let joined = refusing.into_iter().map(|(agency, texts)| (agency, texts.join("; ")));
+            return Ok(Attempt::RefusedBy(joined.collect()));
+        }
+        let doubts = forecast::lines(findings.iter()).into_iter();
+        notes.extend(doubts.map(|doubt| format!("warning: it may be refused {doubt}")));
+        Ok(Attempt::Fits(text, self.notes().into_iter().chain(notes).collect()))
+    }
+
+    /// Adds the project, the study and the fitted sections to a draft's text.
+    pub(super) fn complete(&self, draft: &str) -> String {
+        let mut text = String::new();
+        text.extend(self.scope.project.map(|status| format!("project = \"{}\"\n", status.name())));
+        text.extend(
+            self.scope.named_study().map(|status| format!("study = \"{}\"\n", status.hash)),
+        );
+        text += draft;
+        if let Some(rounds) = self.rounds {
+            text +=
+                &format!("\n# Within the agencies' max_rounds.\n[training]\nrounds = {rounds}\n");
+        }
+        if let Some(own) = &self.thresholds {
+            text += &format!(
+                "\n# What the agencies' policies require.\n[secure_aggregation]\nmin_survivors = {}\n\
+                 corrupt_fraction = {:?}\ndropout_fraction = {:?}\n",
+                own.min_survivors, own.corrupt_fraction, own.dropout_fraction
+            );
+        }
+        text
+    }
+
+    /// What differs from the usual draft, and why.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if let Some(reason) = &self.epsilon_reason {
+            notes.push(format!("note: epsilon is {}, to fit {reason}", Promise(self.epsilon)));
+        }
+        if self.wish.family.is_none()
+            && self.wish.tuning.base.is_none()
+            && self.family() != DEFAULT_FAMILY
+        {
+            notes.push(format!("note: the family is {}, which more agencies allow", self.family()));
+        }
+        if let Some(rounds) = self.rounds {
+            notes.push(format!(
+                "note: it trains for {rounds} rounds, to fit the agencies' max_rounds"
+            ));
+        }
+        if self.wish.learning_curve && !self.draws_learning_curve() {
+            notes.push("note: it has no learning curve: its target, its study or a policy allows no evaluation".to_owned());
+        }
+        if self.thresholds.is_some() {
+            notes.push(
+                "note: [secure_aggregation] is raised to what the agencies require".to_owned(),
+            );
+        }
+        if let Some(status) = self.scope.study.filter(|_| self.scope.is_study_implied) {
+            notes.push(format!(
+                "note: it runs under your study only with `--study {}`",
+                status.short()
+            ));
+        }
+        notes
+    }
+
+    fn render(&self, draft: &Draft) -> Result<String, String> {
+        let mut text = self.complete(&draft.to_toml().map_err(|error| error.to_string())?);
+        if self.draws_learning_curve() {
+            let (spec, _) = self.settle(&text)?;
+            if spec.evaluation.is_none() {
+                text += &format!(
+                    "\n# An eighth of the records is held out to measure the model during training.\n\
+                     [evaluation]\nholdout = 0.125\nevery = {}\n",
+                    spec.training.rounds.div_ceil(CURVE_POINTS)
+                );
+            }
+        }
+        Ok(text)
+    }
+
+    /// Whether a learning curve is wanted and allowed. Evaluation rounds cannot measure times to an event.
+    fn draws_learning_curve(&self) -> bool {
+        let is_allowed = |kind: Operation| {
+            let lists = |limits: &Limits| limits.operations.iter().any(|own| own == kind.name());
+            let study = self.scope.named_study();
+            study.is_none_or(|status| status.study.operations.contains(&kind))
+                && self.limits.iter().all(lists)
+        };
+        self.wish.learning_curve
+            && self.wish.duration.is_none()
+            && Operation::usual().into_iter().filter(|kind| kind.measures()).all(is_allowed)
+    }
+
+    /// The job as it would be settled when it is submitted, and the declared records of its agencies.
+    fn settle(&self, text: &str) -> Result<(JobSpec, Vec<u64>), String> {
+        let spec = parse(text)?;
+        let records = |agency: &String| {
+            let mut entries = of_dataset(self.scope.entries, &self.wish.dataset);
+            let entry = entries.find(|entry| entry.report.agency.as_str() == agency);
+            entry.map_or(STAND_IN_RECORDS, |entry| entry.report.declared_records)
+        };
+        let declared: Vec<u64> = spec.agencies.iter().map(records).collect();
+        Ok((spec.settled(&declared), declared))
+    }
+
+    fn plan(&self, text: &str) -> Result<(JobSpec, Plan), String> {
+        let (spec, declared) = self.settle(text)?;
+        let plan = Plan::expected(&spec, &declared, false);
+        Ok((spec, plan.map_err(|error| format!("no job fits the agencies' limits: {error}"))?))
+    }
+
+    /// Leaves out the features that the study does not name. Returns a warning if the job has to read other columns anyway.
+    fn keep_to_study_columns(&self, draft: &mut Draft, text: &str) -> Result<Vec<String>, String> {
+        let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
+        let mut beside = status.study.columns_beside(&parse(text)?, self.wish.person.as_deref());
+        let (left_out, short) = (&mut draft.left_out, status.short());
+        draft.features.retain(|feature| {
+            let (FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. }) =
+                feature
+            else {
+                return true;
+            };
+            let Some(at) = beside.iter().position(|name| name.eq_ignore_ascii_case(column)) else {
+                return true;
+            };
+            left_out.push((beside.remove(at), format!("study {short} does not name it")));
+            false
+        });
+        if draft.features.is_empty() {
+            return Err(format!(
+                "study {short} names no column to predict from: ask for access to more columns"
+            ));
+        }
+        let warning = |column| {
+            format!(
+                "warning: study {short} does not name {column}: the job waits for data stewards"
+            )
+        };
+        Ok(beside.into_iter().map(warning).collect())
+    }
+
+    fn check_study_operations(&self, plan: &Plan) -> Result<(), String> {
+        let Some(status) = self.scope.named_study() else { return Ok(()) };
+        let short = status.short();
+        if self.epsilon.is_none() {
+            return Err(format!(
+                "study {short} has a limit in epsilon, so its jobs need an epsilon"
+            ));
+        }
+        let missing =
+            plan.kinds().into_iter().filter(|kind| !status.study.operations.contains(kind));
+        let missing: Vec<&str> = missing.map(|kind| kind.name()).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "study {short} is not for {}, which the job needs: ask for access with these `operations`, too",
+            missing.join(", ")
+        ))
+    }
+
+    /// Lowers epsilon for the tightest budget, study or project that leaves a useful one; whether it did.
+    fn shrink_epsilon(&mut self, findings: &[Finding]) -> bool {
+        let Some(epsilon) = self.epsilon else { return false };
+        let smaller = findings.iter().filter_map(|finding| {
+            let smaller = two_digits(epsilon * finding.epsilon_factor?.min(1.0) * HEADROOM);
+            (smaller >= MIN_EPSILON).then_some((smaller, &finding.agency))
+        });
+        smaller.min_by(|a, b| a.0.total_cmp(&b.0)).is_some_and(|(smaller, agency)| {
+            self.lower_epsilon(
+                smaller,
+                &format!("what is left of the budget, study or project at {agency}"),
+            )
+        })
+    }
+
+    /// An epsilon that the researcher has given is never changed.
+    fn lower_epsilon(&mut self, limit: f64, reason: &str) -> bool {
+        let is_lowered = self.wish.epsilon.is_none() && self.epsilon.is_some_and(|own| own > limit);
+        if is_lowered {
+            (self.epsilon, self.epsilon_reason) = (Some(limit), Some(reason.to_owned()));
+        }
+        is_lowered
+    }
+
+    /// Lowers the training rounds to the smallest limit that leaves any; whether it did.
+    fn shrink_rounds(&mut self, spec: &JobSpec, plan: &Plan) -> bool {
+        let scaled = |limits: &Limits| {
+            u64::from(spec.training.rounds) * u64::from(limits.max_rounds) / u64::from(plan.rounds)
+        };
+        let exceeded = self.limits.iter().filter(|limits| plan.rounds > limits.max_rounds);
+        let rounds = exceeded.filter_map(|limits| u32::try_from(scaled(limits)).ok());
+        let rounds = rounds.filter(|rounds| *rounds > 0).min();
+        self.rounds = rounds.or(self.rounds);
+        rounds.is_some()
+    }
+}
+
+fn parse(text: &str) -> Result<JobSpec, String> {
+    JobSpec::from_toml(text).map_err(|error| error.to_string())
+}
+
+/// A study that was not named only shapes the default epsilon.
+fn allowances(wish: &Wish, scope: &Scope<'_>) -> Vec<Allowance> {
+    let study = scope.study.filter(|_| !scope.is_study_implied || wish.epsilon.is_none());
+    let study = study.map(|status| Allowance {
+        name: format!("study {}", status.short()),
+        epsilon: status.study.epsilon,
+        spending: scope.spending.filter(|_| !scope.is_study_implied).cloned().unwrap_or_default(),
+    });
+    let project = scope.project.map(|status| Allowance {
+        name: format!("project {}", status.name()),
+        epsilon: status.project.epsilon,
+        spending: Default::default(),
+    });
+    study.into_iter().chain(project).collect()
+}
+
+/// Thresholds that meet every limit that so many agencies can meet; `None` if the usual ones do.
+fn thresholds(limits: &[Limits], agencies: usize) -> Option<SecureAggregationSpec> {
+    let (usual, n) = (SecureAggregationSpec::for_agencies(agencies), u16::try_from(agencies).ok()?);
+    let survivors = limits.iter().map(|limits| limits.min_survivors).filter(|least| *least <= n);
+    let colluders = limits.iter().map(|limits| limits.colluders(n)).filter(|least| *least <= n / 2);
+    // A job allows for ceil(fraction * n) colluders, so half an agency less is safe from rounding.
+    let fraction = |least: u16| ((f64::from(least) - 0.5) / f64::from(n) * 1e4).ceil() / 1e4;
+    let own = SecureAggregationSpec {
+        min_survivors: survivors.fold(usual.min_survivors, u16::max),
+        corrupt_fraction: colluders.map(fraction).fold(usual.corrupt_fraction, f64::max),
+        ..usual.clone()
+    };
+    (own != usual).then_some(own)
+}
+
+/// Rounds down to two significant digits.
+fn two_digits(value: f64) -> f64 {
+    let scale = 10_f64.powf(1.0 - value.log10().floor());
+    if scale.is_finite() && scale > 0.0 { (value * scale + 1e-9).floor() / scale } else { 0.0 }
+}

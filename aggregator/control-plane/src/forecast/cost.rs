@@ -1,0 +1,70 @@
+//! What a job costs on the terms of an agency's budget, as a node's budget book prices it.
+
+use std::collections::BTreeMap;
+
+use tributary_dp::account::{AccountTerms, Spent, UNPRICED};
+use tributary_dp::{GaussianLimit, JobPrivacy, Part, Planned};
+use tributary_job::Plan;
+use tributary_job::catalogue::Budget;
+
+/// Prices one job, once for each distinct budget.
+pub(super) struct Pricer<'a> {
+    privacy: Option<&'a JobPrivacy>,
+    /// By the bits of a budget's epsilon and delta.
+    prices: BTreeMap<(u64, u64), Option<(AccountTerms, Spent)>>,
+}
+
+/// A job together with earlier ones.
+pub(super) struct Total {
+    /// Their epsilon at the budget's delta.
+    pub(super) epsilon: f64,
+    /// About the factor by which the job's epsilon has to shrink to stay within the limit.
+    pub(super) factor: f64,
+}
+
+impl<'a> Pricer<'a> {
+    pub(super) fn new(plan: &'a Plan) -> Self {
+        Self { privacy: plan.privacy.as_ref(), prices: BTreeMap::new() }
+    }
+
+    /// The share of a whole budget that the job takes; `None` for a job without noise.
+    pub(super) fn share(&mut self, budget: Budget) -> Option<f64> {
+        let (terms, cost) = self.price(budget)?;
+        Some(terms.part(&Spent::default(), &cost))
+    }
+
+    /// The job on top of `earlier`, which is mu squared of Gaussian differential privacy.
+    pub(super) fn total(&mut self, budget: Budget, earlier: f64, limit: f64) -> Option<Total> {
+        let (terms, cost) = self.price(budget)?;
+        if earlier <= 0.0 {
+            let epsilon = terms.epsilon_at(&cost);
+            return Some(Total { epsilon, factor: limit / epsilon });
+        }
+        let epsilon = terms.epsilon_at(&cost.plus(Spent { rdp: UNPRICED, gaussian: earlier }));
+        let room =
+            GaussianLimit::new(limit, budget.delta).map_or(0.0, |all| all.mu_squared - earlier);
+        Some(Total { epsilon, factor: (room.max(0.0) / cost.gaussian).sqrt() })
+    }
+
+    fn price(&mut self, budget: Budget) -> Option<(AccountTerms, Spent)> {
+        let privacy = self.privacy?;
+        *self.prices.entry((budget.epsilon.to_bits(), budget.delta.to_bits())).or_insert_with(
+            || {
+                let terms = budget.terms()?;
+                Some((terms, cost(privacy, &terms)?))
+            },
+        )
+    }
+}
+
+fn cost(privacy: &JobPrivacy, terms: &AccountTerms) -> Option<Spent> {
+    let (mut rdp, mut gaussian) = (Vec::new(), Vec::new());
+    for Planned { release, count, part, .. } in privacy.releases() {
+        let (curve, noise) = (release.rdp().ok()?, release.continuous().ok()?);
+        let (per_release, price) = terms.price(&curve, Some(&noise), *count)?;
+        rdp.push((*part, per_release * f64::from(*count)));
+        gaussian.push((*part, price.map_or(UNPRICED, |price| price.of(*count))));
+    }
+    let sum = |costs: &[(Part, f64)]| Part::larger_sum(costs, |sum, cost| sum + cost);
+    Some(Spent { rdp: sum(&rdp), gaussian: sum(&gaussian) })
+}

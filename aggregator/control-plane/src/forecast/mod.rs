@@ -1,0 +1,180 @@
+//! Foresees which agencies would refuse a job, from their cards and published limits and from the epsilon of its study and
+//! project. Training jobs, questions and analyses all go through it.
+//!
+//! It is advice only: agencies check for themselves, also what is not published.
+
+mod cost;
+mod spending;
+#[cfg(test)]
+mod tests;
+
+use tributary_dp::Unit;
+use tributary_job::catalogue::{Budget, Limits};
+use tributary_job::{JobSpec, Plan};
+
+use self::cost::{Pricer, Total};
+pub use self::spending::Spending;
+use crate::catalogue::Entry;
+use crate::jobs::open_settings::short_list;
+
+/// The budget that is assumed where an agency publishes none: the default of `dataset add`.
+const USUAL_BUDGET: Budget = Budget { epsilon: 4.0, delta: 1e-6, remaining: None };
+
+/// A budget at whose delta every job looks cheap. What exceeds a limit even there is refused by any sensible agency.
+const LENIENT_BUDGET: Budget = Budget { delta: 1e-4, ..USUAL_BUDGET };
+
+/// Relative error of a price: an agency's account may have been lowered, or the job may get an older manifest version.
+const TOLERANCE: f64 = 1e-3;
+
+/// The epsilon that all jobs of a study or a project may take together.
+#[derive(Debug, Clone)]
+pub struct Allowance {
+    /// Its name for people, such as `study 0123456789ab`.
+    pub name: String,
+    /// The limit.
+    pub epsilon: f64,
+    /// What its other jobs have taken.
+    pub spending: Spending,
+}
+
+/// A reason for which one agency would refuse a job.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Finding {
+    /// The agency.
+    pub agency: String,
+    /// The limit, the job's value and the remedy.
+    pub text: String,
+    /// False if the agency may accept the job all the same: the finding is an estimate, or its limits may be outdated.
+    pub is_certain: bool,
+    /// If a smaller epsilon helps, about the factor by which it has to shrink.
+    pub epsilon_factor: Option<f64>,
+}
+
+/// Everything that speaks against a job at its agencies. `entries` may have other datasets and agencies, too.
+pub fn findings(
+    spec: &JobSpec,
+    plan: &Plan,
+    entries: &[Entry],
+    allowances: &[Allowance],
+) -> Vec<Finding> {
+    let mut pricer = Pricer::new(plan);
+    let epsilon = plan.epsilon().ok().flatten().map(|planned| planned.epsilon);
+    let mut all = Vec::new();
+    for agency in &spec.agencies {
+        let entry = entries.iter().find(|entry| {
+            entry.report.agency.as_str() == agency && entry.report.dataset.as_str() == spec.dataset
+        });
+        let limits = entry.and_then(Entry::limits);
+        let mut own = Vec::new();
+        own.extend(entry.and_then(|entry| other_unit(spec, entry)).map(Finding::certain));
+        if let Some(limits) = &limits {
+            let violations = limits.violations(spec, plan, epsilon).into_iter();
+            own.extend(
+                violations.map(|one| Finding::certain(format!("{} ({})", one.text, one.key))),
+            );
+            own.extend(over_budget(&mut pricer, limits));
+        }
+        // A node that is away may come back with another policy.
+        let is_away = entry.is_some_and(|entry| entry.report.away);
+        own.iter_mut().for_each(|finding| finding.is_certain &= !is_away);
+        let budget = limits.and_then(|limits| limits.budget);
+        own.extend(
+            allowances.iter().filter_map(|one| over_allowance(&mut pricer, one, agency, budget)),
+        );
+        all.extend(own.into_iter().map(|finding| Finding { agency: agency.clone(), ..finding }));
+    }
+    all
+}
+
+/// One line for each distinct finding, with the agencies that it concerns.
+pub fn lines<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
+    let pairs = findings.map(|finding| (finding.text.as_str(), finding.agency.as_str()));
+    let groups = crate::studies::catalogue_text::grouped(pairs).into_iter();
+    groups.map(|(text, agencies)| format!("at {}: {text}", short_list(&agencies))).collect()
+}
+
+/// The agencies whose published limits refuse a job, each with the reason. Refusals by policy come alone, if there are any,
+/// because they do not change as budgets are spent.
+pub fn refusing(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<(String, String)> {
+    let mut found = findings(spec, plan, entries, &[]);
+    found.retain(|finding| finding.is_certain);
+    if found.iter().any(|finding| finding.epsilon_factor.is_none()) {
+        found.retain(|finding| finding.epsilon_factor.is_none());
+    }
+    let pairs = found.into_iter().map(|finding| (finding.agency, finding.text));
+    let by_agency = crate::studies::catalogue_text::grouped(pairs).into_iter();
+    by_agency.map(|(agency, texts)| (agency, texts.join("; "))).collect()
+}
+
+impl Finding {
+    fn certain(text: String) -> Self {
+        Self { agency: String::new(), text, is_certain: true, epsilon_factor: None }
+    }
+
+    fn too_costly(text: &str, is_certain: bool, factor: f64) -> Self {
+        let text = format!("{text}: lower the job's epsilon, or ask with more noise");
+        Self { agency: String::new(), text, is_certain, epsilon_factor: Some(factor) }
+    }
+}
+
+/// A budget pays only for jobs that protect the same unit.
+fn other_unit(spec: &JobSpec, entry: &Entry) -> Option<String> {
+    let theirs = entry.card.as_ref()?.facts.unit.as_str();
+    let ours = match spec.unit() {
+        Unit::Record => "record",
+        Unit::Person => "person",
+        Unit::Silo => "silo",
+    };
+    // Whether a job protects windows of a text depends on the manifest's version.
+    (spec.privacy.mode.is_private() && theirs != ours && theirs != "window").then(|| {
+        format!("the budget protects each {theirs}, and the job each {ours} (privacy.mode)")
+    })
+}
+
+fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
+    let budget = limits.budget?;
+    let share = pricer.share(budget)?;
+    if let Some(left) = budget.remaining.filter(|left| share > left.unreserved_share) {
+        let (needed, is_certain) = (share * 100.0, share > left.share * (1.0 + TOLERANCE));
+        let (available, which) = if share > left.share {
+            (left.share, "is left")
+        } else {
+            (left.unreserved_share, "is not reserved")
+        };
+        let text = format!(
+            "the job takes {needed:.1} % of the budget, and {:.1} % {which}",
+            available * 100.0
+        );
+        return Some(Finding::too_costly(
+            &text,
+            is_certain,
+            (left.unreserved_share / share).sqrt(),
+        ));
+    }
+    let (limit, name) = if limits.max_epsilon_per_year < budget.epsilon {
+        (limits.max_epsilon_per_year, "the limit for a year")
+    } else {
+        (budget.epsilon, "the whole budget")
+    };
+    let Total { epsilon, factor } = pricer.total(budget, 0.0, limit)?;
+    let text = format!("the job counts as epsilon {epsilon:.3}, and {name} is {limit}");
+    (epsilon > limit * (1.0 + TOLERANCE)).then(|| Finding::too_costly(&text, true, factor))
+}
+
+fn over_allowance(
+    pricer: &mut Pricer<'_>,
+    Allowance { name, epsilon: limit, spending }: &Allowance,
+    agency: &str,
+    budget: Option<Budget>,
+) -> Option<Finding> {
+    let (at_least, estimate) = spending.at(agency);
+    let Total { epsilon, factor } =
+        pricer.total(budget.unwrap_or(USUAL_BUDGET), estimate, *limit)?;
+    if epsilon <= *limit {
+        return None;
+    }
+    let least = pricer.total(budget.unwrap_or(LENIENT_BUDGET), at_least, *limit)?.epsilon;
+    let what = if estimate > 0.0 { "its jobs with this one count" } else { "this job counts" };
+    let text = format!("{name} allows epsilon {limit}, and {what} as about {epsilon:.3}");
+    Some(Finding::too_costly(&text, least > limit * (1.0 + TOLERANCE), factor))
+}

@@ -1,0 +1,81 @@
+//! An estimate of what the jobs of a study or a project have taken at each agency, from their files and their progress.
+//!
+//! Amounts are mu squared of Gaussian differential privacy, which adds up over jobs. Only the agencies know the exact ones.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tributary_coordinator::Progress;
+use tributary_dp::GaussianLimit;
+use tributary_job::JobSpec;
+use tributary_store::{JobState, StoreError};
+
+use crate::jobs::StoredJob;
+use crate::view::View;
+
+/// The share of its plan that a finished job has certainly been charged. The plan also covers attempts that were not needed.
+const CERTAIN_SHARE: f64 = 0.8;
+
+/// By agency: a lower bound for the finished jobs, and an estimate for all jobs including the open ones.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Spending(pub(super) BTreeMap<String, (f64, f64)>);
+
+impl Spending {
+    /// That of a study, by its whole hash.
+    ///
+    /// # Errors
+    /// From the store.
+    pub async fn of_study(view: &View, hash: &str) -> Result<Self, StoreError> {
+        let jobs = view.jobs_with(hash).await?;
+        Ok(Self::of_jobs(&jobs, |spec| spec.study.as_deref() == Some(hash)))
+    }
+
+    /// That of a project on one of its datasets.
+    ///
+    /// # Errors
+    /// From the store.
+    pub async fn of_project(view: &View, name: &str, dataset: &str) -> Result<Self, StoreError> {
+        let jobs = view.jobs_with(&format!("project = \"{name}\"")).await?;
+        Ok(Self::of_jobs(&jobs, |spec| {
+            spec.project.as_deref() == Some(name) && spec.dataset == dataset
+        }))
+    }
+
+    /// The lower bound and the estimate at one agency.
+    pub(super) fn at(&self, agency: &str) -> (f64, f64) {
+        self.0.get(agency).copied().unwrap_or_default()
+    }
+
+    fn of_jobs(jobs: &[StoredJob], counts: impl Fn(&JobSpec) -> bool) -> Self {
+        let mut spending = Self::default();
+        for job in jobs {
+            let Some(spec) = job.spec().ok().filter(|spec| counts(spec)) else { continue };
+            let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
+            let planned = planned_cost(spec, progress.rounds);
+            let (at_least, estimate) = if matches!(job.state, JobState::Done | JobState::Failed) {
+                let charged =
+                    planned * f64::from(progress.round) / f64::from(progress.rounds.max(1));
+                (CERTAIN_SHARE * charged, charged)
+            } else {
+                (0.0, planned)
+            };
+            for agency in &spec.agencies {
+                let sums = spending.0.entry(agency.clone()).or_default();
+                *sums = (sums.0 + at_least, sums.1 + estimate);
+            }
+        }
+        spending
+    }
+}
+
+/// A training job that gives its noise and no epsilon counts as nothing, because pricing each one again would be slow.
+fn planned_cost(spec: &JobSpec, rounds: u32) -> f64 {
+    match (&spec.query, spec.privacy.epsilon) {
+        _ if !spec.privacy.mode.is_private() => 0.0,
+        (Some(query), _) => f64::from(rounds.max(1)) / query.noise_multiplier.powi(2),
+        (None, Some(epsilon)) => {
+            GaussianLimit::new(epsilon, spec.privacy.delta).map_or(0.0, |limit| limit.mu_squared)
+        }
+        (None, None) => 0.0,
+    }
+}

@@ -1,0 +1,132 @@
+//! Refusals that are foreseen, and who sees a remaining budget.
+
+use tributary_job::catalogue::Remaining;
+use tributary_secagg::Identity;
+use tributary_store::Offer;
+use tributary_wire::control::CatalogueEntry;
+
+use super::*;
+use crate::catalogue;
+use crate::fixtures::catalogue::enrolled;
+use crate::fixtures::limits::{generous, with_remaining};
+use crate::fixtures::projects::{ADA, EVE, create};
+use crate::view::View;
+
+const JOB: &str = r#"
+name = "visits"
+description = "Predicts who comes back"
+agencies = ["nih", "va", "doe"]
+dataset = "visits"
+model = { family = "mlp", hidden = [] }
+privacy = { mode = "record", epsilon = 2.0, delta = 1e-6 }
+training = { rounds = 20 }
+[data]
+label = { column = "back", positive = "yes", negative = "no" }
+features = [{ kind = "numeric", column = "age", min = 0, max = 110, scaling = "unit" }]
+"#;
+
+fn entry(agency: &str, limits: &Limits) -> Entry {
+    Entry::read(CatalogueEntry {
+        agency: agency.parse().unwrap(),
+        dataset: "visits".parse().unwrap(),
+        declared_records: 1000,
+        signing_key: [7; 32],
+        card: None,
+        away: false,
+        limits: Some(limits.to_json().into_bytes()),
+    })
+}
+
+fn found(entries: &[Entry], allowances: &[Allowance]) -> Vec<Finding> {
+    let spec = JobSpec::from_toml(JOB).unwrap().settled(&[1000; 3]);
+    findings(&spec, &Plan::expected(&spec, &[1000; 3], false).unwrap(), entries, allowances)
+}
+
+#[test]
+fn every_broken_limit_is_named_once_with_its_agencies() {
+    assert_eq!(found(&[entry("nih", &generous())], &[]), []);
+    let strict = Limits {
+        project_required: true,
+        modes: vec!["person".into()],
+        model_families: vec!["trees".into()],
+        operations: vec!["query".into()],
+        max_epsilon_per_job: 1.0,
+        max_delta: 1e-7,
+        min_survivors: 5,
+        min_colluders: 2,
+        max_rounds: 10,
+        max_parameters: 1,
+        ..with_remaining(0.001, false)
+    };
+    let mut entries = [entry("nih", &strict), entry("va", &generous()), entry("doe", &strict)];
+    let all = found(&entries, &[]);
+    let said = lines(all.iter());
+    let keys = "project_required modes model_families operations max_rounds max_parameters min_survivors \
+                min_colluders max_delta max_epsilon_per_job budget";
+    assert_eq!(said.len(), keys.split(' ').count(), "{said:#?}");
+    for (line, key) in said.iter().zip(keys.split(' ')) {
+        assert!(line.starts_with("at nih, doe: ") && line.contains(key), "{key}: {line}");
+    }
+    assert!(all.iter().all(|finding| finding.is_certain));
+    entries[0].report.away = true;
+    assert!(found(&entries, &[]).iter().all(|one| one.is_certain == (one.agency == "doe")));
+}
+
+#[test]
+fn a_study_is_exceeded_certainly_only_where_the_agency_cannot_count_otherwise() {
+    let certainties = |epsilon, spent: (f64, f64)| -> Vec<bool> {
+        let spending = Spending([("nih".to_owned(), spent)].into());
+        let study = Allowance { name: "study 1234".into(), epsilon, spending };
+        let all = found(&[entry("nih", &generous())], &[study]);
+        all.iter().map(|finding| finding.is_certain).collect()
+    };
+    assert_eq!(certainties(1.0, (0.0, 0.0)), [true; 3]);
+    // Only nih has published the delta at which it counts.
+    assert_eq!(certainties(1.9, (0.0, 0.0)), [true, false, false]);
+    assert!(certainties(2.3, (0.0, 0.0)).is_empty());
+    assert_eq!(certainties(2.3, (0.2, 0.25)), [true], "finished jobs");
+    assert_eq!(certainties(2.3, (0.0, 0.25)), [false], "open jobs");
+}
+
+#[test]
+fn malformed_limits_count_as_none_and_newer_fields_are_ignored() {
+    let json = generous().to_json();
+    assert_eq!(
+        Limits::from_json(json.replacen('{', "{\"later\":1,", 1).as_bytes()),
+        Some(generous())
+    );
+    let escape = Limits { modes: vec!["\u{1b}[2J".into()], ..generous() };
+    for wrong in [escape, with_remaining(7.0, false), Limits { max_delta: -1.0, ..generous() }] {
+        assert_eq!(
+            catalogue::limits::normalise(format!("{{\"d\":{}}}", wrong.to_json()).as_bytes()),
+            None
+        );
+    }
+    assert_eq!(catalogue::limits::normalise(b"\xff["), None);
+}
+
+#[tokio::test]
+async fn a_remaining_budget_is_withheld_where_an_unseen_project_pays_from_it() {
+    let (_dir, store) = enrolled(&Identity::generate().unwrap()).await;
+    let offer = |dataset: &str| Offer { dataset: dataset.into(), records: 300, card: None };
+    store.put_offers("nih", &["flights", "own", "shared", "toy"].map(offer)).await.unwrap();
+    let [own, shared] = [false, true].map(|is_shared| with_remaining(0.5, is_shared));
+    let json = serde_json::json!({ "flights": own, "own": own, "shared": shared }).to_string();
+    store.put_limits("nih", Some(&json)).await.unwrap();
+    let seen = async |who: &str| {
+        let all = catalogue::all(&View::of_submitter(&store, who)).await.unwrap();
+        let remaining = |entry: &Entry| -> Option<Remaining> { entry.limits()?.budget?.remaining };
+        let with_budget = all.iter().filter(|entry| remaining(entry).is_some());
+        let mut names: Vec<String> =
+            with_budget.map(|entry| entry.report.dataset.to_string()).collect();
+        names.sort();
+        (all.iter().filter_map(Entry::limits).count(), names.join(" "))
+    };
+    assert_eq!(seen(EVE).await, (3, "flights own shared".to_owned()));
+    create(&store, "delays", "").await.unwrap();
+    assert_eq!(seen(EVE).await, (3, "own".to_owned()));
+    for who in [ADA, "operator/joe", "auditor/kim"] {
+        assert_eq!(seen(who).await, (3, "flights own shared".to_owned()), "{who}");
+    }
+    assert_eq!(seen("not signed in").await, (0, String::new()));
+}

@@ -1,0 +1,106 @@
+//! Turns ends of jobs and agencies' decisions into notifications, in the words that their owner sees elsewhere.
+
+use tributary_store::notifications::{Event, Notification};
+use tributary_store::{JobState, Store, StoreError};
+use tributary_wire::session::StudyAnswer;
+
+use super::{has_access, recipient};
+use crate::config::Config;
+use crate::error::OperationError;
+use crate::jobs::status::JobStatus;
+use crate::studies::{self, Standing};
+use crate::unix_now;
+use crate::view::View;
+
+/// A question that ends within so many seconds is not mailed, because its author is still waiting for it.
+const QUICK_QUESTION_SECONDS: i64 = 60;
+
+/// The answers that decide a study.
+const DECISIONS: [StudyAnswer; 3] =
+    [StudyAnswer::Approved, StudyAnswer::Refused, StudyAnswer::Terms];
+
+/// Handles a batch of new events.
+pub(super) async fn collect(store: &Store, config: &Config) -> Result<(), StoreError> {
+    for event in store.unnotified_events().await? {
+        let (Event::JobEnded { submitter, .. } | Event::StudyAnswered { submitter, .. }) = &event;
+        let view = View::of_submitter(store, submitter);
+        let found = match &event {
+            _ if !has_access(store, config, submitter).await? => None,
+            Event::JobEnded { job, .. } => about_job(&view, job).await?,
+            Event::StudyAnswered { study, agency, answer, .. } => {
+                about_study(&view, &hex::encode(study), agency, answer).await?
+            }
+        };
+        let notification = found.map(|found| {
+            let at = unix_now();
+            let parts = [found.subject.as_bytes(), found.text.as_bytes(), &at.to_be_bytes()];
+            let id = tributary_secagg::hash("tributary/notification/v1", &parts).to_string();
+            let mail_due = found.mail_due && config.mail.is_some();
+            Notification { id, member: recipient(submitter).to_owned(), at, mail_due, ..found }
+        });
+        store.notify(&event, notification.as_ref()).await?;
+    }
+    Ok(())
+}
+
+async fn about_job(view: &View, id: &str) -> Result<Option<Notification>, StoreError> {
+    let Some(job) = view.job(id).await? else { return Ok(None) };
+    let (status, is_question) = (JobStatus::of(&job), job.is_known_question());
+    let noun = if is_question { "question" } else { "job" };
+    // A reason may name a job of another project.
+    let reason = view.job_walls().await?.told(&status.reason);
+    let (kind, outcome) = match status.state {
+        JobState::Done => ("job-done", "is done".to_owned()),
+        _ if status.is_cancelled() => ("job-cancelled", format!("was {reason}")),
+        _ => ("job-failed", format!("has failed: {reason}")),
+    };
+    Ok(Some(Notification {
+        kind: kind.to_owned(),
+        subject: id.to_owned(),
+        project: view.store().project_of(id).await?.unwrap_or_default(),
+        text: format!("Your {noun} {id} {outcome}"),
+        dataset: status.dataset,
+        mail_due: !is_question || unix_now() - job.submitted_at > QUICK_QUESTION_SECONDS,
+        ..Notification::default()
+    }))
+}
+
+async fn about_study(
+    view: &View,
+    hash: &str,
+    agency: &str,
+    answer: &str,
+) -> Result<Option<Notification>, StoreError> {
+    if !DECISIONS.iter().any(|decision| decision.as_str() == answer) {
+        return Ok(None);
+    }
+    let status = match studies::status(view, hash).await {
+        Ok(status) if !status.is_over => status,
+        Err(OperationError::Store(error)) => return Err(error),
+        // The study is over, behind a wall, or a project's charter.
+        _ => return Ok(None),
+    };
+    let Some(own) = status.agencies.iter().find(|one| one.agency == agency) else {
+        return Ok(None);
+    };
+    let kind = match own.standing {
+        Standing::Approved => "study-approved",
+        Standing::Refused | Standing::Terms => "study-refused",
+        _ => return Ok(None),
+    };
+    let (short, title) = (status.short(), &status.study.title);
+    Ok(Some(Notification {
+        kind: kind.to_owned(),
+        subject: hash.to_owned(),
+        project: status.study.project.clone().unwrap_or_default(),
+        agency: agency.to_owned(),
+        dataset: status.study.dataset.clone(),
+        text: format!(
+            "Your study {short} at {agency}: {}. The study: {title} ({})",
+            own.words(),
+            status.in_short()
+        ),
+        mail_due: true,
+        ..Notification::default()
+    }))
+}

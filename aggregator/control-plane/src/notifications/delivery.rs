@@ -1,0 +1,137 @@
+//! Mails notifications and confirmation codes, one person at a time, so that one bad mailbox holds up no other.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use rand_core::RngCore;
+use tributary_daemon::follow::{MailError, Mailer, Paragraph};
+use tributary_store::Store;
+use tributary_store::notifications::Notification;
+use tributary_value::calendar::{DAY, utc};
+
+use super::inbox::{CODE_SECONDS, code_hash, mail_status};
+use super::{has_access, visible};
+use crate::config::Config;
+use crate::unix_now;
+
+/// The pause between two mails of notifications to one person. What happens meanwhile goes into one message.
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// The pause after the server was unavailable or deferred a message.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Seconds after which a notification that could not be mailed stays only in the list.
+const GIVE_UP_SECONDS: i64 = 3 * DAY;
+
+/// Random bytes of a confirmation code: too many to guess, so wrong codes need no counter.
+const CODE_BYTES: usize = 10;
+
+/// Sends what is due.
+pub(super) struct Delivery<'a> {
+    store: &'a Store,
+    config: &'a Config,
+    mailer: Mailer,
+    /// The people who get no mail before this time.
+    pub(super) paused: BTreeMap<String, Instant>,
+}
+
+impl<'a> Delivery<'a> {
+    pub(super) fn new(store: &'a Store, config: &'a Config, mailer: Mailer) -> Self {
+        Self { store, config, mailer, paused: BTreeMap::new() }
+    }
+
+    pub(super) async fn send_due(&mut self) -> anyhow::Result<()> {
+        self.paused.retain(|_, until| *until > Instant::now());
+        for member in self.store.members_with_mail_due().await? {
+            if !self.paused.contains_key(&member) {
+                self.send_code(&member).await?;
+                self.send_notifications(&member).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The code is made only now, so that the store never holds more than its hash.
+    async fn send_code(&mut self, member: &str) -> anyhow::Result<()> {
+        let setting = self.store.mail_setting(member).await?;
+        let Some(address) = setting.pending_address.filter(|_| !setting.has_code) else {
+            return Ok(());
+        };
+        if unix_now() - setting.pending_since > CODE_SECONDS {
+            return Ok(self.store.drop_pending_address(member, &address).await?);
+        }
+        let mut random = [0; CODE_BYTES];
+        tributary_dp::SecretRng::from_os()?.fill_bytes(&mut random);
+        let code = hex::encode(random);
+        self.store.put_address_code(member, &address, Some(code_hash(&code))).await?;
+        let paragraph = Paragraph {
+            id: hex::encode(code_hash(&code)),
+            at: utc(unix_now()),
+            kind: "confirm-address".to_owned(),
+            text: format!("Confirm this address for the notifications of {member}"),
+        };
+        let footer = format!(
+            "\nEnter the code on the portal's page \"Notifications\" within a day, or run:\n\n\
+             tributary notifications confirm {code}\n\nIf you did not ask for this, ignore this message.\n"
+        );
+        match self.send(member, &address, vec![paragraph], footer).await? {
+            Ok(()) => {}
+            Err(MailError::Temporary(_)) => {
+                self.store.put_address_code(member, &address, None).await?
+            }
+            Err(MailError::Refused(_)) => self.store.drop_pending_address(member, &address).await?,
+        }
+        Ok(())
+    }
+
+    async fn send_notifications(&mut self, member: &str) -> anyhow::Result<()> {
+        let due = self.store.notifications(member).await?.into_iter().filter(|one| one.mail_due);
+        let due: Vec<String> = due.map(|one| one.id).collect();
+        let mut mailed = visible(self.store, member).await?;
+        mailed.retain(|one| due.contains(&one.id) && unix_now() - one.at < GIVE_UP_SECONDS);
+        let status = mail_status(self.store, true, member).await?;
+        if let Some(address) = status.address.filter(|_| status.wants_mail && !mailed.is_empty())
+            && has_access(self.store, self.config, member).await?
+        {
+            let paragraph =
+                |Notification { id, at, kind, text, .. }| Paragraph { id, at: utc(at), kind, text };
+            let paragraphs = mailed.into_iter().rev().map(paragraph).collect();
+            let sent = self.send(member, &address, paragraphs, self.footer()).await?;
+            if matches!(sent, Err(MailError::Temporary(_))) {
+                return Ok(());
+            }
+            self.paused.insert(member.to_owned(), Instant::now() + PAUSE);
+        }
+        Ok(self.store.settle_mail(&due).await?)
+    }
+
+    fn footer(&self) -> String {
+        let portal = self.config.portal.as_ref().map(|portal| portal.address(&self.config.hosts));
+        let page =
+            portal.map(|address| format!("All your notifications: {address}/notifications\n"));
+        format!("{}To get no more mail: tributary notifications off\n", page.unwrap_or_default())
+    }
+
+    async fn send(
+        &mut self,
+        member: &str,
+        address: &str,
+        paragraphs: Vec<Paragraph>,
+        footer: String,
+    ) -> anyhow::Result<Result<(), MailError>> {
+        let (mailer, address) = (self.mailer.clone(), address.to_owned());
+        let sent = tokio::task::spawn_blocking(move || mailer.send(&address, &paragraphs, &footer))
+            .await?;
+        match &sent {
+            Ok(()) => {}
+            Err(MailError::Temporary(problem)) => {
+                tracing::warn!(%member, ?problem, "a mail is tried again later");
+                self.paused.insert(member.to_owned(), Instant::now() + RETRY_PAUSE);
+            }
+            Err(MailError::Refused(problem)) => {
+                tracing::warn!(%member, ?problem, "a mail was refused")
+            }
+        }
+        Ok(sent)
+    }
+}

@@ -1,0 +1,195 @@
+//! A person's list of notifications and their mail settings, for the command and the portal.
+
+use serde::{Deserialize, Serialize};
+use tributary_daemon::follow::is_mail_address;
+use tributary_render::Section;
+use tributary_store::notifications::Notification;
+use tributary_store::{Store, StoreError};
+use tributary_value::calendar::{DAY, utc};
+use tributary_wire::control::MailChange;
+
+use super::{recipient, visible};
+use crate::error::OperationError;
+use crate::text::clean;
+use crate::unix_now;
+
+/// Seconds for which a confirmation code is valid.
+pub(super) const CODE_SECONDS: i64 = DAY;
+
+/// Addresses that one person may give in a day, so that the aggregator cannot be used to flood a mailbox.
+const MAX_ADDRESSES_PER_DAY: u32 = 5;
+
+/// What `notifications list --json` prints.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inbox {
+    /// Whether and where they are mailed.
+    pub mail: MailStatus,
+    /// The newest first.
+    pub notifications: Vec<Item>,
+}
+
+/// One notification.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Item {
+    /// When it was made, RFC 3339.
+    pub at: String,
+    /// `job-done`, `job-failed`, `job-cancelled`, `study-approved` or `study-refused`.
+    pub kind: String,
+    /// The job's identifier, if it is about a job.
+    pub job: Option<String>,
+    /// The study's hash, if it is about a study.
+    pub study: Option<String>,
+    /// What has happened. It may quote other people.
+    pub text: String,
+}
+
+/// Whether and where a person gets mail.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailStatus {
+    /// Whether the aggregator has a mail server.
+    pub is_available: bool,
+    /// False after they have opted out.
+    pub wants_mail: bool,
+    /// Their verified address.
+    pub address: Option<String>,
+    /// Whether their organisation's sign-in gives that address. Then they cannot change it here.
+    pub is_from_sign_in: bool,
+    /// An address that waits for its confirmation.
+    pub pending_address: Option<String>,
+}
+
+/// The notifications of a member, or of `local`. `has_mailer` says whether the aggregator has a mail server.
+///
+/// # Errors
+/// From the store.
+pub async fn inbox(store: &Store, has_mailer: bool, member: &str) -> Result<Inbox, StoreError> {
+    let item = |Notification { at, kind, subject, agency, text, .. }| {
+        // Only studies are decided by one agency.
+        let (job, study) =
+            if agency.is_empty() { (Some(subject), None) } else { (None, Some(subject)) };
+        Item { at: utc(at), kind, job, study, text }
+    };
+    let notifications = visible(store, recipient(member)).await?.into_iter().map(item).collect();
+    Ok(Inbox { mail: mail_status(store, has_mailer, recipient(member)).await?, notifications })
+}
+
+/// Changes a person's own mail settings.
+///
+/// # Errors
+/// [`OperationError::InvalidField`] for an address or a code that is not accepted.
+pub async fn change(
+    store: &Store,
+    has_mailer: bool,
+    member: &str,
+    MailChange { address, code, wants_mail }: MailChange,
+) -> Result<(), OperationError> {
+    let (member, now) = (recipient(member), unix_now());
+    let wrong = |field, problem: &str| {
+        Err(OperationError::InvalidField { field, problem: problem.to_owned(), option: None })
+    };
+    if let Some(address) = address.as_ref().map(|address| address.as_str().trim()) {
+        if !has_mailer {
+            return wrong(
+                "address",
+                "this aggregator sends no mail: ask its operator to set up [mail]",
+            );
+        }
+        if mail_status(store, has_mailer, member).await?.is_from_sign_in {
+            return wrong(
+                "address",
+                "your address comes from your organisation's sign-in: change it there",
+            );
+        }
+        if !is_mail_address(address) {
+            return wrong("address", "write one plain address, such as ada@example.gov");
+        }
+        if !store.request_address(member, address, now, (now - DAY, MAX_ADDRESSES_PER_DAY)).await? {
+            let problem = format!(
+                "you have given {MAX_ADDRESSES_PER_DAY} addresses within a day: try again tomorrow"
+            );
+            return wrong("address", &problem);
+        }
+    }
+    if let Some(code) = code
+        && !store.confirm_address(member, code_hash(code.as_str()), now - CODE_SECONDS).await?
+    {
+        return wrong(
+            "code",
+            "it is wrong, used or older than a day: give your address again for a new one",
+        );
+    }
+    if let Some(wants_mail) = wants_mail {
+        store.put_wants_mail(member, wants_mail).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn mail_status(
+    store: &Store,
+    is_available: bool,
+    member: &str,
+) -> Result<MailStatus, StoreError> {
+    let setting = store.mail_setting(member).await?;
+    let verified = store.account_of(member).await?.map(|account| account.email);
+    let verified = verified.filter(|address| is_mail_address(address));
+    let is_fresh = unix_now() - setting.pending_since <= CODE_SECONDS;
+    Ok(MailStatus {
+        is_available,
+        wants_mail: setting.wants_mail,
+        is_from_sign_in: verified.is_some(),
+        address: verified.or(setting.address),
+        pending_address: setting.pending_address.filter(|_| is_fresh),
+    })
+}
+
+pub(super) fn code_hash(code: &str) -> [u8; 32] {
+    let code = code.trim().to_ascii_lowercase();
+    tributary_secagg::hash("tributary/address-code/v1", &[code.as_bytes()]).0
+}
+
+impl MailStatus {
+    /// Where mail goes, in a sentence or two.
+    pub fn in_words(&self) -> String {
+        let state = match &self.address {
+            _ if !self.is_available => "This aggregator sends no mail.".to_owned(),
+            _ if !self.wants_mail => "You have turned mail off.".to_owned(),
+            Some(address) => format!("Mail goes to {address}."),
+            None => "You get no mail, because you have no confirmed address.".to_owned(),
+        };
+        match &self.pending_address {
+            Some(pending) => format!("{state} A code to confirm {pending} is mailed there."),
+            None => state,
+        }
+    }
+
+    /// The same with the command that the person most likely needs next.
+    pub fn with_next_step(&self) -> String {
+        let command = match (&self.pending_address, &self.address) {
+            _ if !self.is_available => return self.in_words(),
+            (Some(_), _) => "confirm CODE` confirms it",
+            _ if !self.wants_mail => "on` turns it on",
+            (None, None) => "address ADDRESS` sets one",
+            (None, Some(_)) => "off` stops it",
+        };
+        format!("{} `aggregator notifications {command}.", self.in_words())
+    }
+}
+
+impl Inbox {
+    /// For a terminal.
+    pub fn section(&self) -> Section {
+        let lines = self.notifications.iter().map(|item| (item.at.clone(), item.text.clone()));
+        let none = self.notifications.is_empty().then_some("You have no notifications yet.");
+        Section::new("Notifications").facts(lines).say_all(none).say(self.mail.with_next_step())
+    }
+
+    /// From an aggregator elsewhere, with control characters replaced by blanks.
+    ///
+    /// # Errors
+    /// If this is not an inbox.
+    pub fn from_afar(json: &str) -> Result<Self, serde_json::Error> {
+        let mut inbox = serde_json::from_str(json)?;
+        clean(&mut inbox);
+        serde_json::from_value(inbox)
+    }
+}

@@ -1,0 +1,82 @@
+//! Tells people when their own study is decided or their own job ends: in a list, and by mail.
+//!
+//! Project walls are checked when a notification is made, when it is listed and when it is mailed, so a person who has left
+//! a project hears nothing more of it.
+
+mod collector;
+mod delivery;
+mod inbox;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tributary_daemon::follow::Mailer;
+use tributary_store::notifications::Notification;
+use tributary_store::{Store, StoreError};
+use tributary_transport::Member;
+
+use self::delivery::Delivery;
+pub use self::inbox::{Inbox, Item, MailStatus, change, inbox};
+use crate::config::Config;
+use crate::membership::current_roles;
+use crate::view::{LOCAL, View};
+
+/// Time between two looks at the store.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Background task that makes notifications and mails them, until it is dropped. All of its state is in the store.
+pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infallible {
+    let collecting = async {
+        let mut has_failed = false;
+        loop {
+            let done = collector::collect(store, config).await;
+            log_first_failure(done, &mut has_failed).await;
+        }
+    };
+    // A slow mail server must not delay the list.
+    let mailing = async {
+        let Some(mailer) = mailer else { return std::future::pending().await };
+        let (mut delivery, mut has_failed) = (Delivery::new(store, config, mailer), false);
+        loop {
+            log_first_failure(delivery.send_due().await, &mut has_failed).await;
+        }
+    };
+    tokio::select! {
+        never = collecting => never,
+        never = mailing => never,
+    }
+}
+
+/// Logs a failure unless the last pass failed too, and waits for the next pass.
+async fn log_first_failure(done: Result<(), impl std::fmt::Display>, has_failed: &mut bool) {
+    if let (Err(error), false) = (&done, *has_failed) {
+        tracing::warn!("people are notified later: {error}");
+    }
+    *has_failed = done.is_err();
+    tokio::time::sleep(POLL_INTERVAL).await;
+}
+
+/// The name under which a submitter's notifications are kept. The portal calls the aggregator's own machine `operator/local`.
+fn recipient(submitter: &str) -> &str {
+    if submitter.strip_prefix("operator/") == Some(LOCAL) { LOCAL } else { submitter }
+}
+
+/// Whether a submitter is a person who still has their role. Revoked people and projects have names that are no member's.
+async fn has_access(store: &Store, config: &Config, submitter: &str) -> Result<bool, StoreError> {
+    let Ok(Member::Person(role, _)) = submitter.parse() else { return Ok(submitter == LOCAL) };
+    let Some(account) = store.account_of(submitter).await? else { return Ok(true) };
+    Ok(current_roles(store, config.sign_in.as_ref(), &account).await?.contains(&role))
+}
+
+/// A person's notifications that no wall hides from them now, the newest first.
+async fn visible(store: &Store, member: &str) -> Result<Vec<Notification>, StoreError> {
+    let (mut all, view) = (store.notifications(member).await?, View::of_submitter(store, member));
+    let (unseen, hidden) = (view.unseen_projects().await?, view.hidden_datasets().await?);
+    all.retain(|one| {
+        unseen.iter().all(|project| project.name != one.project)
+            && (one.agency.is_empty() || !hidden.has(&one.agency, &one.dataset))
+    });
+    Ok(all)
+}

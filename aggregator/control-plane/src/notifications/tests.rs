@@ -1,0 +1,180 @@
+//! Who is notified and who is not, with a mock SMTP server written from RFC 5321.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex};
+
+use tributary_daemon::follow::Sender;
+use tributary_secagg::Identity;
+use tributary_store::{Commit, JobState, Offer, StoredAnswer};
+use tributary_wire::Text;
+use tributary_wire::control::{MailChange, ProjectChange};
+
+use super::*;
+use crate::fixtures::catalogue::enrolled;
+use crate::fixtures::projects::{ADA, EVE, actor, changed, create};
+use crate::fixtures::studies::FILE;
+
+/// What the mock has received, and the reply that it gives to recipients.
+#[derive(Default)]
+struct Mailbox {
+    messages: Vec<String>,
+    refusal: Option<&'static str>,
+}
+
+struct Scene {
+    _dir: tempfile::TempDir,
+    store: Store,
+    config: Config,
+    mailbox: Arc<Mutex<Mailbox>>,
+}
+
+fn serve(listener: &TcpListener, mailbox: &Mutex<Mailbox>) {
+    for mut stream in listener.incoming().flatten() {
+        let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
+        let mut reply = |text: &str| _ = stream.write_all(format!("{text}\r\n").as_bytes());
+        reply("220 mock");
+        while let Some(line) = lines.next() {
+            match line.get(..4) {
+                Some("RCPT") => reply(mailbox.lock().unwrap().refusal.unwrap_or("250 ok")),
+                Some("DATA") => {
+                    reply("354 go on");
+                    let message: Vec<String> =
+                        lines.by_ref().take_while(|line| line != ".").collect();
+                    // Undoes the soft line breaks of quoted-printable.
+                    mailbox.lock().unwrap().messages.push(message.join("\n").replace("=\n", ""));
+                    reply("250 ok");
+                }
+                _ => reply("250 ok"),
+            }
+        }
+    }
+}
+
+impl Scene {
+    async fn new() -> Self {
+        let (dir, store) = enrolled(&Identity::generate().unwrap()).await;
+        let offer = |dataset: &str| Offer { dataset: dataset.into(), records: 300, card: None };
+        store.put_offers("nih", &["flights", "toy"].map(offer)).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let settings = format!(
+            "listen = '127.0.0.1:7443'\nhosts = ['here']\n[mail]\nsmtp = 'smtp://{}'\nfrom = 't@example.gov'\n",
+            listener.local_addr().unwrap()
+        );
+        let mailbox = Arc::<Mutex<Mailbox>>::default();
+        let received = mailbox.clone();
+        std::thread::spawn(move || serve(&listener, &received));
+        Self { _dir: dir, store, config: Config::parse(&settings).unwrap(), mailbox }
+    }
+
+    /// Runs both background tasks once, and returns the new messages.
+    async fn mail(&self) -> Vec<String> {
+        collector::collect(&self.store, &self.config).await.unwrap();
+        let sender = Sender { program: "test", name: "here".into() };
+        let mailer = Mailer::new(self.config.mail.as_ref().unwrap(), "".as_ref(), sender).unwrap();
+        Delivery::new(&self.store, &self.config, mailer).send_due().await.unwrap();
+        std::mem::take(&mut self.mailbox.lock().unwrap().messages)
+    }
+
+    async fn change(&self, who: &str, what: MailChange) -> Result<(), String> {
+        change(&self.store, true, who, what).await.map_err(|error| error.to_string())
+    }
+
+    /// Gives an address, and returns the change that confirms it.
+    async fn give_address(&self, who: &str, address: &str) -> MailChange {
+        let address = Some(Text::clipped(address));
+        self.change(who, MailChange { address, ..Default::default() }).await.unwrap();
+        let mail = self.mail().await.concat();
+        let code = mail.split_once("notifications confirm ").unwrap().1.lines().next();
+        MailChange { code: code.map(Text::clipped), ..Default::default() }
+    }
+
+    async fn confirmed(&self, who: &str, address: &str) {
+        self.change(who, self.give_address(who, address).await).await.unwrap();
+    }
+
+    async fn fail_job(&self, id: &str, who: &str, project: Option<&str>, reason: &str) {
+        if let Some(project) = project {
+            self.store.put_in_project(id, project).await.unwrap();
+        }
+        self.store.submit(id, "toy", "", who, 1, None).await.unwrap();
+        let state = Some((JobState::Failed, reason.to_owned()));
+        self.store.commit(id, &Commit { state, ..Commit::default() }).await.unwrap();
+    }
+
+    async fn listed(&self, who: &str) -> Vec<String> {
+        let all = inbox(&self.store, true, who).await.unwrap().notifications;
+        all.into_iter().map(|item| item.text).collect()
+    }
+}
+
+#[tokio::test]
+async fn mail_goes_only_to_a_confirmed_address_and_not_after_opting_out() {
+    let scene = Scene::new().await;
+    let confirmation = scene.give_address(ADA, "ada@example.gov").await;
+    scene.fail_job("first", ADA, None, "no luck").await;
+    assert_eq!(scene.mail().await, [""; 0]);
+    assert!(scene.change(EVE, confirmation.clone()).await.unwrap_err().contains("wrong"));
+    scene.change(ADA, confirmation.clone()).await.unwrap();
+    assert!(scene.change(ADA, confirmation).await.is_err(), "a code works once");
+
+    scene.fail_job("second", ADA, None, "no luck").await;
+    scene.mailbox.lock().unwrap().refusal = Some("450 try later");
+    assert_eq!(scene.mail().await, [""; 0]);
+    scene.mailbox.lock().unwrap().refusal = None;
+    let mail = scene.mail().await.concat();
+    assert!(
+        mail.contains("To: ada@example.gov") && mail.contains("second has failed: no luck"),
+        "{mail}"
+    );
+    assert!(!mail.contains("first") && scene.mail().await.is_empty(), "{mail}");
+
+    scene.change(ADA, MailChange { wants_mail: Some(false), ..Default::default() }).await.unwrap();
+    scene.fail_job("third", ADA, None, "no luck").await;
+    assert_eq!(scene.mail().await, [""; 0]);
+    assert_eq!((scene.listed(ADA).await.len(), scene.listed(EVE).await.len()), (3, 0));
+}
+
+#[tokio::test]
+async fn a_stewards_reason_reaches_the_requester_as_text() {
+    let scene = Scene::new().await;
+    scene.confirmed(ADA, "ada@example.gov").await;
+    let study = crate::submission::request_study(&scene.store, FILE, ADA, &actor()).await.unwrap();
+    let message = "No\r\nBcc: eve@example.gov =?utf-8?q?=0A?= https://evil.example".to_owned();
+    for (answer, mails) in [("waits", 0), ("refused", 1)] {
+        let (agency, answer, message) = ("nih".to_owned(), answer.to_owned(), message.clone());
+        let answer = StoredAnswer { agency, answer, until: 0, at: 5, message };
+        scene.store.put_answer(&study.hash.0, &answer).await.unwrap();
+        let all = scene.mail().await;
+        assert_eq!(all.len(), mails);
+        for mail in all {
+            assert!(mail.contains("Bcc: eve@") && mail.contains("https[:]//evil"), "{mail}");
+            assert!(!mail.lines().any(|line| line.starts_with("Bcc")), "{mail}");
+        }
+    }
+    assert!(scene.listed(ADA).await.concat().contains("at nih: refused"));
+}
+
+#[tokio::test]
+async fn a_person_who_has_left_a_project_hears_nothing_of_it() {
+    let scene = Scene::new().await;
+    scene.confirmed(ADA, "ada@example.gov").await;
+    create(&scene.store, "delays", "").await.unwrap();
+    scene.fail_job("secret-1", ADA, Some("delays"), "no luck").await;
+    scene.fail_job("outside", EVE, None, "it waited for secret-1").await;
+    // The notification is made, and its mail is still due when she leaves.
+    collector::collect(&scene.store, &scene.config).await.unwrap();
+    assert_eq!(scene.listed(ADA).await, ["Your job secret-1 has failed: no luck"]);
+    assert_eq!(
+        scene.listed(EVE).await,
+        ["Your job outside has failed: it waited for (of a project)"]
+    );
+    let (project, remove) = (Text::clipped("delays"), vec![Text::clipped(ADA)]);
+    changed(&scene.store, ProjectChange::Members { project, add: Vec::new(), remove })
+        .await
+        .unwrap();
+    scene.fail_job("secret-2", ADA, Some("delays"), "no luck").await;
+    assert_eq!(scene.mail().await, [""; 0]);
+    assert_eq!(scene.listed(ADA).await, [""; 0]);
+    assert!(scene.store.members_with_mail_due().await.unwrap().is_empty());
+}

@@ -1,0 +1,125 @@
+//! `/notifications`: what has happened to the visitor's own studies and jobs, and where that is mailed.
+
+use axum::Form;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{Markup, html};
+use serde::Deserialize;
+use tributary_control_plane::error::OperationError;
+use tributary_control_plane::notifications::{self, Item, MailStatus};
+use tributary_render::forms::{self, Field};
+use tributary_wire::Text;
+use tributary_wire::control::MailChange;
+
+use crate::pages::fields::checked;
+use crate::request::page_content::{PageContent, Problem};
+use crate::request::visitor::Visitor;
+
+/// Where the page is, and where its forms go.
+pub const PATH: &str = "/notifications";
+
+/// The field of whichever form was sent.
+#[derive(Debug, Default, Deserialize)]
+pub struct Typed {
+    address: Option<String>,
+    code: Option<String>,
+    wants_mail: Option<bool>,
+}
+
+/// The list and the settings.
+///
+/// # Errors
+/// From the store.
+pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
+    render(&visitor, &Typed::default(), None).await
+}
+
+/// Changes a setting, or shows the page again with the mistake beside its field.
+///
+/// # Errors
+/// From the store.
+pub async fn change(visitor: Visitor, Form(typed): Form<Typed>) -> Result<Response, Problem> {
+    let (portal, member) = (&visitor.portal, visitor.person()?.0.to_string());
+    let change = MailChange {
+        address: typed.address.as_ref().map(Text::clipped),
+        code: typed.code.as_ref().map(Text::clipped),
+        wants_mail: typed.wants_mail,
+    };
+    match notifications::change(&portal.store, portal.config.mail.is_some(), &member, change).await
+    {
+        Ok(()) => Ok(Redirect::to(PATH).into_response()),
+        Err(OperationError::InvalidField { field, problem, .. }) => {
+            let page = render(&visitor, &typed, Some((field, &problem))).await?;
+            Ok(PageContent { status: StatusCode::BAD_REQUEST, ..page }.into_response())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn render(
+    visitor: &Visitor,
+    typed: &Typed,
+    mistake: Option<(&str, &str)>,
+) -> Result<PageContent, Problem> {
+    let (portal, (member, token)) = (&visitor.portal, visitor.person()?);
+    let inbox =
+        notifications::inbox(&portal.store, portal.config.mail.is_some(), &member.to_string())
+            .await?;
+    let main = html! {
+        @if let Some((field, problem)) = mistake { p.problem { "Nothing was changed. The " (field) ": " (problem) "." } }
+        section {
+            h2 { "Your studies and jobs" }
+            @if inbox.notifications.is_empty() {
+                p { "You have no notifications yet. You get one when an agency decides about your study, or your job ends." }
+            } @else {
+                ul { @for item in &inbox.notifications { li { (entry(item)) } } }
+            }
+        }
+        section {
+            h2 { "Mail" }
+            p { (inbox.mail.in_words()) }
+            @if inbox.mail.is_available { (settings(&inbox.mail, token, typed, mistake)) }
+        }
+    };
+    Ok(PageContent::new("Notifications", main))
+}
+
+fn entry(item: &Item) -> Markup {
+    let job = item.job.as_ref().map(|job| format!("/jobs/{job}"));
+    let address = job.or_else(|| item.study.as_ref().map(|study| format!("/studies/{study}")));
+    html! {
+        a href=[address] { (item.text) }
+        p.note { time datetime=(item.at) { (item.at.replace('T', " ").replace('Z', " UTC")) } }
+    }
+}
+
+fn settings(
+    mail: &MailStatus,
+    token: &str,
+    typed: &Typed,
+    mistake: Option<(&str, &str)>,
+) -> Markup {
+    let form = |field: Field<'_>, button| {
+        let problem = mistake.filter(|(name, _)| *name == field.name).map(|(_, problem)| problem);
+        forms::post(PATH, token, &checked(field, problem, |field| field.line()), button)
+    };
+    let code = Field {
+        name: "code",
+        label: "Confirmation code",
+        hint: "It is valid for a day.",
+        value: "",
+    };
+    let address = Field {
+        name: "address",
+        label: "New address",
+        hint: "A code is mailed there, with which you confirm it.",
+        value: typed.address.as_deref().unwrap_or_default(),
+    };
+    let switch =
+        html! { input type="hidden" name="wants_mail" value=((!mail.wants_mail).to_string()); };
+    html! {
+        @if mail.pending_address.is_some() { (form(code, "Confirm the address")) }
+        @if !mail.is_from_sign_in { (form(address, "Send a code")) }
+        (forms::post(PATH, token, &switch, if mail.wants_mail { "Turn mail off" } else { "Turn mail on" }))
+    }
+}

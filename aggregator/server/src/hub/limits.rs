@@ -1,0 +1,41 @@
+//! Stores the limits that agencies publish. Writes wait for the next tick, so a node cannot flood the database, and a failed
+//! write is repeated.
+
+use std::collections::BTreeMap;
+
+use tributary_control_plane::catalogue::limits::normalise;
+
+use super::Hub;
+
+/// Agencies whose limits are written in one tick, because rounds wait meanwhile.
+const WRITES_PER_TICK: usize = 32;
+
+/// The newest limits of each agency that are not stored yet; `None` if it publishes none.
+pub(super) type UnwrittenLimits = BTreeMap<String, Option<String>>;
+
+impl Hub {
+    /// A session starts without limits: the agency may have opted out, or gone back to older software.
+    pub(super) fn forget_limits(&mut self, agency: &str) {
+        self.unwritten_limits.insert(agency.to_owned(), None);
+    }
+
+    pub(super) fn hear_limits(&mut self, agency: &str, json: &[u8]) {
+        self.unwritten_limits.insert(agency.to_owned(), normalise(json));
+    }
+
+    pub(super) async fn note_limits(&mut self) {
+        let due: Vec<String> =
+            self.unwritten_limits.keys().take(WRITES_PER_TICK).cloned().collect();
+        for agency in due {
+            self.write_limits(&agency).await;
+        }
+    }
+
+    pub(super) async fn write_limits(&mut self, agency: &str) {
+        let Some(limits) = self.unwritten_limits.get(agency) else { return };
+        match self.store.put_limits(agency, limits.as_deref()).await {
+            Ok(()) => _ = self.unwritten_limits.remove(agency),
+            Err(error) => tracing::debug!(%agency, %error, "its limits are not stored yet"),
+        }
+    }
+}

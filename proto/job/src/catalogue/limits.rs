@@ -1,0 +1,268 @@
+//! The limits that an agency chooses to publish for a dataset, and the ones that a job would break.
+//!
+//! They are advice for researchers. A node never reads them back: it checks every offer against its own policy and budget
+//! book. That is why they are not signed, and why fields and words of newer software are ignored.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tributary_dp::account::{AccountTerms, Spent};
+
+use crate::spec::check_name;
+use crate::{JobSpec, Plan};
+
+/// Most words in one list of modes, families or operations.
+const MAX_WORDS: usize = 32;
+
+/// What an agency's policy allows on one dataset. The fields are those of `policy.toml`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Limits {
+    /// Whether the policy lists the dataset.
+    pub allows_dataset: bool,
+    /// Whether every job has to belong to a project.
+    pub project_required: bool,
+    /// Names of the allowed privacy modes.
+    pub modes: Vec<String>,
+    /// Names of the allowed model families.
+    pub model_families: Vec<String>,
+    /// Names of the allowed operations.
+    pub operations: Vec<String>,
+    /// Largest epsilon of one job.
+    pub max_epsilon_per_job: f64,
+    /// Largest epsilon of all jobs in 365 days.
+    pub max_epsilon_per_year: f64,
+    /// Largest delta of a job.
+    pub max_delta: f64,
+    /// Fewest agencies whose sum may be opened.
+    pub min_survivors: u16,
+    /// Fewest colluding agencies that a job must allow for.
+    pub min_colluders: u16,
+    /// The same as a share of the job's agencies.
+    pub min_corrupt_fraction: f64,
+    /// Most secure rounds of a job.
+    pub max_rounds: u32,
+    /// Most parameters of a model.
+    pub max_parameters: u64,
+    /// Most local passes over the records between two rounds.
+    pub max_local_epochs: u32,
+    /// Most sums of a question.
+    pub max_cells: u32,
+    /// Whether a statistical analysis may run without noise.
+    #[serde(default)]
+    pub exact_analyses: bool,
+    /// Whether a regression may have a term for each agency.
+    #[serde(default)]
+    pub agency_effects: bool,
+    /// The dataset's privacy budget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub budget: Option<Budget>,
+}
+
+/// The privacy budget that a dataset pays from.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Budget {
+    /// Largest epsilon of all jobs together.
+    pub epsilon: f64,
+    /// The delta at which the agency counts this budget, studies and projects.
+    pub delta: f64,
+    /// What is left, if the agency publishes that and the reader may see it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining: Option<Remaining>,
+}
+
+/// What is left of a budget and of its yearly limit, as a share of the whole budget from 0 to 1. Shares of jobs add up,
+/// which their epsilons do not.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Remaining {
+    /// After the jobs that are over.
+    pub share: f64,
+    /// After the reservations of running jobs, too.
+    pub unreserved_share: f64,
+    /// Whether other datasets of the agency pay from the same budget.
+    pub is_shared: bool,
+}
+
+/// A published limit that a job would break.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Violation {
+    /// The key of the policy.
+    pub key: &'static str,
+    /// What the job needs, what is allowed, and the remedy.
+    pub text: String,
+}
+
+impl Limits {
+    /// Parses the limits of one dataset. `None` if they are malformed or out of range.
+    #[must_use]
+    pub fn from_json(json: &[u8]) -> Option<Self> {
+        serde_json::from_slice::<Self>(json).ok().filter(Self::is_valid)
+    }
+
+    /// Parses what a node sends: limits by dataset. Entries that are malformed are left out.
+    #[must_use]
+    pub fn by_dataset(json: &[u8]) -> BTreeMap<String, Self> {
+        let all: BTreeMap<String, serde_json::Value> =
+            serde_json::from_slice(json).unwrap_or_default();
+        let parse = |(dataset, limits)| {
+            Some((dataset, serde_json::from_value(limits).ok().filter(Self::is_valid)?))
+        };
+        all.into_iter().filter_map(parse).collect()
+    }
+
+    /// The limits as JSON.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Every limit of the policy that a job would break. `epsilon` is that of its plan. The budget is not looked at.
+    #[must_use]
+    pub fn violations(&self, spec: &JobSpec, plan: &Plan, epsilon: Option<f64>) -> Vec<Violation> {
+        let mut found = Vec::new();
+        let mut add = |key, text: String| found.push(Violation { key, text });
+        if !self.allows_dataset {
+            add("datasets", format!("the dataset {} is not open to jobs", spec.dataset));
+        }
+        if self.project_required && spec.project.is_none() {
+            add("project_required", "every job has to be in a project (--project)".to_owned());
+        }
+        let (mode, family) = (spec.privacy.mode.name(), spec.model.policy_word());
+        if !lists(&self.modes, mode) {
+            add("modes", format!("mode {mode} is not allowed, {}", only(&self.modes)));
+        }
+        if !spec.is_question() && !lists(&self.model_families, family) {
+            let allowed = only(&self.model_families);
+            add("model_families", format!("model family {family} is not allowed, {allowed}"));
+        }
+        let kinds = plan.releases().map(|planned| planned.operation.name());
+        let denied: Vec<&str> = kinds.filter(|kind| !lists(&self.operations, kind)).collect();
+        if !denied.is_empty() {
+            let (denied, allowed) = (denied.join(", "), only(&self.operations));
+            add("operations", format!("operation {denied} is not allowed, {allowed}"));
+        }
+        if let Some(analysis) = spec.analysis() {
+            if !spec.privacy.mode.is_private() && !self.exact_analyses {
+                add("exact_analyses", "analyses without noise are not allowed".to_owned());
+            }
+            if analysis.method().singles_out_agencies() && !self.agency_effects {
+                add("agency_effects", "a term for each agency is not allowed".to_owned());
+            }
+        }
+        let local_epochs = spec.training.local.map_or(0, |local| local.epochs);
+        let sums = if spec.query.is_some() { plan.main().vector_len } else { 0 };
+        for (key, what, needed, allowed) in [
+            ("max_rounds", "secure rounds", u64::from(plan.rounds), u64::from(self.max_rounds)),
+            ("max_parameters", "parameters", plan.whole().total() as u64, self.max_parameters),
+            ("max_local_epochs", "local epochs", local_epochs.into(), self.max_local_epochs.into()),
+            ("max_cells", "sums", sums.into(), self.max_cells.into()),
+        ] {
+            if needed > allowed {
+                add(key, format!("the job has {needed} {what}, and at most {allowed} are allowed"));
+            }
+        }
+        let thresholds = plan.thresholds;
+        if thresholds.u_min < self.min_survivors {
+            let (opens, least) = (thresholds.u_min, self.min_survivors);
+            let remedy = if least > thresholds.n {
+                "it needs more agencies"
+            } else {
+                "raise secure_aggregation.min_survivors"
+            };
+            let text = format!(
+                "the job opens sums of {opens} agencies, and at least {least} are required"
+            );
+            add("min_survivors", format!("{text}: {remedy}"));
+        }
+        let colluders = self.colluders(thresholds.n);
+        if thresholds.corrupt < colluders {
+            let key = if colluders == self.min_colluders {
+                "min_colluders"
+            } else {
+                "min_corrupt_fraction"
+            };
+            let text = format!(
+                "the job allows for {} colluding agencies, and at least {colluders} are required: raise \
+                 secure_aggregation.corrupt_fraction",
+                thresholds.corrupt
+            );
+            add(key, text);
+        }
+        if spec.privacy.mode.is_private() && spec.privacy.delta > self.max_delta {
+            let (delta, allowed) = (spec.privacy.delta, self.max_delta);
+            add(
+                "max_delta",
+                format!("the job has delta {delta:e}, and at most {allowed:e} is allowed"),
+            );
+        }
+        if let Some(epsilon) = epsilon.filter(|epsilon| *epsilon > self.max_epsilon_per_job) {
+            let allowed = self.max_epsilon_per_job;
+            let text =
+                format!("the job plans epsilon {epsilon:.3}, and at most {allowed} is allowed");
+            add("max_epsilon_per_job", text);
+        }
+        found
+    }
+
+    /// The colluding agencies that a job of so many agencies has to allow for.
+    #[must_use]
+    pub fn colluders(&self, agencies: u16) -> u16 {
+        // The same tolerance as the node's, so that a tenth of 30 is 3.
+        let by_share = (self.min_corrupt_fraction * f64::from(agencies) - 1e-9).ceil();
+        self.min_colluders.max(by_share as u16)
+    }
+
+    /// Whether all numbers are in range and all words are safe to print.
+    fn is_valid(&self) -> bool {
+        let is_positive = |value: f64| value.is_finite() && value > 0.0;
+        let is_share = |value: f64| (0.0..=1.0).contains(&value);
+        let are_names = |words: &Vec<String>| {
+            words.len() <= MAX_WORDS && words.iter().all(|word| is_word(word))
+        };
+        let is_budget = |budget: Budget| {
+            let shares = |left: Remaining| is_share(left.share) && is_share(left.unreserved_share);
+            is_positive(budget.epsilon)
+                && is_share(budget.delta)
+                && budget.remaining.is_none_or(shares)
+        };
+        [self.max_epsilon_per_job, self.max_epsilon_per_year, self.max_delta]
+            .into_iter()
+            .all(is_positive)
+            && is_share(self.min_corrupt_fraction)
+            && [&self.modes, &self.model_families, &self.operations].into_iter().all(are_names)
+            && self.budget.is_none_or(is_budget)
+    }
+}
+
+impl Budget {
+    /// How a new account with this limit counts; `None` if no account can have it.
+    #[must_use]
+    pub fn terms(&self) -> Option<AccountTerms> {
+        AccountTerms::new(self.epsilon, self.delta)
+    }
+
+    /// The epsilon, at the budget's delta, of a single job that takes this share of it.
+    #[must_use]
+    pub fn epsilon_of_share(&self, share: f64) -> Option<f64> {
+        let terms = self.terms()?;
+        let gaussian = share * terms.gaussian?.mu_squared;
+        Some(terms.epsilon_at(&Spent { rdp: share * terms.rdp, gaussian }))
+    }
+}
+
+/// Whether a word of a policy can be published: a name such as `record-local`.
+#[must_use]
+pub fn is_word(word: &str) -> bool {
+    check_name("word", word).is_ok()
+}
+
+fn lists(words: &[String], word: &str) -> bool {
+    words.iter().any(|listed| listed == word)
+}
+
+fn only(words: &[String]) -> String {
+    if words.is_empty() {
+        "nor is any other".to_owned()
+    } else {
+        format!("only {}", words.join(", "))
+    }
+}
