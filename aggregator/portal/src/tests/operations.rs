@@ -43,7 +43,9 @@ async fn only_operators_see_the_page_or_a_link_to_it() {
 async fn it_shows_absent_agencies_expiring_certificates_versions_people_and_projects() {
     let site = Site::start("").await;
     let (bob, now) = (site.enter("operator/bob").await, unix_now());
-    site.enter("researcher/ada").await;
+    for member in ["operator/bob", "researcher/ada"] {
+        site.store.let_in(member, now).await.unwrap();
+    }
     fixtures::projects::create(&site.store, "ours", "").await.unwrap();
     let details = PersonDetails {
         subject: "researcher/ada".into(),

@@ -7,11 +7,12 @@ pub mod choices;
 use tokio::sync::Mutex;
 use tributary_control_plane::api::caller::own_only;
 use tributary_control_plane::error::OperationError;
-use tributary_control_plane::jobs::job_names;
+use tributary_control_plane::jobs::{job_list, job_names};
 use tributary_control_plane::projects;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::submission::{self, Preview};
 use tributary_job::JobSpec;
+use tributary_store::JobState;
 
 use crate::request::trouble::{Trouble, Wrong};
 use crate::request::visitor::Visitor;
@@ -115,14 +116,10 @@ async fn open_duplicate(
     submitter: &str,
 ) -> Result<Option<String>, OperationError> {
     let (view, text) = (visitor.view(), spec.to_full_toml().ok());
-    let queue = view.store().queue().await?;
-    let is_candidate = |id: &str| id.starts_with(&spec.name);
-    for queued in queue.iter().filter(|job| job.submitter == submitter && is_candidate(&job.id)) {
-        let stored = match job_names::job(&view, &queued.id).await {
-            // The job is in a project that the visitor has left.
-            Err(OperationError::Unknown(_)) => continue,
-            other => other?,
-        };
+    let mut open = job_list::listed(&view).await?;
+    open.retain(|job| matches!(job.state, JobState::Waiting | JobState::Training));
+    for queued in open.iter().filter(|job| job.submitter == submitter && job.name == spec.name) {
+        let stored = job_names::job(&view, &queued.id).await?;
         if stored.from_job.is_none()
             && stored.spec().is_ok_and(|own| own.to_full_toml().ok() == text)
         {
