@@ -82,8 +82,24 @@ pub async fn enrol(
     software_version: &str,
     options: &ClientOptions,
 ) -> Result<Enrolment, EnrolError> {
-    token.check_expiry(SystemTime::now())?;
     let request = CertificateRequest::generate()?;
+    enrol_with_request(endpoint, token, request, signing_key, software_version, options).await
+}
+
+/// As [`enrol`], with a key that the caller has drawn. A caller that stores the request first can repeat it after a lost
+/// reply.
+///
+/// # Errors
+/// Any [`EnrolError`].
+pub async fn enrol_with_request(
+    endpoint: &str,
+    token: &EnrolmentToken,
+    request: CertificateRequest,
+    signing_key: Option<[u8; 32]>,
+    software_version: &str,
+    options: &ClientOptions,
+) -> Result<Enrolment, EnrolError> {
+    token.check_expiry(SystemTime::now())?;
     let channel = connect_for_enrolment(endpoint, token.ca_fingerprint(), options).await?;
     let csr = Some(request.request_der.clone());
     let reply = ask(channel, token, csr, signing_key, software_version).await?;

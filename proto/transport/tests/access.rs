@@ -78,7 +78,7 @@ async fn every_call_by_every_kind_of_caller() {
             }
         }
     }
-    assert_eq!((through, refused), (55, 60));
+    assert_eq!((through, refused), (58, 67));
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ pub mod members;
 pub mod names;
 pub mod reasons;
 pub mod renewal;
+pub mod roster;
 pub mod session;
 pub mod text;
 

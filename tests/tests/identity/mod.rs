@@ -9,4 +9,5 @@ mod renewal;
 mod revocation;
 mod roles;
 mod rotation;
+pub(crate) mod setup;
 mod tls;

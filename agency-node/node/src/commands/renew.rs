@@ -6,7 +6,7 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use tributary_secagg::VerifyingKey;
 use tributary_transport::pki::certificate;
-use tributary_transport::{ClientOptions, EnrolmentToken, renew};
+use tributary_transport::{CertificateRequest, ClientOptions, Invitation, renew};
 
 use super::Dir;
 use super::enrol::with_token;
@@ -20,7 +20,7 @@ use crate::data_dir::DataDir;
 pub struct Renew {
     #[command(flatten)]
     dir: Dir,
-    /// File with a one-time token from the central team, for a certificate that has ended or was
+    /// File with a one-time token or an invitation from the central team, for a certificate that has ended or was
     /// revoked; `-` reads standard input.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
@@ -57,7 +57,7 @@ async fn by_certificate(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
 }
 
 async fn by_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result<()> {
-    let token = EnrolmentToken::parse(token)?;
+    let token = Invitation::token_in(token)?;
     let expected = config.agency.parse()?;
     ensure!(
         *token.member() == expected,
@@ -70,9 +70,14 @@ async fn by_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result
         certificate: dir.path().join(&own.certificate),
         key: dir.path().join(&own.key),
     });
-    let done =
-        with_token((&config.aggregator, config.proxy.as_deref()), &token, own.as_ref(), &identity)
-            .await?;
+    let done = with_token(
+        (&config.aggregator, config.proxy.as_deref()),
+        &token,
+        own.as_ref(),
+        &identity,
+        CertificateRequest::generate()?,
+    )
+    .await?;
     let key = VerifyingKey(done.aggregator_signing_key);
     ensure!(
         key == VerifyingKey::from_hex(&config.aggregator_key)?,

@@ -5,6 +5,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod certificate;
 pub(crate) mod check;
+pub(crate) mod doctor;
 pub(crate) mod follow;
 pub(crate) mod init;
 pub(crate) mod keys;

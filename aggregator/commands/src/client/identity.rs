@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tributary_process::shell::quoted;
 use tributary_secagg::VerifyingKey;
 use tributary_transport::pki::certificate;
-use tributary_transport::{ClientOptions, Enrolment, EnrolmentToken, Member, TransportError};
+use tributary_transport::{ClientOptions, Enrolment, Invitation, Member, TransportError};
 
 use super::by_portal::Portal;
 
@@ -111,7 +111,7 @@ pub async fn connect_by_portal(
 }
 
 async fn enrol(aggregator: &str, token: &str) -> anyhow::Result<Enrolment> {
-    let token = EnrolmentToken::parse(token)?;
+    let token = Invitation::token_in(token)?;
     if let Member::Agency(agency) = token.member() {
         bail!("this token is for the node of agency {agency}: use it with `agency-node enrol`");
     }

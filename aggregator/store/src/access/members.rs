@@ -23,6 +23,14 @@ impl Store {
         Ok(())
     }
 
+    /// Members that have an unused token, by name, each with the latest expiry in Unix seconds. Expired tokens are included.
+    pub async fn open_invitations(&self) -> Result<Vec<(String, i64)>, StoreError> {
+        let select = "SELECT agency, max(expires_at) FROM token WHERE used_at IS NULL GROUP BY agency ORDER BY agency";
+        each(&query(select).fetch_all(&self.pool).await?, |(member, expires_at)| {
+            Ok((member, expires_at))
+        })
+    }
+
     /// Uses a token up and enrols its member: an agency with a signing key, a person without;
     /// exactly one caller wins. Who enrols again with a fresh token is let in again with the new
     /// keys, and every certificate from before is refused for good.

@@ -53,6 +53,14 @@ pub fn each(endpoint: &str) -> impl Iterator<Item = &str> {
     endpoint.split(',').map(str::trim)
 }
 
+/// Checks that a text names an aggregator.
+///
+/// # Errors
+/// [`TransportError::Endpoint`].
+pub fn check(endpoint: &str) -> Result<(), TransportError> {
+    parse(endpoint).map(drop)
+}
+
 /// The addresses of a text, at least one, in their order.
 pub(crate) fn parse(endpoint: &str) -> Result<Vec<Address>, TransportError> {
     let invalid =

@@ -5,6 +5,7 @@ pub mod certificate;
 pub mod credentials;
 pub(crate) mod foreign;
 pub mod identity;
+pub mod invitation;
 pub mod members;
 pub mod request;
 pub mod revocation;

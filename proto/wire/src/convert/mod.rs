@@ -4,6 +4,7 @@ mod codes;
 mod enrolment;
 mod node;
 mod renewal;
+mod roster;
 mod server;
 
 use prost::Message;

@@ -20,6 +20,11 @@ use crate::state::aside;
 use crate::state::audit::{self, Event};
 use crate::state::storage::{DatasetRow, Source};
 
+/// The budget of a dataset for which none is given.
+pub(crate) const DEFAULT_EPSILON: f64 = 4.0;
+/// The delta of that budget.
+pub(crate) const DEFAULT_DELTA: f64 = 1e-6;
+
 // The options of `dataset add`.
 #[derive(Debug, clap::Args)]
 pub struct AddArgs {
@@ -38,17 +43,17 @@ pub struct AddArgs {
     /// How its columns become those that jobs use: a TOML file, which is checked and stored.
     /// `dataset map` replaces it later.
     #[arg(long, value_name = "MAPPING.toml")]
-    mapping: Option<PathBuf>,
+    pub(crate) mapping: Option<PathBuf>,
     /// The number of records to publish, a constant that scales averages.
     /// Without this flag it is the next round number above the table's rows that leaves room for growth. It becomes
     /// public outside any privacy budget: if even its size matters, give a number that is known anyway.
     #[arg(long)]
-    declared_records: Option<u64>,
+    pub(crate) declared_records: Option<u64>,
     /// Most epsilon that all jobs together may ever spend on this dataset.
-    #[arg(long, default_value_t = 4.0)]
+    #[arg(long, default_value_t = DEFAULT_EPSILON)]
     epsilon_limit: f64,
     /// Delta that this limit is stated for, at least 1e-9.
-    #[arg(long, default_value_t = 1e-6)]
+    #[arg(long, default_value_t = DEFAULT_DELTA)]
     delta: f64,
     /// The unit of privacy, which the budget protects: one record, all records of a person, or all that this
     /// agency holds. Jobs that protect less are refused.
@@ -65,7 +70,30 @@ pub struct AddArgs {
 }
 
 impl AddArgs {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    /// A table with a budget of its own that protects records.
+    pub(crate) fn new(
+        dir: &DataDir,
+        name: &str,
+        path: PathBuf,
+        part: PartArgs,
+        epsilon_limit: f64,
+    ) -> Self {
+        Self {
+            dir: Dir { data_dir: dir.path().to_owned() },
+            name: DatasetArgument::new(name),
+            path,
+            format: None,
+            part,
+            mapping: None,
+            declared_records: None,
+            epsilon_limit,
+            delta: DEFAULT_DELTA,
+            unit: ProtectedUnit::default(),
+            shares_budget_with: None,
+        }
+    }
+
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let name = DatasetName::new(self.name.as_str())?;
         let budget = match self.shares_budget_with {
             Some(other) => BudgetSource::SharedWith(other),
@@ -279,7 +307,7 @@ pub(super) fn remark_on(dataset: &str, declared: u64, rows: u64) -> Option<Strin
     ))
 }
 
-pub(super) fn terms(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
+pub(crate) fn terms(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
     if delta.is_nan() || delta < MIN_DELTA {
         bail!(
             "--delta {delta:e}: must be at least {MIN_DELTA:e}; the failure probability of masking \

@@ -1,11 +1,11 @@
 //! `agency-node dataset`: what jobs may ask for, and what it may cost.
 
-mod add;
+pub(super) mod add;
 pub(crate) mod card;
 mod check;
 mod declare;
 mod extremes;
-mod part;
+pub(super) mod part;
 mod retire;
 mod share;
 mod withdraw;

@@ -5,7 +5,7 @@ use tributary_data::source::{Layout, Part};
 
 // Options of `dataset add`.
 #[derive(Debug, clap::Args)]
-pub(super) struct PartArgs {
+pub(crate) struct PartArgs {
     /// The worksheet of an Excel workbook that has several.
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,

@@ -1,8 +1,9 @@
 //! `agency-node enrol`: keys are made here and never leave; a token brings the certificate.
 
 pub(crate) mod given_settings;
+pub(super) mod pending;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
 use clap::Args;
@@ -10,7 +11,8 @@ use tributary_ledger::Entry;
 use tributary_process::println_hint;
 use tributary_secagg::{Identity, VerifyingKey};
 use tributary_transport::{
-    ClientOptions, Enrolment, EnrolmentToken, Member, OwnCertificate, Proxy, enrol_with,
+    CertificateRequest, ClientOptions, Enrolment, EnrolmentToken, Invitation, Member,
+    OwnCertificate, Proxy, enrol_with, enrol_with_request,
 };
 
 use crate::commands::enrol::given_settings::GivenSettings;
@@ -29,7 +31,7 @@ pub struct Enrol {
     /// The aggregator, https://HOST:PORT. Several addresses of it have commas between them.
     #[arg(long, value_name = "URL")]
     aggregator: String,
-    /// File with the one-time token from the central team; `-` reads standard input.
+    /// File with the one-time token or the invitation from the central team; `-` reads standard input.
     #[arg(long, value_name = "FILE")]
     token_file: PathBuf,
     /// A certificate of the agency's own authority (leaf first, PEM), if the central team has
@@ -55,6 +57,20 @@ pub struct Enrol {
 }
 
 impl Enrol {
+    /// An enrolment for [`Self::enrol`], with a certificate from the aggregator's authority.
+    pub(super) fn new(data_dir: &Path, aggregator: String, proxy: Option<String>) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+            aggregator,
+            token_file: PathBuf::new(),
+            own_certificate: None,
+            own_key: None,
+            proxy,
+            formerly: None,
+            settings: None,
+        }
+    }
+
     pub(super) async fn run(mut self) -> anyhow::Result<()> {
         tributary_transport::install_provider();
         let given = self.settings.as_deref().map(GivenSettings::read).transpose()?;
@@ -69,7 +85,34 @@ impl Enrol {
             let own = config.tls.map(|own| (within(own.certificate), within(own.key)));
             (self.own_certificate, self.own_key) = own.unzip();
         }
-        let token = EnrolmentToken::parse(&read_secret(&self.token_file, "token")?)?;
+        let token = Invitation::token_in(&read_secret(&self.token_file, "token")?)?;
+        let path = self.data_dir.clone();
+        self.enrol(&token, given).await?;
+        let dir = DataDir::open(&path)?;
+        let config = dir.config()?;
+        println!("compare with the central team, through another channel than this connection:");
+        println!(
+            "  this agency's signing key    {}",
+            dir.identity()?.verifying_key().fingerprint()
+        );
+        println!(
+            "  the aggregator's signing key {}",
+            VerifyingKey::from_hex(&config.aggregator_key)?.fingerprint()
+        );
+        let policy = dir.path().join(config.policy);
+        if !policy.exists() {
+            println_hint!("next: write {} (see `agency-node policy example`)", policy.display());
+        }
+        Ok(())
+    }
+
+    /// Creates the keys and the directory. After an interruption it can be repeated with the same token.
+    pub(super) async fn enrol(
+        self,
+        token: &EnrolmentToken,
+        given: Option<GivenSettings>,
+    ) -> anyhow::Result<()> {
+        tributary_transport::install_provider();
         let dir = DataDir::create(&self.data_dir)?;
         check_owner(&dir, &token.member().to_string(), self.formerly.as_deref()).await?;
         // A signing key from an attempt that failed is used again: nobody has accepted it yet.
@@ -89,7 +132,8 @@ impl Enrol {
             _ => None,
         };
         let (way, to) = (self.proxy.as_deref(), &self.aggregator);
-        let enrolment = with_token((to, way), &token, own.as_ref(), &identity).await?;
+        let request = pending::request(&dir, token)?;
+        let enrolment = with_token((to, way), token, own.as_ref(), &identity, request).await?;
         let pinned = VerifyingKey(enrolment.aggregator_signing_key);
         let (agency, key) = (enrolment.member.to_string(), pinned.to_string());
         let defaults: Config = Config::enrolled([&self.aggregator, &agency, &key]).try_into()?;
@@ -112,19 +156,13 @@ impl Enrol {
             let text = toml::to_string(&config)?;
             tributary_files::save(&dir.config_file(), text.as_bytes(), config.names_password())?;
         }
+        pending::remove(&dir)?;
         println!("enrolled as {}", config.agency);
         println_hint!(
             "this directory has an empty budget book. If {} took part before, count what it has spent then, before a \
              job runs: `agency-node budget absorb BOOK.jsonl --key KEY`",
             config.agency
         );
-        println!("compare with the central team, through another channel than this connection:");
-        println!("  this agency's signing key    {}", identity.verifying_key().fingerprint());
-        println!("  the aggregator's signing key {}", pinned.fingerprint());
-        let policy = dir.path().join(dir.config()?.policy);
-        if !policy.exists() {
-            println_hint!("next: write {} (see `agency-node policy example`)", policy.display());
-        }
         Ok(())
     }
 }
@@ -161,6 +199,7 @@ pub(super) async fn with_token(
     token: &EnrolmentToken,
     own: Option<&OwnTls>,
     identity: &Identity,
+    request: CertificateRequest,
 ) -> anyhow::Result<Enrolment> {
     if let Member::Person(..) = token.member() {
         bail!("this token is for {}, a person: use it with `aggregator connect`", token.member());
@@ -169,7 +208,9 @@ pub(super) async fn with_token(
     let proxy = Proxy::choose(proxy, aggregator, |v| std::env::var(v).ok())?;
     let options = ClientOptions { proxy, ..ClientOptions::default() };
     let enrolment = match own {
-        None => tributary_transport::enrol(aggregator, token, Some(key), version, &options).await?,
+        None => {
+            enrol_with_request(aggregator, token, request, Some(key), version, &options).await?
+        }
         Some(own) => {
             let own = OwnCertificate {
                 chain_pem: tributary_files::read_text(&own.certificate)?,

@@ -37,6 +37,11 @@ pub struct DatasetArgument {
 }
 
 impl DatasetArgument {
+    /// As if the user had typed this name.
+    pub fn new(name: &str) -> Self {
+        Self { dataset: Some(name.to_owned()), dataset_option: None }
+    }
+
     /// What the user typed.
     pub fn as_str(&self) -> &str {
         self.dataset.as_deref().or(self.dataset_option.as_deref()).unwrap_or_default()

@@ -76,7 +76,7 @@ pub(super) async fn card(dir: &DataDir, name: &str, action: &CardAction) -> anyh
 }
 
 /// Publishes a file, with what is known of the dataset by its registration.
-async fn publish(
+pub(crate) async fn publish(
     dir: &DataDir,
     storage: &Storage,
     row: &DatasetRow,

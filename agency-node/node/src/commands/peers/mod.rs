@@ -1,12 +1,16 @@
 //! `agency-node peers`: which signing keys the other agencies have, by this agency's own list.
 
+pub(crate) mod roster;
+
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use tributary_process::println_hint;
+use tributary_transport::roster::RosterFingerprint;
 use tributary_wire::AgencyName;
 
+use self::roster::CheckedRoster;
 use super::{Dir, Listing};
 use crate::commands::support::context::CommandContext;
 use crate::commands::support::io::{print_json, read_text};
@@ -15,11 +19,23 @@ use crate::consent::pins::parse_fingerprint;
 use crate::state::audit::{self, Event};
 use crate::state::storage::Change;
 
+/// The origin of a key whose own fingerprint the operator has given.
+const BY_OPERATOR: &str = "operator";
+
 /// Manage this agency's own list of the other agencies' signing keys.
 #[derive(Debug, Subcommand)]
 pub enum Peers {
     /// List the pinned keys.
     List(Listing),
+    /// Show the aggregator's list of agencies and, as the last line, its fingerprint to compare with them. Pins nothing.
+    Roster(Listing),
+    /// Pin all agencies of that list by its fingerprint, after each of them has confirmed to you that its own node shows it.
+    Pin {
+        #[command(flatten)]
+        dir: Dir,
+        /// The fingerprint that the other agencies have confirmed.
+        fingerprint: RosterFingerprint,
+    },
     /// Print this agency's name and fingerprint, as one line for the others' `peers import`.
     Fingerprint(Dir),
     /// Pin an agency's signing key by its fingerprint, as that agency itself has given it to you.
@@ -55,6 +71,12 @@ impl Peers {
             Self::List(Listing { dir, json }) => {
                 list(&CommandContext::open(&dir).await?, json).await
             }
+            Self::Roster(Listing { dir, json }) => roster::show(&dir.open()?, json).await,
+            Self::Pin { dir, fingerprint } => {
+                let context = CommandContext::open(&dir).await?;
+                let roster = CheckedRoster::fetch(&dir.open()?, &context.config).await?;
+                roster.pin(&context, fingerprint).await
+            }
             Self::Fingerprint(dir) => {
                 let dir = dir.open()?;
                 let key = dir.identity()?.verifying_key();
@@ -63,14 +85,14 @@ impl Peers {
             }
             Self::Add { dir, agency, fingerprint } => {
                 let fingerprint = parse_fingerprint(&fingerprint).map_err(anyhow::Error::msg)?;
-                pin(&CommandContext::open(&dir).await?, &[(agency, fingerprint)]).await
+                pin(&CommandContext::open(&dir).await?, &[(agency, fingerprint)], BY_OPERATOR).await
             }
             Self::Import { dir, file } => {
                 let text = read_text(&file)?;
                 let context = CommandContext::open(&dir).await?;
                 let named = || format!("{}, nothing was changed", file.display());
                 let pairs = parse(&text, &context.config.agency).with_context(named)?;
-                pin(&context, &pairs).await.with_context(named)
+                pin(&context, &pairs, BY_OPERATOR).await.with_context(named)
             }
             Self::Remove { dir, agency } => {
                 remove(&CommandContext::open(&dir).await?, &agency).await
@@ -102,7 +124,11 @@ fn parse(text: &str, own: &str) -> anyhow::Result<Vec<(String, String)>> {
 }
 
 /// All of them are checked before the first is pinned.
-async fn pin(context: &CommandContext, pairs: &[(String, String)]) -> anyhow::Result<()> {
+async fn pin(
+    context: &CommandContext,
+    pairs: &[(String, String)],
+    how: &str,
+) -> anyhow::Result<()> {
     let mut known = context.consent.peers.clone();
     for (agency, fingerprint) in pairs {
         AgencyName::new(agency.as_str())?;
@@ -125,7 +151,7 @@ async fn pin(context: &CommandContext, pairs: &[(String, String)]) -> anyhow::Re
         let row = PeerRow {
             agency: agency.clone(),
             fingerprint: fingerprint.clone(),
-            how: "operator".into(),
+            how: how.to_owned(),
             added: context.now.0.clone(),
         };
         context.record(&event("pinned", agency, fingerprint), Change::Pin(&row)).await?;
@@ -149,7 +175,7 @@ async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
     }
     if rows.is_empty() {
         println_hint!(
-            "no key is pinned; ask each agency for what `agency-node peers fingerprint` prints"
+            "no key is pinned; `agency-node peers roster` shows the fingerprint to compare with the other agencies"
         );
     }
     Ok(())

@@ -1,10 +1,13 @@
 //! Enrolment and renewal: who gets a certificate, and what is remembered of it before it is handed out.
 
+mod replies;
+
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use tonic::{Request, Response, Status};
 use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::identity::roster;
 use tributary_control_plane::identity::sign_in::codes;
 use tributary_control_plane::identity::trust::Trust;
 use tributary_control_plane::unix_now;
@@ -19,8 +22,11 @@ use tributary_transport::{
 };
 use tributary_wire::enrolment::{Enrol, Enrolled};
 use tributary_wire::renewal::{Renew, Renewed};
-use tributary_wire::v1::{EnrolReply, EnrolRequest, RenewReply, RenewRequest};
+use tributary_wire::v1::{
+    EnrolReply, EnrolRequest, RenewReply, RenewRequest, RosterReply, RosterRequest,
+};
 
+use self::replies::{EnrolmentRequest, IssuedCertificate, RecentReplies};
 use crate::service::check_version;
 
 /// What the store says about the issuer of a certificate of an agency's own authority.
@@ -32,11 +38,24 @@ pub struct MembershipService {
     pub(crate) store: Store,
     pub(crate) trust: Arc<Trust>,
     pub(crate) identity: Arc<Identity>,
+    pub(crate) replies: Arc<RecentReplies>,
 }
 
 #[tonic::async_trait]
 impl Enrolment for MembershipService {
     async fn enrol(&self, request: Request<EnrolRequest>) -> Result<Response<EnrolReply>, Status> {
+        // In a task of its own, so that a caller who hangs up leaves no enrolment half recorded.
+        let service = self.clone();
+        let enrolment = tokio::spawn(async move { service.enrol_member(request).await });
+        enrolment.await.map_err(|_| Status::internal("the enrolment failed; try again"))?
+    }
+}
+
+impl MembershipService {
+    async fn enrol_member(
+        &self,
+        request: Request<EnrolRequest>,
+    ) -> Result<Response<EnrolReply>, Status> {
         let peer = request.extensions().get::<PeerInfo>().cloned();
         let ask = Enrol::try_from(request.into_inner())
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
@@ -56,6 +75,28 @@ impl Enrolment for MembershipService {
             _ => {}
         }
         let authorities = self.trust.authorities();
+        let reply = |certificate_chain_pem| {
+            let reply = Enrolled {
+                certificate_chain_pem,
+                ca_pem: authorities.trusted_pem(),
+                aggregator_signing_key: self.identity.verifying_key().0,
+                member: member.clone(),
+            };
+            Response::new(reply.into())
+        };
+        let repeatable =
+            ask.certificate_request.clone().map(|certificate_request| EnrolmentRequest {
+                token_hash: token.secret_hash(),
+                certificate_request,
+                signing_key: ask.signing_key,
+            });
+        if let Some(issued) = repeatable.as_ref().and_then(|request| self.replies.find(request)) {
+            let stored = self.store.certificate(&issued.key).await.map_err(unavailable)?;
+            if stored.is_some_and(|stored| stored.revoked_at.is_none()) {
+                tracing::info!(%member, "an enrolment was repeated, and gets the same certificate");
+                return Ok(reply(Some(issued.chain_pem)));
+            }
+        }
         let until = codes::allowed_until(&self.store, &token).await.map_err(unavailable)?;
         // Before the certificate is made: one from before the last enrolment counts as replaced.
         let now = unix_now();
@@ -85,6 +126,9 @@ impl Enrolment for MembershipService {
         if enrolled != member.to_string() {
             return Err(Status::permission_denied("the token is for another member"));
         }
+        if let Some((request, chain_pem)) = repeatable.zip(chain.clone()) {
+            self.replies.insert(request, IssuedCertificate { chain_pem, key: certificate.key });
+        }
         tracing::info!(%member, serial = %certificate.serial, "enrolled");
         let is_replaced = |agency: &Agency| {
             agency.name == enrolled
@@ -100,18 +144,20 @@ impl Enrolment for MembershipService {
         let serial = certificate.serial.clone();
         self.note(member, Act::Enrolled { member: member.to_string(), serial }).await?;
         self.trust.refresh(&self.store).await;
-        let reply = Enrolled {
-            certificate_chain_pem: chain,
-            ca_pem: authorities.trusted_pem(),
-            aggregator_signing_key: self.identity.verifying_key().0,
-            member: member.clone(),
-        };
-        Ok(Response::new(reply.into()))
+        Ok(reply(chain))
     }
 }
 
 #[tonic::async_trait]
 impl Membership for MembershipService {
+    async fn show_roster(
+        &self,
+        _: Request<RosterRequest>,
+    ) -> Result<Response<RosterReply>, Status> {
+        let roster = roster::current(&self.store, self.identity.verifying_key().0).await;
+        Ok(Response::new(roster.map_err(unavailable)?.into()))
+    }
+
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
         let (member, shown) = require_member(&request)?;
         let ask = Renew::try_from(request.into_inner())

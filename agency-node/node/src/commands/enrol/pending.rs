@@ -1,0 +1,63 @@
+//! The certificate request of an enrolment in progress, kept on disk so that an interrupted enrolment can be repeated.
+//!
+//! The aggregator answers the identical request with the certificate that it has issued, although the token is used up.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use tributary_transport::{CertificateRequest, EnrolmentToken};
+use zeroize::{Zeroize as _, Zeroizing};
+
+use crate::data_dir::DataDir;
+
+/// The file's content. It holds a private key.
+#[derive(Serialize, Deserialize)]
+struct StoredRequest {
+    /// Hex. Another token needs another key, because the aggregator certifies a key only once.
+    token_hash: String,
+    key_pem: String,
+    /// Hex.
+    request_der: String,
+    /// Hex.
+    public_key_der: String,
+}
+
+impl Drop for StoredRequest {
+    fn drop(&mut self) {
+        self.key_pem.zeroize();
+    }
+}
+
+/// The request that was stored for this token, or a new one, which is stored before it is returned.
+pub(super) fn request(dir: &DataDir, token: &EnrolmentToken) -> anyhow::Result<CertificateRequest> {
+    let (path, token_hash) = (path(dir), hex::encode(token.secret_hash()));
+    if path.exists() {
+        let stored = serde_json::from_str::<StoredRequest>(&tributary_files::read_secret(&path)?);
+        if let Some(stored) = stored.ok().filter(|stored| stored.token_hash == token_hash) {
+            return Ok(CertificateRequest {
+                key_pem: Zeroizing::new(stored.key_pem.clone()),
+                request_der: hex::decode(&stored.request_der)?,
+                public_key_der: hex::decode(&stored.public_key_der)?,
+            });
+        }
+    }
+    let request = CertificateRequest::generate()?;
+    let text = Zeroizing::new(serde_json::to_string(&StoredRequest {
+        token_hash,
+        key_pem: request.key_pem.to_string(),
+        request_der: hex::encode(&request.request_der),
+        public_key_der: hex::encode(&request.public_key_der),
+    })?);
+    tributary_files::save(&path, text.as_bytes(), true)?;
+    Ok(request)
+}
+
+/// Removes the file once the directory is enrolled.
+pub(crate) fn remove(dir: &DataDir) -> anyhow::Result<()> {
+    tributary_files::if_there(std::fs::remove_file(path(dir)))?;
+    Ok(())
+}
+
+fn path(dir: &DataDir) -> PathBuf {
+    dir.path().join("enrolment.pending")
+}

@@ -1,0 +1,35 @@
+//! `agency-node policy`: print, check and extend the policy file.
+
+mod allow;
+pub(crate) mod preset;
+
+use clap::Subcommand;
+
+use super::Dir;
+
+/// The policy that decides what may run here.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Policy {
+    /// Print a commented policy to start from.
+    Example,
+    /// Check the policy of a data directory.
+    Check(Dir),
+    /// Add a dataset, an operation or a steward to the policy file. Its comments and all other rules stay.
+    Allow(allow::Allow),
+}
+
+impl Policy {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        match self {
+            Self::Example => print!("{}", crate::policy::EXAMPLE),
+            Self::Check(dir) => {
+                let dir = dir.open()?;
+                let policy = dir.policy(&dir.config()?)?;
+                println!("the policy is valid");
+                policy.remarks().into_iter().for_each(|remark| println!("note: {remark}"));
+            }
+            Self::Allow(allow) => allow.run().await?,
+        }
+        Ok(())
+    }
+}

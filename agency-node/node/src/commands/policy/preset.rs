@@ -1,0 +1,129 @@
+//! Named policies from which `agency-node setup` writes the policy file.
+
+use clap::ValueEnum;
+use tributary_job::Operation;
+
+/// A named policy. All of them require pinned keys, differential privacy for each record, and a steward for anything
+/// but small questions.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, ValueEnum, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Preset {
+    /// Questions and statistics, no models. Small questions run without a steward.
+    Questions,
+    /// Questions, statistics, trees and networks. Small questions run without a steward.
+    Standard,
+    /// As standard, and a steward approves every question too.
+    Strict,
+    /// For made-up or public data: as standard, with fairness checks, sums of four agencies, and advisory terms.
+    Trial,
+}
+
+/// What a preset is filled in with.
+pub(crate) struct PresetValues<'a> {
+    pub(crate) datasets: &'a [String],
+    pub(crate) stewards: &'a [String],
+    /// The largest total budget among the datasets.
+    pub(crate) epsilon_limit: f64,
+    pub(crate) publish_limits: bool,
+}
+
+impl Preset {
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// The text of `policy.toml`.
+    pub(crate) fn policy(self, values: &PresetValues<'_>) -> String {
+        let PresetValues { epsilon_limit, publish_limits, .. } = *values;
+        let datasets = toml::Value::from(values.datasets.to_vec());
+        let stewards = values.stewards.iter().map(|name| (name.clone(), datasets.clone()));
+        let stewards = toml::Value::Table(stewards.collect());
+        let allows = |operation: &Operation| match self {
+            Self::Questions => operation.answers(),
+            Self::Standard | Self::Strict => !operation.compares_groups(),
+            Self::Trial => true,
+        };
+        let operations = Operation::ALL.into_iter().filter(allows).map(Operation::name);
+        let operations = toml::Value::from(operations.collect::<Vec<_>>());
+        let families = if self == Self::Questions { "[]" } else { r#"["trees", "mlp", "cox"]"# };
+        let (survivors, terms) = if self == Self::Trial { (4, "advise") } else { (5, "enforce") };
+        let (name, per_job) = (self.name(), epsilon_limit.min(2.0));
+        let mut text = format!(
+            "# What may run at this agency, from the preset \"{name}\". A change counts as soon as it is saved.\n\
+             # `agency-node policy example` explains every rule.\n\
+             datasets = {datasets}\n\
+             modes = [\"record\"]\n\
+             model_families = {families}\n\
+             operations = {operations}\n\
+             max_epsilon_per_job = {per_job:?}\n\
+             max_epsilon_per_year = {epsilon_limit:?}\n\
+             max_delta = 1e-6\n\
+             min_survivors = {survivors}\n\
+             min_colluders = 1\n\
+             max_rounds = 1000\n\
+             roster = \"pinned\"\n\
+             terms = \"{terms}\"\n\
+             \n\
+             # Whether researchers see these limits, so that their jobs fit, and how much of the budget is left.\n\
+             publish_limits = {publish_limits}\n\
+             # publish_budget = true\n\
+             \n\
+             [approval]\n\
+             required = true\n\
+             stewards = {stewards}\n"
+        );
+        if self != Self::Strict {
+            text += &format!(
+                "\n# Small questions need no steward, until half of the budget is spent within a year.\n\
+                 [approval.auto]\n\
+                 datasets = {datasets}\n\
+                 modes = [\"record\"]\n\
+                 operations = [\"query\"]\n\
+                 max_epsilon = 0.5\n\
+                 max_rounds = 1\n\
+                 max_epsilon_per_year = {:?}\n",
+                epsilon_limit / 2.0
+            );
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::{EXAMPLE, Policy, RosterTrust, TermsRule};
+
+    #[test]
+    fn no_preset_for_real_data_has_wider_bounds_than_the_example() {
+        let example = Policy::parse(EXAMPLE).unwrap();
+        let (datasets, stewards) = (["visits".to_owned()], ["jane.doe".to_owned()]);
+        let values = PresetValues {
+            datasets: &datasets,
+            stewards: &stewards,
+            epsilon_limit: 4.0,
+            publish_limits: true,
+        };
+        for preset in Preset::value_variants() {
+            let policy = Policy::parse(&preset.policy(&values)).unwrap();
+            assert!(policy.approval.required && policy.approval.may_approve("jane.doe", "visits"));
+            assert!(policy.operations.contains(&Operation::Query) && policy.remarks().is_empty());
+            assert_eq!(
+                policy.operations.contains(&Operation::Training),
+                *preset != Preset::Questions
+            );
+            assert_eq!(policy.approval.auto.is_none(), *preset == Preset::Strict);
+            assert_eq!((policy.roster, &policy.modes), (RosterTrust::Pinned, &example.modes));
+            assert!(policy.max_epsilon_per_job <= example.max_epsilon_per_job);
+            if *preset != Preset::Trial {
+                assert_eq!(
+                    (policy.min_survivors, policy.terms),
+                    (example.min_survivors, TermsRule::Enforce)
+                );
+                assert!(!policy.operations.iter().any(|operation| operation.compares_groups()));
+            }
+        }
+    }
+}

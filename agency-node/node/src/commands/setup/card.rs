@@ -1,0 +1,142 @@
+//! The card in `agency-node setup`: published from a file or from answers on the terminal, or left as a draft.
+//!
+//! Only the names of columns come from the table. A draft is never published without a person's word.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use toml::{Table, Value};
+use tributary_process::eprintln_hint;
+
+use super::terminal::Terminal;
+use crate::commands::dataset::card;
+use crate::data_dir::DataDir;
+use crate::state::storage::DatasetRow;
+
+/// Tables with more columns are described faster in an editor.
+const MAX_ASKED_COLUMNS: usize = 40;
+
+/// Where the draft of a dataset's card is kept.
+pub(super) fn draft_path(dir: &DataDir, dataset: &str) -> PathBuf {
+    dir.path().join(format!("{dataset}.card.toml"))
+}
+
+/// Gives a dataset without a card a published one, or else a draft.
+pub(super) async fn describe(
+    dir: &DataDir,
+    row: &DatasetRow,
+    given: Option<&Path>,
+    terminal: Option<Terminal>,
+) -> anyhow::Result<()> {
+    let storage = dir.storage_as_it_is().await?;
+    if let Some(file) = given {
+        return card::publish(dir, &storage, row, file).await;
+    }
+    let draft = draft_path(dir, &row.name);
+    if !draft.exists() {
+        let answered = terminal.map(|terminal| ask(terminal, row)).transpose()?.flatten();
+        let is_answered = answered.is_some();
+        let text = answered.map_or_else(|| card::form(row), Ok)?;
+        tributary_files::save(&draft, text.as_bytes(), false)?;
+        if !is_answered {
+            println!("{}: a draft card to fill in; nothing is published yet", draft.display());
+            return Ok(());
+        }
+    }
+    let Some(terminal) = terminal else { return Ok(()) };
+    eprintln!("\n{}", tributary_files::read_text(&draft)?);
+    while terminal.confirm(&format!("Publish {} to all researchers", draft.display()), false)? {
+        match card::publish(dir, &storage, row, &draft).await {
+            Ok(()) => break,
+            Err(error) => {
+                eprintln_hint!("{error:#}\nCorrect the file in another window, or answer no.")
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The text of a card from answers; `None` if it is to be written in an editor.
+fn ask(terminal: Terminal, row: &DatasetRow) -> anyhow::Result<Option<String>> {
+    let columns = row.records().map_err(anyhow::Error::msg)?.columns()?;
+    let Some(columns) = columns.filter(|columns| columns.len() <= MAX_ASKED_COLUMNS) else {
+        return Ok(None);
+    };
+    eprintln!(
+        "\nThe card tells researchers what {} holds. Questions can use only its columns.",
+        row.name
+    );
+    if !terminal.confirm("Describe the dataset now", true)? {
+        return Ok(None);
+    }
+    let text = |question| {
+        terminal.ask(question, "", |answer| {
+            ensure!(!answer.is_empty(), "a card needs this");
+            Ok(Value::from(answer))
+        })
+    };
+    let mut card = table([("title", text("Title")?), ("description", text("Description")?)]);
+    let contact = table([("name", text("Contact's name")?), ("email", text("Contact's email")?)]);
+    let permission = text("Permitted use (GRU any research, HMB health research, NRES anything)")?;
+    eprintln!(
+        "For each column give bounds (0..120) or values (female, male) from public knowledge, never from the records.\n\
+         `hidden` forbids its use, and an empty answer leaves it off the card."
+    );
+    let mut described = Table::new();
+    for name in columns {
+        let question = format!("Column {}", name.escape_debug());
+        described.extend(terminal.ask(&question, "", column)?.map(|column| (name, column.into())));
+    }
+    let terms = table([("permission", permission)]);
+    card.extend(table([
+        ("contact", contact.into()),
+        ("terms", terms.into()),
+        ("columns", described.into()),
+    ]));
+    Ok(Some(toml::to_string(&card)?))
+}
+
+/// A column's section from an answer.
+fn column(answer: &str) -> anyhow::Result<Option<Table>> {
+    let (key, value) = if answer.is_empty() {
+        return Ok(None);
+    } else if answer == "hidden" {
+        ("hidden", true.into())
+    } else if answer.contains(',') && !answer.contains("..") {
+        let values: Vec<&str> =
+            answer.split(',').map(str::trim).filter(|value| !value.is_empty()).collect();
+        ("category", table([("values", values.into())]).into())
+    } else if let Some((min, max)) = answer.split_once("..") {
+        let bound = |text: &str| {
+            let number = text.trim().parse::<f64>().ok().filter(|number| number.is_finite());
+            number.context("bounds are two numbers, as in 0..120")
+        };
+        let (min, max) = (bound(min)?, bound(max)?);
+        ensure!(min < max, "the lower bound comes first");
+        ("number", table([("min", min.into()), ("max", max.into())]).into())
+    } else {
+        bail!("give bounds (0..120), values with commas between them, `hidden`, or nothing");
+    };
+    Ok(Some(table([(key, value)])))
+}
+
+fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
+    entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_is_bounds_or_values_and_nothing_is_guessed() {
+        let section = |text: &str| Some(text.parse::<Table>().unwrap());
+        assert_eq!(column("-1.5 .. 2").unwrap(), section("number = { min = -1.5, max = 2.0 }"));
+        assert_eq!(column("a, \"b\"").unwrap(), section("category = { values = ['a', '\"b\"'] }"));
+        assert_eq!(column("hidden").unwrap(), section("hidden = true"));
+        assert_eq!(column("").unwrap(), None);
+        for unclear in ["0-120", "9..1", "0..inf", "0,5..1,5", "yes"] {
+            assert!(column(unclear).is_err(), "{unclear}");
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The checks of `doctor` that need the aggregator: certificate, connection, clock and pinned keys.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use tributary_daemon::doctor::Report;
+use tributary_transport::pki::certificate::utc;
+use tributary_transport::roster::RosterError;
+use tributary_transport::{TransportError, TrustDomain};
+
+use super::{Examination, edit};
+use crate::commands::peers::roster::{self, CheckedRoster, PinState};
+use crate::consent::Consent;
+use crate::policy::RosterTrust;
+
+/// Starts the time service of systemd.
+const SET_CLOCK: &str = "sudo timedatectl set-ntp true";
+
+/// The most agencies that one message names.
+const MAX_NAMED: usize = 10;
+
+impl Examination<'_> {
+    pub(super) async fn check_federation(&self, report: &mut Report, consent: &Consent) {
+        let fetched = if self.check_certificate(report) {
+            roster::fetch(self.dir, self.config)
+                .await
+                .inspect_err(|error| self.explain(report, error))
+                .ok()
+        } else {
+            None
+        };
+        let Some(fetched) = fetched else { return self.count_pins(report, consent) };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        if let Some(skew) = crate::session::skew(now, fetched.unix_seconds) {
+            report.problem("clock", skew, SET_CLOCK);
+        }
+        match CheckedRoster::new(fetched, self.dir, self.config) {
+            Ok(roster) => self.check_pins(report, &roster, consent),
+            Err(error) => {
+                report.problem("roster", error, self.command("fingerprint"));
+            }
+        }
+    }
+
+    /// Returns whether the certificate can be used.
+    fn check_certificate(&self, report: &mut Report) -> bool {
+        let read = || {
+            let credentials = self.dir.credentials(self.config)?;
+            credentials.check(&TrustDomain::default())?;
+            anyhow::Ok((credentials.renewal_due()?, credentials.not_after()?))
+        };
+        let now = SystemTime::now();
+        let problem = match read() {
+            Err(error) => format!("{error:#}"),
+            Ok((_, ends)) if ends <= now => {
+                format!("the node's certificate expired at {}", utc(ends))
+            }
+            Ok((due, ends)) => {
+                if due <= now {
+                    let message = format!(
+                        "the node's certificate ends at {}, and is due for renewal",
+                        utc(ends)
+                    );
+                    report.note("certificate", message).fix(self.command("renew"));
+                }
+                return true;
+            }
+        };
+        report.problem("certificate", problem, self.replace_certificate());
+        false
+    }
+
+    fn replace_certificate(&self) -> String {
+        match &self.config.tls {
+            Some(own) => format!(
+                "cp NEW-CERTIFICATE {}",
+                tributary_process::shell::quoted(self.dir.path().join(&own.certificate))
+            ),
+            None => self.command("renew --token-file NEW-INVITATION"),
+        }
+    }
+
+    /// Reports why the aggregator gave no roster.
+    fn explain(&self, report: &mut Report, error: &anyhow::Error) {
+        let transport = match error.downcast_ref() {
+            Some(RosterError::Unsupported) => {
+                report.note("roster", error);
+                return;
+            }
+            Some(RosterError::Transport(transport)) => Some(transport),
+            _ => error.downcast_ref(),
+        };
+        match transport {
+            Some(
+                TransportError::Revoked { .. }
+                | TransportError::OwnCertificateExpired { .. }
+                | TransportError::OwnCertificateForeign { .. }
+                | TransportError::OwnCertificateNotAnAgency { .. },
+            ) => report.problem("certificate", error, self.replace_certificate()),
+            Some(
+                TransportError::ServerCertificateExpired { .. }
+                | TransportError::ServerCertificateNotYetValid { .. },
+            ) => report.problem("clock", error, SET_CLOCK),
+            _ => report.problem("connection", error, edit(&self.dir.config_file())),
+        };
+    }
+
+    fn check_pins(&self, report: &mut Report, roster: &CheckedRoster, consent: &Consent) {
+        let lines = roster.lines(&consent.peers);
+        let in_state = |state| {
+            lines.iter().filter(move |line| line.state == state).map(|line| line.agency.as_str())
+        };
+        let pin = format!(
+            "{} && {}",
+            self.command("peers roster"),
+            self.command("peers pin CONFIRMED-FINGERPRINT")
+        );
+        for agency in in_state(PinState::Changed) {
+            let message = format!(
+                "the roster has another key for {agency} than the pinned one, so jobs with it are refused. Go on only if \
+                 {agency} itself says that it has replaced its key"
+            );
+            let fix = format!("{} && {pin}", self.command(&format!("peers remove {agency}")));
+            report.problem("changed-key", message, fix).about(agency);
+        }
+        let unpinned: Vec<&str> = in_state(PinState::Unpinned).collect();
+        if self.needs_pins() && !unpinned.is_empty() {
+            let message =
+                format!("no key is pinned for {}, so jobs with them are refused", names(&unpinned));
+            report.problem("unpinned-keys", message, pin);
+        }
+        let invited = roster.invited();
+        if !invited.is_empty() {
+            report.note("invited", format!("invited and not enrolled yet: {}", names(&invited)));
+        }
+        let Some(needed) = self.policy.map(|policy| usize::from(policy.min_survivors)) else {
+            return;
+        };
+        let (enrolled, expected) = (lines.len(), lines.len() + invited.len());
+        if enrolled < needed {
+            let message = format!(
+                "the policy allows only sums over {needed} agencies, and {enrolled} are enrolled"
+            );
+            let (advice, fix) = if expected >= needed {
+                ("wait for the invited ones", self.command("peers roster"))
+            } else if expected >= 3 {
+                (
+                    "allow smaller sums, or wait for more",
+                    self.command(&format!("policy allow --min-survivors {expected}")),
+                )
+            } else {
+                ("the central team has to invite more", "aggregator invite AGENCY".to_owned())
+            };
+            report.problem("too-few-agencies", format!("{message}: {advice}"), fix);
+        }
+    }
+
+    /// Without a roster, only the number of pinned keys can be checked.
+    fn count_pins(&self, report: &mut Report, consent: &Consent) {
+        let Some(policy) = self.policy.filter(|_| self.needs_pins()) else { return };
+        let (pinned, needed) =
+            (consent.peers.len(), usize::from(policy.min_survivors).saturating_sub(1));
+        if pinned < needed {
+            let message =
+                format!("the keys of {pinned} other agencies are pinned, and a job needs {needed}");
+            report.problem("unpinned-keys", message, self.command("peers add AGENCY FINGERPRINT"));
+        }
+    }
+
+    fn needs_pins(&self) -> bool {
+        self.policy.is_none_or(|policy| policy.roster == RosterTrust::Pinned)
+    }
+}
+
+fn names(agencies: &[&str]) -> String {
+    match agencies.split_at_checked(MAX_NAMED) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        _ => agencies.join(", "),
+    }
+}

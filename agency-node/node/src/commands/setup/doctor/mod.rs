@@ -1,0 +1,159 @@
+//! `agency-node doctor`: everything that still prevents work at this node, each with the command that fixes it.
+//!
+//! It changes nothing. A failed check hides only the checks that depend on it.
+
+mod federation;
+mod rules;
+
+use std::path::Path;
+
+use tributary_daemon::doctor::{DoctorOptions, Report};
+use tributary_process::shell::quoted;
+
+use crate::book::Book;
+use crate::commands::Dir;
+use crate::commands::settings::check;
+use crate::commands::status::daemon::Daemon;
+use crate::commands::support::context;
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::monitoring::status_file::DaemonStatus;
+use crate::policy::Policy;
+
+// The options of `doctor`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Doctor {
+    #[command(flatten)]
+    dir: Dir,
+    #[command(flatten)]
+    options: DoctorOptions,
+}
+
+/// Which checks are made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    All,
+    /// Without the daemon, and without the slow checks of trainers and sign-in.
+    BeforeStart,
+}
+
+/// A node under examination.
+struct Examination<'a> {
+    dir: &'a DataDir,
+    config: &'a Config,
+    /// `None` if the file is missing or invalid.
+    policy: Option<&'a Policy>,
+}
+
+impl Doctor {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
+        examine(&self.dir.data_dir, Scope::All).await.print(&self.options)
+    }
+}
+
+pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
+    let mut report = Report::default();
+    let Ok(dir) = DataDir::open(path) else {
+        let message = format!("{} is not an enrolled node", path.display());
+        report.problem("enrolment", message, command(path, "setup INVITATION"));
+        return report;
+    };
+    let config = match dir.config() {
+        Ok(config) => config,
+        Err(error) => {
+            report.problem("settings", error, edit(&dir.config_file()));
+            return report;
+        }
+    };
+    let policy = dir.policy(&config).inspect_err(|error| {
+        let file = path.join(&config.policy);
+        let fix = if file.exists() { edit(&file) } else { command(path, "setup --no-serve") };
+        report.problem("policy", error, fix);
+    });
+    let node = Examination { dir: &dir, config: &config, policy: policy.as_ref().ok() };
+    if let Err(error) = node.check_state(&mut report).await {
+        report.problem("state", error, node.command("backup restore BACKUP"));
+    }
+    if scope == Scope::All {
+        node.check_machine(&mut report).await;
+        node.check_daemon(&mut report);
+    }
+    report
+}
+
+/// A command of the node in this directory.
+fn command(data_dir: &Path, words: &str) -> String {
+    format!("agency-node {words} --data-dir {}", quoted(data_dir))
+}
+
+fn edit(file: &Path) -> String {
+    format!("${{EDITOR:-vi}} {}", quoted(file))
+}
+
+impl Examination<'_> {
+    fn command(&self, words: &str) -> String {
+        command(self.dir.path(), words)
+    }
+
+    fn edit_policy(&self) -> String {
+        edit(&self.dir.path().join(&self.config.policy))
+    }
+
+    /// The checks that need the signing key and the database.
+    async fn check_state(&self, report: &mut Report) -> anyhow::Result<()> {
+        self.dir.identity()?;
+        let storage = self.dir.storage_as_it_is().await?;
+        // A running daemon has checked both at its start, and may be writing them now.
+        if matches!(Daemon::of(self.dir)?, Daemon::Down(_)) {
+            if let Err(error) = self.dir.storage().await {
+                report.problem("budget-book", error, self.command("budget absorb BOOK"));
+            }
+            if let Err(error) = storage.check_audit().await {
+                report.problem("audit", error, self.command("audit verify"));
+            }
+        }
+        if let (_, Some(problem)) = context::read_clock(&storage).await? {
+            report.problem("clock", problem, self.command("clock accept"));
+        }
+        let (book, consent) = (Book::replay(&storage.book().await?)?, storage.consent().await?);
+        self.check_datasets(report, &storage, &book, &consent).await?;
+        self.check_operations(report);
+        self.check_federation(report, &consent).await;
+        Ok(())
+    }
+
+    async fn check_machine(&self, report: &mut Report) {
+        for warning in check::modes(self.dir, self.config).unwrap_or_default() {
+            report.note("file-mode", warning);
+        }
+        for problem in crate::desk::service::check(self.dir, self.config).await {
+            report.problem("desk", problem, edit(&self.dir.config_file()));
+        }
+        let Some(policy) = self.policy else { return };
+        let trainers = self.dir.trainers(self.config, self.config.trainer, policy);
+        match trainers.used(policy) {
+            Ok(_) => {}
+            Err(problem) if trainers.are_needed() => {
+                report.problem("trainer", problem, edit(&self.dir.config_file()));
+            }
+            Err(problem) => {
+                report.note("trainer", format!("larger models cannot be trained here: {problem}"));
+            }
+        }
+    }
+
+    fn check_daemon(&self, report: &mut Report) {
+        match Daemon::of(self.dir) {
+            Ok(Daemon::Runs(DaemonStatus { connected: true, .. })) => {}
+            Ok(daemon @ Daemon::Down(_)) => {
+                report.problem("daemon", daemon.line(), self.command("serve"));
+            }
+            Ok(daemon) => {
+                report.problem("session", daemon.line(), self.command("status"));
+            }
+            Err(error) => {
+                report.problem("daemon", error, self.command("check-config"));
+            }
+        }
+    }
+}

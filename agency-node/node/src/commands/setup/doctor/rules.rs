@@ -1,0 +1,165 @@
+//! The checks of `doctor` that compare datasets, cards and stewards with the policy.
+
+use tributary_daemon::doctor::Report;
+use tributary_job::Operation;
+use tributary_job::catalogue::DatasetCard;
+use tributary_job::spec::PrivacyMode;
+use tributary_process::shell::quoted;
+
+use super::{Examination, edit};
+use crate::book::{Book, BudgetStatus, ProtectedUnit};
+use crate::commands::setup::card::draft_path;
+use crate::commands::status::DatasetState;
+use crate::consent::Consent;
+use crate::policy::Policy;
+use crate::state::storage::Storage;
+
+impl Examination<'_> {
+    pub(super) async fn check_datasets(
+        &self,
+        report: &mut Report,
+        storage: &Storage,
+        book: &Book,
+        consent: &Consent,
+    ) -> anyhow::Result<()> {
+        let (mut datasets, cards) =
+            (DatasetState::all(self.dir, storage, book).await?, storage.cards().await?);
+        datasets.retain(DatasetState::is_offered);
+        if datasets.is_empty() {
+            let fix = self.command("dataset add NAME --path FILE");
+            report.problem("dataset", "no dataset is on offer", fix);
+        }
+        for DatasetState { row, problem, beyond, budget, .. } in &datasets {
+            let name = &row.name;
+            if let Some(problem) = problem {
+                let fix = self.command(&format!("dataset map {name} --redetect"));
+                report.problem("table", format!("dataset {name}: {problem}"), fix).about(name);
+            }
+            if let Some(beyond) = beyond {
+                report.note("declared-records", beyond).about(name);
+            }
+            if let Some(budget) = budget {
+                self.check_budget(report, name, budget);
+            }
+            self.check_card(report, name, cards.get(name));
+            let Some(policy) = self.policy else { continue };
+            if !policy.datasets.contains(name) {
+                let message =
+                    format!("the policy omits the dataset {name}, so every job on it is refused");
+                let fix = self.command(&format!("policy allow --dataset {name}"));
+                report.problem("policy-dataset", message, fix).about(name);
+            }
+            if policy.approval.required {
+                self.check_stewards(report, policy, consent, name);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_budget(&self, report: &mut Report, name: &str, budget: &BudgetStatus) {
+        if budget.left <= 0.0 && budget.committed <= budget.spent {
+            let message = format!("the privacy budget of {name} is spent, and cannot be raised");
+            report
+                .problem("budget", message, self.command(&format!("dataset retire {name}")))
+                .about(name);
+        }
+        let lacks_persons = |policy: &Policy| {
+            !policy.person_columns.contains_key(name) && !policy.modes.contains(&PrivacyMode::Silo)
+        };
+        if budget.unit == ProtectedUnit::Person && self.policy.is_some_and(lacks_persons) {
+            let message = format!(
+                "the budget of {name} protects persons, and `person_columns` in the policy does not say which column \
+                 identifies them"
+            );
+            report.problem("person-column", message, self.edit_policy()).about(name);
+        }
+    }
+
+    fn check_card(&self, report: &mut Report, name: &str, card: Option<&String>) {
+        let draft = draft_path(self.dir, name);
+        let publish = self.command(&format!("dataset card {name} --set {}", quoted(&draft)));
+        let (option, message) = match card.map(|text| DatasetCard::from_canonical(text)) {
+            Some(Ok(card)) if card.columns.values().any(|column| !column.hidden) => return,
+            Some(Ok(_)) => {
+                ("--show", format!("the card of {name} shows no column that a question could use"))
+            }
+            Some(Err(_)) => ("--new", format!("the card of {name} cannot be read")),
+            None => (
+                "--new",
+                format!("{name} has no card, so researchers can ask about none of its columns"),
+            ),
+        };
+        let mut fix = format!("{} && {publish}", edit(&draft));
+        if !draft.exists() {
+            let print = self.command(&format!("dataset card {name} {option}"));
+            fix = format!("{print} > {} && {fix}", quoted(&draft));
+        }
+        report.problem("card", message, fix).about(name);
+    }
+
+    fn check_stewards(
+        &self,
+        report: &mut Report,
+        policy: &Policy,
+        consent: &Consent,
+        dataset: &str,
+    ) {
+        let (registered, unregistered): (Vec<&str>, Vec<&str>) =
+            policy.approval.stewards_of(dataset).partition(|name| consent.is_registered(name));
+        let needed = policy.approval.people as usize;
+        if registered.len() >= needed {
+            return;
+        }
+        let add = |name: &str| self.command(&format!("steward add {} --public HEX", quoted(name)));
+        let allow = |name: &str| {
+            self.command(&format!("policy allow --dataset {dataset} --steward {}", quoted(name)))
+        };
+        let mut known = consent.stewards.keys().chain(consent.passkeys.keys());
+        let unnamed = known.find(|name| !policy.approval.may_approve(name, dataset));
+        let (cause, fix) = match (unregistered.first(), unnamed) {
+            (Some(name), _) => {
+                (format!("the policy names {name}, who has no registered key"), add(name))
+            }
+            (None, Some(name)) => {
+                (format!("{name} is registered, but not named for it in the policy"), allow(name))
+            }
+            (None, None) => (
+                "no other is registered or named".to_owned(),
+                format!("{} && {}", add("NAME"), allow("NAME")),
+            ),
+        };
+        let message = format!(
+            "jobs on {dataset} need {needed} of its data stewards, and it has {}: {cause}",
+            registered.len()
+        );
+        report.problem("steward", message, fix).about(dataset);
+    }
+
+    /// Questions are expected of every node, and other operations where the rest of the policy counts on them.
+    pub(super) fn check_operations(&self, report: &mut Report) {
+        let Some(policy) = self.policy else { return };
+        let automatic = policy.approval.auto.as_ref().and_then(|auto| auto.operations.as_ref());
+        for operation in Operation::ALL.into_iter().filter(|one| !policy.operations.contains(one)) {
+            let consequence = if operation.answers() {
+                "no question or statistical analysis is answered"
+            } else if automatic.is_some_and(|all| all.contains(&operation)) {
+                "its entry in [approval.auto] has no effect"
+            } else if !operation.compares_groups() && !policy.model_families.is_empty() {
+                "the usual jobs for its `model_families` are refused"
+            } else {
+                continue;
+            };
+            let name = operation.name();
+            let message = format!("the policy omits the operation {name}, so {consequence}");
+            let fix = self.command(&format!("policy allow --operation {name}"));
+            report.problem("operation", message, fix).about(name);
+        }
+        if policy.modes.is_empty() {
+            report.problem(
+                "mode",
+                "`modes` in the policy is empty, so every job is refused",
+                self.edit_policy(),
+            );
+        }
+    }
+}

@@ -1,0 +1,381 @@
+//! `agency-node setup`: from an invitation to a serving node.
+//!
+//! Each step does what its own command does, and is skipped if its result exists. The data directory is the only record of
+//! progress, so the command can be interrupted anywhere and run again.
+
+mod card;
+pub(super) mod doctor;
+mod options;
+mod steward;
+mod terminal;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use clap::ValueEnum as _;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use tributary_process::shell::quoted;
+use tributary_process::{eprintln_hint, println_hint};
+use tributary_training::TrainerKind;
+use tributary_transport::roster::RosterFingerprint;
+use tributary_transport::{EnrolError, Invitation};
+use tributary_wire::DatasetName;
+
+use self::options::Answers;
+use self::terminal::Terminal;
+use super::dataset::add::{self, AddArgs};
+use super::dataset::part::PartArgs;
+use super::enrol::{self, Enrol};
+use super::peers::roster::CheckedRoster;
+use super::policy::preset::{Preset, PresetValues};
+use super::status::daemon::Daemon;
+use super::support::context::{self, CommandContext};
+use super::support::io::read_secret;
+use crate::book::Book;
+use crate::data_dir::DataDir;
+use crate::policy::RosterTrust;
+
+// The options of `setup`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Setup {
+    /// The node's directory. It is created if it is not there.
+    #[arg(long, env = "TRIBUTARY_NODE_DIR", value_name = "DIR")]
+    data_dir: PathBuf,
+    #[command(flatten)]
+    answers: Answers,
+    #[command(flatten)]
+    part: PartArgs,
+    /// Take answers from this TOML file. Its keys are `invitation` and the options from --proxy to --roster, with
+    /// underscores. Options take precedence.
+    #[arg(long, value_name = "SETUP.toml")]
+    file: Option<PathBuf>,
+    /// Ask nothing, also on a terminal.
+    #[arg(long)]
+    no_input: bool,
+    /// Do not run the daemon at the end, because a service manager will.
+    #[arg(long)]
+    no_serve: bool,
+    /// Serve with this trainer instead of the configured one.
+    #[arg(long, value_name = "TRAINER", conflicts_with = "no_serve",
+        value_parser = PossibleValuesParser::new(TrainerKind::NAMES).try_map(|name| name.parse::<TrainerKind>()))]
+    trainer: Option<TrainerKind>,
+}
+
+/// The answers that are known, and where to ask for the others.
+struct Steps {
+    answers: Answers,
+    terminal: Option<Terminal>,
+}
+
+impl Setup {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let answers = match &self.file {
+            Some(file) => self.answers.with_file(file)?,
+            None => self.answers,
+        };
+        answers.check()?;
+        let roster = answers.roster.as_deref().map(str::parse).transpose().context("--roster")?;
+        let mut steps = Steps { answers, terminal: Terminal::open().filter(|_| !self.no_input) };
+        if steps.terminal.is_none() {
+            steps.check_complete(&self.data_dir).await?;
+        }
+        let dir = steps.enrol(&self.data_dir).await?;
+        if let Err(error) = steps.configure(&dir, self.part, roster).await {
+            eprintln!(
+                "The set-up is not complete. What is done stays: run the command again to go on."
+            );
+            return Err(error);
+        }
+        let mut report = doctor::examine(dir.path(), doctor::Scope::BeforeStart).await;
+        report.notes.clear();
+        if report.problems.is_empty() {
+            println!("the set-up is complete");
+        } else {
+            println_hint!("left to do, as `agency-node doctor` lists it:");
+            print!("{}", report.to_text());
+        }
+        if matches!(Daemon::of(&dir)?, Daemon::Runs(_)) {
+            println!("the daemon runs already, and takes these changes by itself");
+        } else if self.no_serve {
+            println_hint!("next: agency-node serve --data-dir {}", quoted(dir.path()));
+        } else {
+            println_hint!(
+                "serving until Ctrl-C; `agency-node serve` or the service unit starts the node again"
+            );
+            crate::serve::serve(&dir, self.trainer).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Steps {
+    /// Names all missing answers at once, before the invitation is used up.
+    async fn check_complete(&self, path: &Path) -> anyhow::Result<()> {
+        let (mut has_dataset, mut has_policy) = (false, path.join("policy.toml").exists());
+        let enrolled = DataDir::open(path).ok();
+        if let Some(dir) = &enrolled {
+            has_dataset = !dir.storage_as_it_is().await?.datasets().await?.is_empty();
+            has_policy = dir.path().join(dir.config()?.policy).exists();
+        }
+        let answers = &self.answers;
+        let needs = [
+            (enrolled.is_some() || answers.invitation.is_some(), "the invitation's file"),
+            (has_dataset || answers.path.is_some(), "--path FILE"),
+            (has_policy || answers.preset.is_some(), "--preset questions|standard|strict|trial"),
+            (has_policy || answers.steward.is_some(), "--steward NAME"),
+        ];
+        let missing: Vec<&str> =
+            needs.iter().filter(|(has, _)| !has).map(|(_, what)| *what).collect();
+        ensure!(
+            missing.is_empty(),
+            "without a terminal to ask on, the set-up needs {}; nothing was changed",
+            missing.join(", ")
+        );
+        Ok(())
+    }
+
+    async fn enrol(&self, path: &Path) -> anyhow::Result<DataDir> {
+        if let Ok(dir) = DataDir::open(path) {
+            let agency = dir.config()?.agency;
+            // The invitation is of no use any more, and may have been deleted.
+            if let Some(file) = self.answers.invitation.as_ref().filter(|file| file.exists()) {
+                let invitation = read_invitation(file)?;
+                let (invited, trusted) =
+                    (invitation.token.member(), dir.credentials(&dir.config()?)?.authorities()?);
+                ensure!(
+                    invited.to_string() == agency
+                        && trusted.contains(&invitation.token.ca_fingerprint()),
+                    "{} is the node of {agency}, and the invitation (of {invited}) is for another agency or federation: \
+                     choose another --data-dir; nothing was changed",
+                    path.display()
+                );
+            }
+            enrol::pending::remove(&dir)?;
+            println!("enrolled already as {agency}");
+            return Ok(dir);
+        }
+        let invitation = match (&self.answers.invitation, self.terminal) {
+            (Some(file), _) => read_invitation(file)?,
+            (None, Some(terminal)) => terminal
+                .ask("The invitation's file", "", |file| read_invitation(Path::new(file)))?,
+            (None, None) => bail!("give the invitation's file"),
+        };
+        let Invitation { aggregator, token } = invitation;
+        let again = format!("aggregator invite {} --again", token.member());
+        let enrolment = Enrol::new(path, aggregator, self.answers.proxy.clone());
+        enrolment.enrol(&token, None).await.map_err(|error| match error.downcast_ref() {
+            Some(EnrolError::Token(_) | EnrolError::Refused { .. }) => anyhow::anyhow!(
+                "the invitation cannot be used: {error}. The central team writes a new one with `{again}`; then run this \
+                 command again with it. If it was used and not by your agency, tell them at once"
+            ),
+            _ => error,
+        })?;
+        DataDir::open(path)
+    }
+
+    async fn configure(
+        &mut self,
+        dir: &DataDir,
+        part: PartArgs,
+        roster: Option<RosterFingerprint>,
+    ) -> anyhow::Result<()> {
+        let dataset = self.register_dataset(dir, part).await?;
+        self.write_policy(dir).await?;
+        let context = CommandContext::quiet(dir).await?;
+        // After an interruption the policy has the name that was typed.
+        let named = context.policy.approval.stewards.keys();
+        let has_steward = named.clone().any(|name| context.consent.is_registered(name));
+        let name = self.answers.steward.as_ref().or(named.clone().next().filter(|_| !has_steward));
+        match name {
+            Some(name) if context.consent.is_registered(name) => {
+                println!("the steward {name} is kept")
+            }
+            Some(name) => {
+                crate::consent::check_name(name).map_err(anyhow::Error::msg)?;
+                steward::register(dir, name, &self.answers, self.terminal).await?;
+            }
+            None => {}
+        }
+        let row = dataset.and_then(|name| context.datasets.iter().find(|row| row.name == name));
+        match row {
+            Some(row) if context.cards.contains_key(&row.name) => {
+                println!("the card of {} is kept", row.name)
+            }
+            Some(row) => {
+                card::describe(dir, row, self.answers.card.as_deref(), self.terminal).await?
+            }
+            None => ensure!(
+                self.answers.card.is_none(),
+                "--card needs --dataset: this node has several"
+            ),
+        }
+        self.pin_roster(dir, roster).await
+    }
+
+    /// Returns the dataset that the set-up is about, unless the node has several and none is named.
+    async fn register_dataset(
+        &self,
+        dir: &DataDir,
+        part: PartArgs,
+    ) -> anyhow::Result<Option<String>> {
+        let Self { answers, terminal } = self;
+        let storage = dir.storage_as_it_is().await?;
+        let known = storage.datasets().await?;
+        let existing =
+            |text: &str| Path::new(text).canonicalize().with_context(|| format!("{text:?}"));
+        let path = match (&answers.path, terminal) {
+            (Some(path), _) => {
+                path.canonicalize().with_context(|| format!("--path {}", path.display()))?
+            }
+            (None, Some(terminal)) if known.is_empty() => {
+                terminal.ask("The table's file", "", existing)?
+            }
+            (None, _) => {
+                if let Some(name) = &answers.dataset {
+                    return Ok(Some(context::registered(&known, name)?.name.clone()));
+                }
+                return Ok(known.first().filter(|_| known.len() == 1).map(|row| row.name.clone()));
+            }
+        };
+        let registered = known.iter().find(|row| Path::new(&row.path) == path);
+        let stem = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        let stem = stem.split('.').next().unwrap_or_default();
+        let checked = |name: &str| anyhow::Ok(DatasetName::new(name)?.to_string());
+        let name = match (&answers.dataset, registered, terminal) {
+            (Some(name), ..) => checked(name).context("--dataset")?,
+            (None, Some(row), _) => row.name.clone(),
+            (None, None, Some(terminal)) => {
+                terminal.ask("The dataset's name, the same at all agencies", stem, checked)?
+            }
+            (None, None, None) => {
+                checked(stem).context("the file's name is no dataset's name: give --dataset")?
+            }
+        };
+        if let Some(row) = known.iter().find(|row| row.name == name) {
+            let limit =
+                Book::replay(&storage.book().await?)?.status(&name).map(|status| status.limit);
+            ensure!(
+                Path::new(&row.path) == path
+                    && answers.epsilon_limit.is_none_or(|given| Some(given) == limit),
+                "{name} is registered already, with the file {} and a budget of epsilon {}, and the set-up replaces \
+                 neither: leave --path and --epsilon-limit out, or choose another --dataset",
+                row.path,
+                limit.unwrap_or_default()
+            );
+            println!("the dataset {name} is kept");
+            return Ok(Some(name));
+        }
+        let epsilon_limit = match (answers.epsilon_limit, terminal) {
+            (Some(limit), _) => limit,
+            (None, Some(terminal)) => {
+                let question =
+                    "Its privacy budget: epsilon over all jobs, which can never be raised";
+                terminal.ask(question, &add::DEFAULT_EPSILON.to_string(), |answer| {
+                    let limit = answer.parse().ok().context("a number, such as 4")?;
+                    add::terms(limit, add::DEFAULT_DELTA).map(|_| limit)
+                })?
+            }
+            (None, None) => add::DEFAULT_EPSILON,
+        };
+        let mut table = AddArgs::new(dir, &name, path, part, epsilon_limit);
+        (table.mapping, table.declared_records) =
+            (answers.mapping.clone(), answers.declared_records);
+        table.run().await?;
+        Ok(Some(name))
+    }
+
+    async fn write_policy(&mut self, dir: &DataDir) -> anyhow::Result<()> {
+        let path = dir.path().join(dir.config()?.policy);
+        // A broken link counts as a file: it is not replaced either.
+        if path.symlink_metadata().is_ok() {
+            let unused =
+                if self.answers.preset.is_some() { ", whatever --preset says" } else { "" };
+            println!("the policy {} is kept{unused}", path.display());
+            return Ok(());
+        }
+        let preset = match (self.answers.preset, self.terminal) {
+            (Some(preset), _) => preset,
+            (None, Some(terminal)) => ask_preset(terminal)?,
+            (None, None) => bail!("give --preset"),
+        };
+        let publish_limits = match (self.answers.publish_limits, self.terminal) {
+            (Some(choice), _) => choice,
+            (None, Some(terminal)) => terminal
+                .confirm("Show researchers the policy's limits, so that their jobs fit", true)?,
+            (None, None) => true,
+        };
+        self.answers.steward = steward::name(&self.answers, self.terminal)?;
+        let storage = dir.storage_as_it_is().await?;
+        let datasets: Vec<String> =
+            storage.datasets().await?.into_iter().map(|row| row.name).collect();
+        let book = Book::replay(&storage.book().await?)?;
+        let limits = datasets.iter().filter_map(|name| Some(book.status(name)?.limit));
+        let text = preset.policy(&PresetValues {
+            datasets: &datasets,
+            stewards: self.answers.steward.as_slice(),
+            epsilon_limit: limits.reduce(f64::max).unwrap_or(add::DEFAULT_EPSILON),
+            publish_limits,
+        });
+        tributary_files::replace(&path, text.as_bytes(), Some(0o644))
+            .with_context(|| format!("writing {}", path.display()))?;
+        let shown = if publish_limits { "see" } else { "do not see" };
+        let outcome =
+            format!("the policy is the preset {}; researchers {shown} its limits", preset.name());
+        println!("{}: {outcome}", path.display());
+        context::note_done(&storage, "setup", &outcome).await
+    }
+
+    async fn pin_roster(
+        &self,
+        dir: &DataDir,
+        given: Option<RosterFingerprint>,
+    ) -> anyhow::Result<()> {
+        loop {
+            let context = CommandContext::quiet(dir).await?;
+            let fetched = CheckedRoster::fetch(dir, &context.config).await;
+            if let Some(confirmed) = given {
+                return fetched?.pin(&context, confirmed).await;
+            }
+            // The report at the end says why there is no roster.
+            let Ok(roster) = fetched else { return Ok(()) };
+            if context.policy.roster != RosterTrust::Pinned
+                || roster.is_settled(&context.consent.peers)
+            {
+                return Ok(());
+            }
+            print!("\nThe roster:\n{}", roster.to_text(&context.consent.peers));
+            let Some(terminal) = self.terminal else { return Ok(()) };
+            let question = "The fingerprint that they all have confirmed (Enter looks again, `later` goes on without)";
+            let answer = terminal.line(question, "")?;
+            if answer == "later" {
+                return Ok(());
+            }
+            if !answer.is_empty() {
+                // Agencies may have enrolled while the question was open.
+                let pin = async {
+                    let (confirmed, context) = (answer.parse()?, CommandContext::quiet(dir).await?);
+                    CheckedRoster::fetch(dir, &context.config).await?.pin(&context, confirmed).await
+                };
+                match pin.await {
+                    Ok(()) => return Ok(()),
+                    Err(error) => eprintln_hint!("{error:#}"),
+                }
+            }
+        }
+    }
+}
+
+fn read_invitation(file: &Path) -> anyhow::Result<Invitation> {
+    Invitation::parse(&read_secret(file, "invitation")?).with_context(|| file.display().to_string())
+}
+
+fn ask_preset(terminal: Terminal) -> anyhow::Result<Preset> {
+    eprintln!("\nThe policy decides what may run here. You can edit it later.");
+    for value in Preset::value_variants().iter().filter_map(Preset::to_possible_value) {
+        let help = value.get_help().map(ToString::to_string).unwrap_or_default();
+        eprintln!("  {:<10} {help}", value.get_name());
+    }
+    terminal.ask("Preset", "standard", |name| {
+        Preset::from_str(name, true).ok().context("type one of the names above")
+    })
+}

@@ -1,0 +1,127 @@
+//! The answers that `agency-node setup` takes from its options or from a file.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::commands::policy::preset::Preset;
+
+// The keys of the file are the names of the options, with underscores.
+#[derive(Debug, Default, clap::Args, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Answers {
+    /// The invitation from the central team; `-` reads standard input. Not needed once the node is enrolled.
+    #[arg(value_name = "INVITATION")]
+    pub(super) invitation: Option<PathBuf>,
+    /// The proxy to connect through, http://[USER:PASSWORD@]HOST:PORT, or `none`. If left out, HTTPS_PROXY and NO_PROXY
+    /// decide.
+    #[arg(long, value_name = "URL")]
+    pub(super) proxy: Option<String>,
+    /// The table. It is read in place and never copied.
+    #[arg(long, value_name = "FILE")]
+    pub(super) path: Option<PathBuf>,
+    /// The dataset's name, which has to be the same at all agencies. The file's name if left out.
+    #[arg(long, value_name = "NAME")]
+    pub(super) dataset: Option<String>,
+    /// How the table's columns become those that jobs use, as for `dataset add`.
+    #[arg(long, value_name = "MAPPING.toml")]
+    pub(super) mapping: Option<PathBuf>,
+    /// Most epsilon that all jobs together may ever spend on the dataset; 4 if left out. It can never be raised.
+    #[arg(long, value_name = "EPSILON")]
+    pub(super) epsilon_limit: Option<f64>,
+    /// The number of records to publish; a round number above the table's rows if left out.
+    #[arg(long, value_name = "N")]
+    pub(super) declared_records: Option<u64>,
+    /// The policy to start from.
+    #[arg(long, value_enum)]
+    pub(super) preset: Option<Preset>,
+    /// Whether researchers see the policy's limits, so that their jobs fit; true if left out.
+    #[arg(long, value_name = "BOOL")]
+    pub(super) publish_limits: Option<bool>,
+    /// The data steward, who approves studies and jobs.
+    #[arg(long, value_name = "NAME")]
+    pub(super) steward: Option<String>,
+    /// The public key that the steward has made with `steward key`.
+    #[arg(long, value_name = "HEX")]
+    pub(super) steward_public: Option<String>,
+    /// Create the steward's key in this file instead, outside the node's directory.
+    #[arg(long, value_name = "FILE")]
+    pub(super) steward_key: Option<PathBuf>,
+    /// File whose first line is the passphrase for --steward-key.
+    #[arg(long, value_name = "FILE")]
+    pub(super) passphrase_file: Option<PathBuf>,
+    /// Do not encrypt --steward-key; only its owner can read it.
+    #[arg(long)]
+    pub(super) no_passphrase: bool,
+    /// Publish this card. Without it a draft is written into the data directory.
+    #[arg(long, value_name = "CARD.toml")]
+    pub(super) card: Option<PathBuf>,
+    /// Pin the roster with this fingerprint, which each agency on it has confirmed to you.
+    #[arg(long, value_name = "FINGERPRINT")]
+    pub(super) roster: Option<String>,
+}
+
+impl Answers {
+    /// Takes what the options leave out from a file. Its paths are relative to its folder.
+    pub(super) fn with_file(self, path: &Path) -> anyhow::Result<Self> {
+        let file: Self = tributary_settings::parse(&tributary_files::read_text(path)?)
+            .with_context(|| path.display().to_string())?;
+        let folder = path.parent().unwrap_or(Path::new(""));
+        let either = |option: Option<PathBuf>, in_file: Option<PathBuf>| {
+            option.or(in_file.map(|in_file| folder.join(in_file)))
+        };
+        Ok(Self {
+            invitation: either(self.invitation, file.invitation),
+            proxy: self.proxy.or(file.proxy),
+            path: either(self.path, file.path),
+            dataset: self.dataset.or(file.dataset),
+            mapping: either(self.mapping, file.mapping),
+            epsilon_limit: self.epsilon_limit.or(file.epsilon_limit),
+            declared_records: self.declared_records.or(file.declared_records),
+            preset: self.preset.or(file.preset),
+            publish_limits: self.publish_limits.or(file.publish_limits),
+            steward: self.steward.or(file.steward),
+            steward_public: self.steward_public.or(file.steward_public),
+            steward_key: either(self.steward_key, file.steward_key),
+            passphrase_file: either(self.passphrase_file, file.passphrase_file),
+            no_passphrase: self.no_passphrase || file.no_passphrase,
+            card: either(self.card, file.card),
+            roster: self.roster.or(file.roster),
+        })
+    }
+
+    /// Refuses answers that contradict each other.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.steward_public.is_none() || self.steward_key.is_none(),
+            "give --steward-public or --steward-key, not both"
+        );
+        ensure!(
+            self.passphrase_file.is_none() || !self.no_passphrase,
+            "give --passphrase-file or --no-passphrase, not both"
+        );
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_outrank_the_file_and_a_misspelt_key_is_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("setup.toml");
+        std::fs::write(&file, "path = \"t.csv\"\npreset = \"strict\"\nepsilon_limit = 2\n")
+            .unwrap();
+        let options = Answers { preset: Some(Preset::Questions), ..Answers::default() };
+        let answers = options.with_file(&file).unwrap();
+        assert_eq!((answers.preset, answers.epsilon_limit), (Some(Preset::Questions), Some(2.0)));
+        assert_eq!(answers.path, Some(folder.path().join("t.csv")));
+        std::fs::write(&file, "epsilon_limt = 2\n").unwrap();
+        let error = format!("{:#}", Answers::default().with_file(&file).unwrap_err());
+        assert!(error.contains("epsilon_limit"), "{error}");
+    }
+}

@@ -1,0 +1,128 @@
+//! The data steward in `agency-node setup`.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use tributary_process::eprintln_hint;
+use tributary_secagg::{Identity, VerifyingKey};
+use zeroize::Zeroizing;
+
+use super::options::Answers;
+use super::terminal::Terminal;
+use crate::approval::steward_key::{KeyFile, MIN_PASSPHRASE, StewardKey};
+use crate::commands::steward;
+use crate::commands::support::context::{CommandContext, Passphrase};
+use crate::consent::check_name;
+use crate::data_dir::DataDir;
+
+/// The steward's name, from the answers or the terminal.
+pub(super) fn name(
+    answers: &Answers,
+    terminal: Option<Terminal>,
+) -> anyhow::Result<Option<String>> {
+    let checked = |name: &str| {
+        check_name(name).map_err(anyhow::Error::msg)?;
+        Ok(name.to_owned())
+    };
+    match (&answers.steward, terminal) {
+        (Some(name), _) => checked(name).map(Some),
+        (None, Some(terminal)) => {
+            terminal.ask("Name of the data steward, who approves studies", "", checked).map(Some)
+        }
+        (None, None) => Ok(None),
+    }
+}
+
+/// Registers the steward's key, if one is given or chosen on the terminal.
+pub(super) async fn register(
+    dir: &DataDir,
+    name: &str,
+    answers: &Answers,
+    terminal: Option<Terminal>,
+) -> anyhow::Result<()> {
+    let key = match (&answers.steward_public, &answers.steward_key, terminal) {
+        (Some(public), ..) => {
+            VerifyingKey::from_hex(public).context("--steward-public: 64 hex digits")?
+        }
+        (None, Some(path), _) => key_in_file(dir, name, path, answers, terminal)?,
+        (None, None, Some(terminal)) => {
+            eprintln_hint!(
+                "{name} can make a key on their own machine with `agency-node steward key {name} --key FILE`. An empty \
+                 answer leaves the key, or a passkey, for later."
+            );
+            let question = "The steward's public key, or a file in which to create a key here";
+            let key =
+                terminal.ask(question, "", |answer| match VerifyingKey::from_hex(answer) {
+                    _ if answer.is_empty() => Ok(None),
+                    Ok(key) => Ok(Some(key)),
+                    Err(_) if answer.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+                        bail!("a public key has 64 hex digits")
+                    }
+                    Err(_) => {
+                        key_in_file(dir, name, Path::new(answer), answers, Some(terminal)).map(Some)
+                    }
+                })?;
+            let Some(key) = key else { return Ok(()) };
+            key
+        }
+        (None, None, None) => return Ok(()),
+    };
+    steward::add(&CommandContext::quiet(dir).await?, name.to_owned(), key).await
+}
+
+/// Creates the key file, or reads the one that an interrupted run has created.
+fn key_in_file(
+    dir: &DataDir,
+    name: &str,
+    path: &Path,
+    answers: &Answers,
+    terminal: Option<Terminal>,
+) -> anyhow::Result<VerifyingKey> {
+    let folder = std::path::absolute(path)?.parent().map(PathBuf::from).unwrap_or_default();
+    let folder =
+        folder.canonicalize().with_context(|| format!("the folder of {}", path.display()))?;
+    ensure!(
+        !folder.starts_with(dir.path().canonicalize()?),
+        "{} is in the node's directory, where the daemon could approve jobs with it: choose another place",
+        path.display()
+    );
+    if path.exists() {
+        let file = KeyFile::look(path)?;
+        ensure!(
+            file.name == name,
+            "{} holds the key of {}, not of {name}",
+            path.display(),
+            file.name
+        );
+        let passphrase = if file.is_sealed { passphrase(answers, terminal)? } else { None };
+        let key = StewardKey::load(path, passphrase.as_deref().map(String::as_str))?;
+        return Ok(key.identity.verifying_key());
+    }
+    let passphrase = passphrase(answers, terminal)?;
+    let key = StewardKey { name: name.to_owned(), identity: Identity::generate()? };
+    key.save(path, passphrase.as_deref().map(String::as_str))?;
+    let sealed = if passphrase.is_some() { "encrypted" } else { "NOT encrypted" };
+    println!("{}: the key of {name}, {sealed}. Hand it over, and keep no copy", path.display());
+    Ok(key.identity.verifying_key())
+}
+
+fn passphrase(
+    answers: &Answers,
+    terminal: Option<Terminal>,
+) -> anyhow::Result<Option<Zeroizing<String>>> {
+    if answers.no_passphrase || answers.passphrase_file.is_some() {
+        return Passphrase::from_file(answers.passphrase_file.clone()).read();
+    }
+    let terminal =
+        terminal.context("--steward-key needs --passphrase-file FILE or --no-passphrase")?;
+    loop {
+        let passphrase = terminal.secret("The steward's passphrase")?;
+        if passphrase.len() < MIN_PASSPHRASE {
+            eprintln!("  at least {MIN_PASSPHRASE} characters");
+        } else if passphrase == terminal.secret("The passphrase again")? {
+            return Ok(Some(passphrase));
+        } else {
+            eprintln!("  the two differ");
+        }
+    }
+}

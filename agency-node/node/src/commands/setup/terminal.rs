@@ -1,0 +1,75 @@
+//! Questions to the person at the terminal.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::process::Command;
+
+use anyhow::{Context, bail, ensure};
+use tributary_process::eprintln_hint;
+use zeroize::Zeroizing;
+
+/// Proof that standard input and standard error are a terminal.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Terminal(());
+
+impl Terminal {
+    pub(super) fn open() -> Option<Self> {
+        (std::io::stdin().is_terminal() && std::io::stderr().is_terminal()).then_some(Self(()))
+    }
+
+    /// Reads one answer, without surrounding white space. An empty answer means `default`.
+    pub(super) fn line(self, question: &str, default: &str) -> anyhow::Result<String> {
+        let shown = if default.is_empty() { String::new() } else { format!(" [{default}]") };
+        eprint!("{question}{shown}: ");
+        let line = read_line()?;
+        Ok(if line.trim().is_empty() { default } else { line.trim() }.to_owned())
+    }
+
+    /// Asks until `parse` accepts the answer.
+    pub(super) fn ask<T>(
+        self,
+        question: &str,
+        default: &str,
+        parse: impl Fn(&str) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        loop {
+            match parse(&self.line(question, default)?) {
+                Ok(value) => return Ok(value),
+                Err(error) => eprintln_hint!("  {error:#}"),
+            }
+        }
+    }
+
+    pub(super) fn confirm(self, question: &str, default: bool) -> anyhow::Result<bool> {
+        self.ask(question, if default { "yes" } else { "no" }, |answer| {
+            match answer.to_lowercase().as_str() {
+                "y" | "yes" => Ok(true),
+                "n" | "no" => Ok(false),
+                _ => bail!("type yes or no"),
+            }
+        })
+    }
+
+    /// Reads a line without showing it.
+    pub(super) fn secret(self, question: &str) -> anyhow::Result<Zeroizing<String>> {
+        let stty = |setting| {
+            Command::new("stty").arg(setting).status().is_ok_and(|status| status.success())
+        };
+        ensure!(
+            stty("-echo"),
+            "the terminal cannot hide what you type: give --passphrase-file FILE"
+        );
+        eprint!("{question}: ");
+        let line = read_line();
+        stty("echo");
+        eprintln!();
+        Ok(Zeroizing::new(line?.trim_end_matches(['\r', '\n']).to_owned()))
+    }
+}
+
+fn read_line() -> anyhow::Result<Zeroizing<String>> {
+    std::io::stderr().flush()?;
+    let mut line = Zeroizing::new(String::new());
+    let bytes = std::io::stdin().read_line(&mut line).context("reading the answer")?;
+    ensure!(bytes > 0, "the input has ended");
+    Ok(line)
+}

@@ -1,0 +1,218 @@
+//! `aggregator doctor`: everything that still prevents work in the federation, as far as the aggregator can see it, each with
+//! the command that fixes it. It changes nothing.
+
+mod members;
+
+use std::path::Path;
+
+use tributary_control_plane::config::Config;
+use tributary_control_plane::data_dir::{DataDir, running};
+use tributary_control_plane::identity::sign_in::SignIn;
+use tributary_control_plane::identity::trust;
+use tributary_control_plane::notices::certificates::{self, Expiry, Holder};
+use tributary_control_plane::unix_now;
+use tributary_daemon::doctor::{DoctorOptions, Report};
+use tributary_process::shell::quoted;
+use tributary_store::Store;
+use tributary_value::calendar::utc;
+
+use super::{check, status, store};
+use crate::Dir;
+
+/// Seconds by which a stored time may lie ahead of the clock, as between the machines of a cluster.
+const CLOCK_TOLERANCE: i64 = 300;
+
+// The options of `doctor`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Doctor {
+    #[command(flatten)]
+    dir: Dir,
+    #[command(flatten)]
+    options: DoctorOptions,
+}
+
+/// An aggregator under examination.
+struct Examination<'a> {
+    dir: &'a DataDir,
+    config: &'a Config,
+    /// Unix seconds.
+    now: i64,
+}
+
+impl Doctor {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
+        examine(&self.dir.data_dir, unix_now()).await.print(&self.options)
+    }
+}
+
+async fn examine(path: &Path, now: i64) -> Report {
+    let mut report = Report::default();
+    let Ok(dir) = DataDir::open(path) else {
+        let message = format!("{} is not an aggregator's directory", path.display());
+        report.problem("directory", message, command(path, "init --host HOST"));
+        return report;
+    };
+    let config = match dir.config() {
+        Ok(config) => config,
+        Err(error) => {
+            report.problem("settings", error, edit(&dir.config_file()));
+            return report;
+        }
+    };
+    let aggregator = Examination { dir: &dir, config: &config, now };
+    aggregator.check_settings(&mut report);
+    if let Err(error) = aggregator.check_state(&mut report).await {
+        report.problem("state", error, edit(&dir.config_file()));
+    }
+    report
+}
+
+/// A command of the aggregator in this directory.
+fn command(data_dir: &Path, words: &str) -> String {
+    format!("aggregator {words} --data-dir {}", quoted(data_dir))
+}
+
+fn edit(file: &Path) -> String {
+    format!("${{EDITOR:-vi}} {}", quoted(file))
+}
+
+impl Examination<'_> {
+    fn command(&self, words: &str) -> String {
+        command(self.dir.path(), words)
+    }
+
+    fn check_settings(&self, report: &mut Report) {
+        let (dir, config) = (self.dir, self.config);
+        if let Err(error) = dir.identity() {
+            report.problem("signing-key", error, self.command("backup restore BACKUP"));
+        }
+        if let Err(error) = trust::check(dir, config) {
+            report.problem("authority", error, self.command("ca status"));
+        }
+        match check::check_machine(dir, config) {
+            Ok(warnings) => {
+                for warning in warnings {
+                    report.note("settings", warning);
+                }
+            }
+            Err(error) => {
+                report.problem("settings", error, edit(&dir.config_file()));
+            }
+        }
+        let tried = SignIn::of(config, dir.path()).map_err(|error| format!("{error:#}"));
+        if let Err(why) = tried.and_then(|sign_in| sign_in.map_or(Ok(()), |own| own.try_provider()))
+        {
+            let secret =
+                config.sign_in.as_ref().and_then(|settings| settings.client_secret_file.as_ref());
+            let secret = secret.map(|file| format!(" {}", quoted(dir.path().join(file))));
+            let fix = edit(&dir.config_file()) + &secret.unwrap_or_default();
+            report.problem("sign-in", format!("nobody can sign in: {why}"), fix);
+        }
+    }
+
+    async fn check_state(&self, report: &mut Report) -> anyhow::Result<()> {
+        for warning in check::servers(self.dir, self.config).await? {
+            report.note("state", warning);
+        }
+        let store = self.dir.store().await?;
+        let processes = if store.is_shared() { store.processes().await? } else { Vec::new() };
+        let is_served = running::service(self.dir)?.is_some() || !processes.is_empty();
+        if !is_served {
+            report.problem("service", "the service is not running", self.command("serve"));
+        } else if let Some(problem) = status::store_problem(&store, &store.outages().await?).await {
+            report.problem("state", problem, self.command("status"));
+        }
+        for warning in running::cluster_warnings(&processes) {
+            report.note("cluster", warning);
+        }
+        for line in store::lost_lines(&store.lost_objects().await?) {
+            report.note("lost-object", line);
+        }
+        let newest =
+            store.certificates().await?.iter().map(|certificate| certificate.issued_at).max();
+        if let Some(issued) = newest.filter(|issued| *issued > self.now + CLOCK_TOLERANCE) {
+            let message = format!(
+                "the clock says {}, but a certificate was issued at {}",
+                utc(self.now),
+                utc(issued)
+            );
+            report.problem("clock", message, "sudo timedatectl set-ntp true");
+        }
+        self.check_expiries(report, &store).await?;
+        self.check_members(report, &store, is_served).await
+    }
+
+    async fn check_expiries(&self, report: &mut Report, store: &Store) -> anyhow::Result<()> {
+        for Expiry { holder, ends, is_due } in
+            certificates::in_use(self.dir, self.config, store, self.now).await?
+        {
+            let (subject, fix) = match &holder {
+                Holder::Authority => ("authority", self.command("ca rotate")),
+                Holder::Portal => {
+                    let file =
+                        self.config.portal.as_ref().and_then(|portal| portal.certificate.as_ref());
+                    let file =
+                        file.map(|file| quoted(self.dir.path().join(file))).unwrap_or_default();
+                    ("portal", format!("cp NEW-CERTIFICATE {file}"))
+                }
+                Holder::Member(name) if name.contains('/') => {
+                    (name.as_str(), "aggregator job list --identity DIR".to_owned())
+                }
+                Holder::Member(name) => (name.as_str(), "agency-node renew".to_owned()),
+            };
+            if ends <= self.now {
+                let message = format!("the certificate of {holder} expired at {}", utc(ends));
+                report.problem("certificate", message, fix).about(subject);
+            } else if is_due {
+                let message = format!(
+                    "the certificate of {holder} ends at {}; its holder has to renew it",
+                    utc(ends)
+                );
+                report.note("certificate", message).about(subject).fix(fix);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_daemon::doctor::Finding;
+    use tributary_store::{NewCertificate, Offer};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn expired_invitations_and_certificates_and_a_clock_that_went_back_are_problems() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = crate::init_data_dir(&folder.path().join("aggregator")).await;
+        let (store, now) = (dir.store().await.unwrap(), unix_now());
+        store.put_token(&[1; 32], "nih", now + 60).await.unwrap();
+        store.put_token(&[2; 32], "va", now + 60).await.unwrap();
+        let certificate = NewCertificate {
+            member: "nih".to_owned(),
+            serial: "4a".to_owned(),
+            key: [1; 32],
+            issuer: "ca".to_owned(),
+            renewed_from: None,
+            ends_at: now + 1000,
+        };
+        store.enrol(&[1; 32], Some(&[1; 32]), &certificate, now).await.unwrap().unwrap();
+        let offer = Offer { dataset: "visits".to_owned(), records: 100, card: None };
+        store.put_offers("nih", &[offer]).await.unwrap();
+        let problems = async |at: i64| {
+            let names = examine(dir.path(), at)
+                .await
+                .problems
+                .iter()
+                .map(Finding::name)
+                .collect::<Vec<_>>();
+            // The port of the settings may be in use on this machine.
+            names.into_iter().filter(|name| name != "settings").collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(problems(now).await, "service invitation:va too-few-agencies card:nih/visits");
+        assert!(problems(now - 3600).await.contains("clock"));
+        assert!(problems(now + 2000).await.contains("expired-invitation:va certificate:nih"));
+        assert!(problems(now + 11 * 365 * 86_400).await.contains("certificate:authority"));
+    }
+}

@@ -1,0 +1,168 @@
+//! `aggregator invite` and `roster`: an invitation file for each of many members, and the list that agencies pin.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use anyhow::{Context, ensure};
+use tributary_control_plane::identity::admission;
+use tributary_process::{eprintln_hint, println_hint};
+use tributary_secagg::VerifyingKey;
+use tributary_transport::client::address;
+use tributary_transport::roster::{Roster, RosterFingerprint};
+use tributary_transport::{EnrolmentToken, Invitation, Member, PersonName, Role};
+use tributary_wire::AgencyName;
+use tributary_wire::control::IssuedToken;
+
+use crate::target::TargetArgs;
+
+// The options of `invite`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("members").required(true).multiple(true))]
+pub(crate) struct Invite {
+    #[command(flatten)]
+    target: TargetArgs,
+    /// The agencies' names: 1 to 63 of a-z, 0-9 and -.
+    #[arg(value_name = "AGENCY", group = "members", value_delimiter = ',')]
+    agencies: Vec<String>,
+    /// A file with more agencies, one in each line. Lines that begin with # are left out.
+    #[arg(long, value_name = "FILE", group = "members")]
+    from: Option<PathBuf>,
+    /// Invite this researcher too. May be given several times.
+    #[arg(long, value_name = "NAME", group = "members")]
+    researcher: Vec<String>,
+    /// Invite this auditor too. May be given several times.
+    #[arg(long, value_name = "NAME", group = "members")]
+    auditor: Vec<String>,
+    /// The folder for the files NAME.invitation.
+    #[arg(long, value_name = "DIR", default_value = "invitations")]
+    out: PathBuf,
+    /// How long the invitations may be used, at least 1.
+    #[arg(long, default_value_t = 72, value_name = "HOURS")]
+    valid_hours: u32,
+    /// The address at which members reach the aggregator, https://HOST:PORT, if it is not the first of its hosts with the
+    /// port that it listens on.
+    #[arg(long, value_name = "URL")]
+    address: Option<String>,
+    /// Write a new invitation also for an agency that is enrolled, and in place of a file that has not expired.
+    #[arg(long)]
+    again: bool,
+}
+
+// The options of `roster`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ShowRoster {
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+impl Invite {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
+        admission::check_hours(self.valid_hours)?;
+        let members = self.members().context("no invitation was written")?;
+        let mut client = self.target.open().await?;
+        let aggregator = self.address.clone().unwrap_or_else(|| client.aggregator.clone());
+        address::check(&aggregator)?;
+        let enrolled = client.agencies().await?.into_iter().filter(|agency| !agency.revoked);
+        let enrolled: BTreeSet<AgencyName> = enrolled.map(|agency| agency.agency).collect();
+        tributary_files::create_folder(&self.out)?;
+        let mut written = 0;
+        for (member, path) in members {
+            if !self.again && member.agency().is_some_and(|agency| enrolled.contains(agency)) {
+                println!("{member} is enrolled already; --again invites it all the same");
+                continue;
+            }
+            let earlier = earlier_token(&path, &member)?;
+            if !self.again
+                && earlier.is_some_and(|token| token.check_expiry(SystemTime::now()).is_ok())
+            {
+                println!("{} is kept; --again writes a new one", path.display());
+                continue;
+            }
+            let command = match member {
+                Member::Agency(_) => "tributary node setup THIS-FILE --data-dir DIR",
+                Member::Person(..) => "tributary connect --invitation THIS-FILE --identity DIR",
+            };
+            let IssuedToken { token, notes } = client.token(member, self.valid_hours).await?;
+            notes.iter().for_each(|note| eprintln_hint!("note: {note}"));
+            let invitation = Invitation {
+                aggregator: aggregator.clone(),
+                token: EnrolmentToken::parse(&token)?,
+            };
+            tributary_files::save(&path, invitation.to_text(command).as_bytes(), true)?;
+            println!("{}", path.display());
+            written += 1;
+        }
+        if written > 0 {
+            println_hint!(
+                "Each new invitation works once, within {} hours, at {aggregator}. Hand them over safely. An agency runs \
+                 `agency-node setup` with its file, and a person `aggregator connect --invitation`.",
+                self.valid_hours
+            );
+        }
+        Ok(())
+    }
+
+    /// All members with their files. Every name is checked before the first token is issued.
+    fn members(&self) -> anyhow::Result<Vec<(Member, PathBuf)>> {
+        let listed =
+            self.from.as_deref().map(tributary_files::read_text).transpose()?.unwrap_or_default();
+        let listed =
+            listed.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let agencies =
+            self.agencies.iter().map(String::as_str).chain(listed).map(|name| (None, name));
+        let people = [(Role::Researcher, &self.researcher), (Role::Auditor, &self.auditor)];
+        let people = people
+            .iter()
+            .flat_map(|(role, names)| names.iter().map(|name| (Some(*role), name.as_str())));
+        let (mut members, mut names) = (Vec::new(), BTreeSet::new());
+        for (role, name) in agencies.chain(people) {
+            let member = match role {
+                None => AgencyName::new(name).map(Member::Agency),
+                Some(role) => PersonName::new(name).map(|name| Member::Person(role, name)),
+            };
+            let member = member.with_context(|| format!("{name:?}"))?;
+            ensure!(names.insert(name), "{name} is named twice");
+            members.push((member, self.out.join(format!("{name}.invitation"))));
+        }
+        ensure!(!members.is_empty(), "the file names no agency");
+        Ok(members)
+    }
+}
+
+/// The token of the member's earlier invitation in this file. Any other file is never replaced.
+fn earlier_token(path: &Path, member: &Member) -> anyhow::Result<Option<EnrolmentToken>> {
+    if !path.exists() {
+        return Ok(None);
+    }
+    let invitation = Invitation::parse(&tributary_files::read_text(path)?).ok();
+    let token =
+        invitation.map(|invitation| invitation.token).filter(|token| token.member() == member);
+    ensure!(
+        token.is_some(),
+        "{} is not an invitation of {member}: move it, or choose another --out",
+        path.display()
+    );
+    Ok(token)
+}
+
+impl ShowRoster {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
+        let mut client = self.target.open().await?;
+        let enrolled = client.agencies().await?.into_iter().filter(|agency| !agency.revoked);
+        let roster = Roster {
+            members: enrolled.map(|agency| (agency.agency, agency.signing_key)).collect(),
+            invited: BTreeSet::new(),
+            aggregator_signing_key: client.signing_key.0,
+            unix_seconds: 0,
+        };
+        for (agency, key) in &roster.members {
+            println!("{:<20} {}", agency.as_str(), VerifyingKey(*key).fingerprint());
+        }
+        println!(
+            "Every node has to show this fingerprint. Agencies confirm it to each other: your word does not replace theirs."
+        );
+        println!("{}", RosterFingerprint::new(&roster));
+        Ok(())
+    }
+}

@@ -1,0 +1,178 @@
+//! The report of `doctor`, which both daemons have: what prevents work, each with the command that fixes it.
+//!
+//! The checks themselves belong to the daemons.
+
+use std::fmt::{Display, Write as _};
+
+use serde::Serialize;
+use tributary_process::hints::spell;
+
+// The options of `doctor`.
+#[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
+#[derive(Debug, Default, clap::Args)]
+pub struct DoctorOptions {
+    /// The output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: ReportFormat,
+    /// The same as `--format json`.
+    #[arg(long, conflicts_with = "format")]
+    json: bool,
+    /// Report a problem as a note, because it is intended: a name that the report shows in brackets, such as
+    /// `operation:query`, or its part before the colon. May be given several times.
+    #[arg(long, value_name = "CHECK", value_delimiter = ',')]
+    ignore: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+enum ReportFormat {
+    /// For people.
+    #[default]
+    Text,
+    /// One object with `ready`, `problems` and `notes`.
+    Json,
+}
+
+/// One result of a check.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// The stable name of the check, for scripts.
+    pub check: &'static str,
+    /// The dataset, agency or operation that it is about, if any.
+    pub subject: Option<String>,
+    /// What is wrong.
+    pub message: String,
+    /// The shell command that fixes it. Words in capitals are for the operator to fill in.
+    pub fix: Option<String>,
+}
+
+/// All findings of one run.
+#[derive(Debug, Default, Serialize)]
+pub struct Report {
+    /// What prevents work. Each has a fix.
+    pub problems: Vec<Finding>,
+    /// What does not prevent work, but is worth knowing.
+    pub notes: Vec<Finding>,
+}
+
+impl Finding {
+    /// Names what the finding is about.
+    pub fn about(&mut self, subject: impl Display) -> &mut Self {
+        self.subject = Some(subject.to_string());
+        self
+    }
+
+    /// Adds a fix to a note.
+    pub fn fix(&mut self, command: impl Into<String>) -> &mut Self {
+        self.fix = Some(command.into());
+        self
+    }
+
+    /// `check:subject`, or the check alone.
+    pub fn name(&self) -> String {
+        match &self.subject {
+            Some(subject) => format!("{}:{subject}", self.check),
+            None => self.check.to_owned(),
+        }
+    }
+}
+
+impl Report {
+    /// Adds something that prevents work.
+    pub fn problem(
+        &mut self,
+        check: &'static str,
+        message: impl Display,
+        fix: impl Into<String>,
+    ) -> &mut Finding {
+        push(&mut self.problems, check, &message).fix(fix)
+    }
+
+    /// Adds something that does not prevent work.
+    pub fn note(&mut self, check: &'static str, message: impl Display) -> &mut Finding {
+        push(&mut self.notes, check, &message)
+    }
+
+    /// The findings for people, with commands in the spelling of the running program.
+    pub fn to_text(&self) -> String {
+        let mut text = String::new();
+        for (label, findings) in [("problem", &self.problems), ("note", &self.notes)] {
+            for finding in findings {
+                let message = spell(&finding.message).replace('\n', "\n    ");
+                // Writing to a string does not fail.
+                let _ = writeln!(text, "{label} [{}]: {message}", finding.name());
+                if let Some(fix) = &finding.fix {
+                    let commands: Vec<String> = fix.split(" && ").map(spell).collect();
+                    let _ = writeln!(text, "  fix: {}", commands.join(" && "));
+                }
+            }
+        }
+        text
+    }
+
+    /// Prints the report.
+    ///
+    /// # Errors
+    /// After printing, if a problem remains.
+    pub fn print(mut self, options: &DoctorOptions) -> anyhow::Result<()> {
+        self.ignore(&options.ignore);
+        let ready = self.problems.is_empty();
+        if options.json || options.format == ReportFormat::Json {
+            let Self { problems, notes } = &self;
+            let report = serde_json::json!({"ready": ready, "problems": problems, "notes": notes});
+            println!("{report:#}");
+        } else {
+            print!("{}{}", self.to_text(), if ready { "nothing prevents work\n" } else { "" });
+        }
+        match self.problems.len() {
+            0 => Ok(()),
+            1 => anyhow::bail!("1 problem prevents work"),
+            count => anyhow::bail!("{count} problems prevent work"),
+        }
+    }
+
+    fn ignore(&mut self, names: &[String]) {
+        let is_ignored = |finding: &mut Finding| {
+            names.iter().any(|name| name == finding.check || *name == finding.name())
+        };
+        self.notes.extend(self.problems.extract_if(.., is_ignored));
+    }
+}
+
+fn push<'a>(
+    list: &'a mut Vec<Finding>,
+    check: &'static str,
+    message: &dyn Display,
+) -> &'a mut Finding {
+    let index = list.len();
+    // The alternate form of an error includes its causes.
+    list.push(Finding { check, subject: None, message: format!("{message:#}"), fix: None });
+    #[allow(clippy::indexing_slicing, reason = "the element was just pushed")]
+    &mut list[index]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_report_fails_until_every_problem_is_fixed_or_ignored() {
+        let report = || {
+            let mut report = Report::default();
+            report.problem("card", "a has no card", "write one").about("a");
+            report.problem("card", "b has no card", "write one").about("b");
+            report.note("mode", "a file is open");
+            report
+        };
+        let text = report().to_text();
+        assert!(text.starts_with("problem [card:a]: a has no card\n  fix: write one\n"), "{text}");
+        assert!(text.ends_with("note [mode]: a file is open\n"), "{text}");
+        let outcome = |ignore: &[&str]| {
+            let ignore = ignore.iter().map(|name| (*name).to_owned()).collect();
+            let options = DoctorOptions { ignore, ..DoctorOptions::default() };
+            report().print(&options).map_err(|error| error.to_string())
+        };
+        assert_eq!(outcome(&["mode", "car"]).unwrap_err(), "2 problems prevent work");
+        assert_eq!(outcome(&["card:a"]).unwrap_err(), "1 problem prevents work");
+        assert_eq!(outcome(&["card"]), Ok(()));
+    }
+}

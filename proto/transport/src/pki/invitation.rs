@@ -1,0 +1,110 @@
+//! An invitation: a text file with the aggregator's address and a one-time token, so that a member needs nothing else to enrol.
+//!
+//! Lines that begin with `#` are comments. The address and the token follow, each on a line of its own.
+
+use zeroize::Zeroizing;
+
+use crate::pki::certificate::utc;
+use crate::pki::token::{EnrolmentToken, TokenError};
+
+/// An invitation. It is as secret as its token.
+#[derive(Debug)]
+pub struct Invitation {
+    /// `https://host:port`, or several of these with commas between them.
+    pub aggregator: String,
+    /// The one-time token.
+    pub token: EnrolmentToken,
+}
+
+/// Text that is not an invitation. No variant repeats the text, which may hold a token.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvitationError {
+    /// It does not have an address followed by one more line.
+    #[error(
+        "this is not an invitation, which has the aggregator's address on one line and a token on the next; the central \
+         team writes one with `aggregator invite`"
+    )]
+    Format,
+    /// The token cannot be read.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+}
+
+impl Invitation {
+    /// Reads an invitation. Its expiry is not checked.
+    ///
+    /// # Errors
+    /// Any [`InvitationError`].
+    pub fn parse(text: &str) -> Result<Self, InvitationError> {
+        // Editors and mail programs on Windows add a byte order mark.
+        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let aggregator = lines.next().filter(|line| line.starts_with("https://"));
+        // Mail programs may break the long line of the token.
+        let token = Zeroizing::new(lines.collect::<String>());
+        match aggregator {
+            Some(aggregator) if !token.is_empty() => Ok(Self {
+                aggregator: aggregator.to_owned(),
+                token: EnrolmentToken::parse(&token)?,
+            }),
+            _ => Err(InvitationError::Format),
+        }
+    }
+
+    /// Reads the token of a text that is either an invitation or a bare token.
+    ///
+    /// # Errors
+    /// As [`EnrolmentToken::parse`].
+    pub fn token_in(text: &str) -> Result<EnrolmentToken, TokenError> {
+        match Self::parse(text) {
+            Ok(invitation) => Ok(invitation.token),
+            Err(InvitationError::Token(error)) => Err(error),
+            Err(InvitationError::Format) => EnrolmentToken::parse(text),
+        }
+    }
+
+    /// The content of the file. `command` is what its recipient runs.
+    pub fn to_text(&self, command: &str) -> Zeroizing<String> {
+        let Self { aggregator, token } = self;
+        let (member, until) = (token.member(), token.expires().map(utc).unwrap_or_default());
+        Zeroizing::new(format!(
+            "# Invitation of {member} to a Tributary federation. It works once, until {until}.\n\
+             # Keep it secret: its first user becomes {member}.\n\
+             # Next: {command}\n\
+             {aggregator}\n{token}\n"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use tributary_wire::AgencyName;
+
+    use super::*;
+    use crate::pki::certificate::Fingerprint;
+
+    #[test]
+    fn an_invitation_survives_mail_and_a_damaged_one_is_refused() {
+        let agency = AgencyName::new("nih").unwrap();
+        let token = EnrolmentToken::new(agency, Fingerprint([1; 32]), SystemTime::now()).unwrap();
+        let (bare, hash) = (token.to_string(), token.secret_hash());
+        let text = Invitation { aggregator: "https://a.example:7443".into(), token }.to_text("run");
+        let wrapped = text.replace(&bare, &format!("{}\n{}", &bare[..60], &bare[60..]));
+        for text in [text.to_string(), format!("\u{feff}{}", wrapped.replace('\n', "\r\n"))] {
+            let read = Invitation::parse(&text).unwrap();
+            assert_eq!(
+                (&*read.aggregator, read.token.secret_hash()),
+                ("https://a.example:7443", hash)
+            );
+            assert_eq!(Invitation::token_in(&text).unwrap().secret_hash(), hash);
+        }
+        assert_eq!(Invitation::token_in(&bare).unwrap().secret_hash(), hash);
+        for other in ["", &bare, "https://a.example:7443\n"] {
+            assert_eq!(Invitation::parse(other).unwrap_err(), InvitationError::Format);
+        }
+        let cut = &text[..text.len() - 9];
+        assert_eq!(Invitation::token_in(cut).unwrap_err(), TokenError::Damaged);
+    }
+}

@@ -1,0 +1,278 @@
+//! `invite`, `node setup` without a terminal, `peers pin` and both doctors, when things go wrong.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::{call, expect_words};
+use tributary_tests::{Outcome, Process, SOON, eventually};
+use tributary_transport::{EnrolmentToken, Invitation};
+
+const CARD: &str = "title = 't'\ndescription = 'd'\ncontact = { name = 'n', email = 'n@agency.example' }\n\
+                    terms = { permission = 'GRU' }\n[columns.x]\nnumber = { min = 0, max = 9 }\n";
+
+const ANSWERS: &str =
+    "path = 'visits.csv'\npreset = 'standard'\nsteward = 'jane'\nno_passphrase = true\n";
+
+/// One command line, run in a folder with this test run's programs.
+pub(crate) fn shell(line: &str, folder: &Path) -> Command {
+    let programs = binaries::path(Program::Tributary).parent().unwrap().to_owned();
+    let search = std::env::var_os("PATH").unwrap_or_default();
+    let search = std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&search)));
+    let mut command = Command::new("bash");
+    // Bash replaces itself with a single command, so signals reach the program.
+    command.args(["-c", line]).current_dir(folder).env("PATH", search.unwrap());
+    for name in ["TRIBUTARY_IDENTITY", "TRIBUTARY_NODE_DIR", "TRIBUTARY_AGGREGATOR_DIR"] {
+        command.env_remove(name);
+    }
+    command
+}
+
+pub(crate) fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+}
+
+/// A folder with an aggregator that has invited the agencies a, b and c, and with their files.
+struct Scene(tempfile::TempDir);
+
+impl Scene {
+    fn new() -> Self {
+        let scene = Self(tempfile::tempdir().unwrap());
+        for (name, text) in
+            [("visits.csv", "x\n1\n2\n"), ("card.toml", CARD), ("setup.toml", ANSWERS)]
+        {
+            scene.write(name, text);
+        }
+        scene
+            .run(&format!(
+                "tributary aggregator init --data-dir central --listen 127.0.0.1:{}",
+                free_port()
+            ))
+            .ok();
+        scene.run("tributary aggregator invite --data-dir central --out . a b c").ok();
+        scene
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.0.path().join(name), text).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).unwrap()
+    }
+
+    fn run(&self, line: &str) -> Outcome {
+        call(&mut shell(line, self.0.path()))
+    }
+
+    fn spawn(&self, name: &str, line: &str) -> Process {
+        Process::spawn(
+            name,
+            &mut shell(line, self.0.path()),
+            &self.0.path().join(format!("{name}.log")),
+        )
+    }
+
+    fn serve(&self) -> Process {
+        let mut aggregator =
+            self.spawn("aggregator", "tributary aggregator serve --data-dir central");
+        aggregator.wait_for_log("aggregator serves", SOON);
+        aggregator
+    }
+
+    fn setup(&self, agency: &str, folder: &str, more: &str) -> Outcome {
+        self.run(&format!(
+            "tributary node setup {agency}.invitation --data-dir {folder} --file setup.toml --steward-key {folder}.key \
+             --no-serve {more}"
+        ))
+    }
+
+    /// The doctor's problems, each as its name and its fix.
+    fn problems(&self, party: &str, folder: &str) -> Vec<(String, String)> {
+        let outcome =
+            self.run(&format!("tributary {party} doctor --data-dir {folder} --format json"));
+        let report: serde_json::Value = serde_json::from_str(&outcome.stdout).unwrap();
+        let problems = report["problems"].as_array().unwrap();
+        assert_eq!(outcome.code, Some(i32::from(!problems.is_empty())), "{report}");
+        let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
+        problems.iter().map(|problem| (text(&problem["check"]), text(&problem["fix"]))).collect()
+    }
+
+    fn checks(&self, party: &str, folder: &str) -> String {
+        let checks: Vec<String> =
+            self.problems(party, folder).into_iter().map(|(check, _)| check).collect();
+        checks.join(" ")
+    }
+}
+
+#[test]
+fn an_interrupted_set_up_goes_on_and_a_bad_invitation_loses_nothing() {
+    let scene = Scene::new();
+    scene.run("tributary node setup a.invitation --data-dir a").refused(&[
+        "--path",
+        "--preset",
+        "--steward",
+    ]);
+    assert!(!scene.0.path().join("a").exists());
+    scene.run("tributary aggregator invite --data-dir central --out . d E").refused(&["\"E\""]);
+    assert!(!scene.0.path().join("d.invitation").exists());
+
+    // The copy is a node that has sent its request and never stored the reply.
+    scene.setup("a", "a", "").refused(&["is the aggregator running"]);
+    scene.run("cp -a a lost").ok();
+    let _aggregator = scene.serve();
+    scene.setup("a", "lost", "").ok();
+    scene.setup("a", "a", "--path nowhere.csv").refused(&["nowhere.csv", "run the command again"]);
+    assert_eq!(
+        scene.run("tributary node fingerprint --data-dir a").ok(),
+        scene.run("tributary node fingerprint --data-dir lost").ok()
+    );
+    scene.setup("a", "thief", "").refused(&["used already", "invite a --again"]);
+    scene.setup("b", "a", "").refused(&["the node of a", "nothing was changed"]);
+
+    // The key file exists, as after an interruption before its registration.
+    let public =
+        scene.run("tributary node steward key jane --key a.key --no-passphrase").last_line();
+    expect_words(
+        "setup",
+        &scene.setup("a", "a", "").ok(),
+        &["a draft card", "not enrolled yet: b, c", "[card:visits]"],
+    );
+    assert!(scene.run("tributary node steward list --data-dir a --json").ok().contains(&public));
+    scene.write("a/visits.card.toml", "half written");
+    let files = || {
+        ["a/policy.toml", "a/visits.card.toml", "a.key", "a/signing-key.hex"]
+            .map(|name| scene.read(name))
+    };
+    let before = files();
+    expect_words("setup", &scene.setup("a", "a", "--preset strict").ok(), &["policy.toml is kept"]);
+    scene.setup("a", "a", "--epsilon-limit 8").refused(&["a budget of epsilon 4"]);
+    assert_eq!(files(), before);
+
+    let mut expired = Invitation::parse(&scene.read("b.invitation")).unwrap();
+    let (member, authority) = (expired.token.member().clone(), expired.token.ca_fingerprint());
+    expired.token =
+        EnrolmentToken::new(member, authority, SystemTime::now() - Duration::from_secs(9)).unwrap();
+    scene.write("b.invitation", &expired.to_text(""));
+    scene.setup("b", "b", "").refused(&["expired at", "invite b --again"]);
+    let again = scene.run("tributary aggregator invite --data-dir central --out . a b c").ok();
+    expect_words(
+        "invite",
+        &again,
+        &["a is enrolled already", "./b.invitation\n", "c.invitation is kept"],
+    );
+    scene.setup("b", "b", "").ok();
+}
+
+#[test]
+fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned() {
+    let scene = Scene::new();
+    assert_eq!(scene.checks("node", "a"), "enrolment");
+    let _aggregator = scene.serve();
+    scene.setup("a", "a", "").ok();
+    scene.setup("b", "b", "--card card.toml").ok();
+    let early = scene.run("tributary node peers roster --data-dir a").last_line();
+    assert_eq!(
+        scene.checks("aggregator", "central"),
+        "invitation connection connection too-few-agencies"
+    );
+    scene.setup("c", "c", "--card card.toml").ok();
+    scene
+        .run(&format!("tributary node peers pin --data-dir a {early}"))
+        .refused(&["nothing was pinned", "3 agencies now"]);
+
+    // The example policy has neither this dataset, nor its steward, nor questions.
+    scene.run("tributary node policy example > a/policy.toml").ok();
+    let problems = scene.problems("node", "a");
+    let checks: Vec<&str> = problems.iter().map(|(check, _)| check.as_str()).collect();
+    assert_eq!(
+        checks.join(" "),
+        "card policy-dataset steward operation unpinned-keys too-few-agencies daemon"
+    );
+    let confirmed = scene.run("tributary node peers roster --data-dir b").last_line();
+    let mut daemon = None;
+    for (check, fix) in &problems {
+        let fix = fix
+            .replace("agency-node ", "tributary node ")
+            .replace("CONFIRMED-FINGERPRINT", &confirmed);
+        match check.as_str() {
+            "daemon" => daemon = Some(scene.spawn("node", &fix)),
+            _ => drop(scene.run(&format!("EDITOR='cp card.toml'; {fix}")).ok()),
+        }
+    }
+    eventually("nothing prevents work", SOON, || {
+        let checks = scene.checks("node", "a");
+        checks.is_empty().then_some(()).ok_or(checks)
+    });
+
+    scene.run("tributary aggregator invite --data-dir central --out . c --again").ok();
+    scene.setup("c", "new", "").ok();
+    assert_eq!(
+        (scene.checks("node", "a"), scene.checks("node", "c").contains("certificate")),
+        ("changed-key".into(), true)
+    );
+    let pinned = scene.run("tributary node peers list --data-dir a").ok();
+    let changed = scene.run("tributary aggregator roster --data-dir central").last_line();
+    scene
+        .run(&format!("tributary node peers pin --data-dir a {changed}"))
+        .refused(&["roster has changed", "peers remove c"]);
+    assert_eq!(scene.run("tributary node peers list --data-dir a").ok(), pinned);
+    drop(daemon);
+}
+
+/// A mock of an OpenID provider's description, keys and token endpoint (RFC 6749, 5.2), which knows the secret `right`.
+fn mock_provider() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let issuer = format!("http://{}", listener.local_addr().unwrap());
+    let description = serde_json::json!({
+        "issuer": issuer, "authorization_endpoint": issuer, "jwks_uri": issuer, "token_endpoint": issuer, "keys": [{}],
+        "token_endpoint_auth_methods_supported": ["client_secret_post"],
+    });
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let (mut request, mut buffer) = (String::new(), [0; 4096]);
+            let is_whole = |request: &str| match request.split_once("\r\n\r\n") {
+                Some((head, body)) => head.starts_with("GET") || body.contains("client_secret="),
+                None => false,
+            };
+            while !is_whole(&request) {
+                let Ok(length @ 1..) = stream.read(&mut buffer) else { break };
+                request += &String::from_utf8_lossy(&buffer[..length]);
+            }
+            let (status, body) = if request.starts_with("GET") {
+                (200, description.to_string())
+            } else if request.contains("client_secret=right") {
+                (400, r#"{"error":"invalid_grant"}"#.to_owned())
+            } else {
+                (401, r#"{"error":"invalid_client"}"#.to_owned())
+            };
+            let _ = write!(
+                stream,
+                "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
+        }
+    });
+    issuer
+}
+
+#[test]
+fn the_aggregators_doctor_finds_a_wrong_client_secret() {
+    let scene = Scene::new();
+    let sign_in = format!(
+        "[portal]\nlisten = '127.0.0.1:{}'\n[sign_in]\nissuer = '{}'\nclient = 'c'\nclient_secret_file = 'secret'\n\
+         roles = {{ r = 'researcher' }}\n",
+        free_port(),
+        mock_provider()
+    );
+    scene.write("central/aggregator.toml", &(scene.read("central/aggregator.toml") + &sign_in));
+    for (secret, is_wrong) in [("right", false), ("wrong", true)] {
+        scene.run(&format!("umask 077; echo {secret} > central/secret")).ok();
+        let checks = scene.checks("aggregator", "central");
+        assert!(checks.contains("service") && checks.contains("sign-in") == is_wrong, "{checks}");
+    }
+}
