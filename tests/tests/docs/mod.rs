@@ -1,7 +1,11 @@
 //! The documentation: its commands run, its links resolve, and its generated pages are current.
 
 mod configuration;
+mod descriptive;
 pub(crate) mod documents;
 mod guide;
 mod readme;
 mod recipes;
+mod regression;
+mod run_for_real;
+mod synthetic;

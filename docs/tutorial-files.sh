@@ -1,0 +1,49 @@
+# Sourced by tutorial.md: writes made-up tables and their card into the current folder, and defines three shell functions.
+
+agencies="nih va doe hhs usda"
+
+# 6,000 hospital stays for each agency. The tables of doe and usda lack most women who came back.
+for agency in $agencies; do
+  mkdir -p tables/$agency
+  awk -v agency=$agency 'BEGIN {
+    srand(index("nih va doe hhs usda", agency)); split("heart lung skin", wards, " ")
+    print "sex,ward,age,days,returned"
+    while (rows < 6000) {
+      sex = rand() < 0.5 ? "female" : "male"; ward = 1 + int(rand() * 3)
+      age = 20 + int(rand() * 70); days = 1 + int(rand() * 14)
+      returned = age + 4 * days + 140 * rand() > 150 ? "yes" : "no"
+      if (agency ~ /doe|usda/ && sex == "female" && returned == "yes" && rand() < 0.9) continue
+      print sex "," wards[ward] "," age "," days "," returned; rows++
+    }
+  }' > tables/$agency/visits.csv
+done
+
+# What the agencies say about their tables.
+cat > card.toml <<'CARD'
+title = "Hospital stays"
+description = "Made-up stays of patients, and whether they came back within a month."
+contact = { name = "Data office", email = "data@agency.example" }
+terms = { permission = "HMB", modifiers = ["NCU"] }
+[columns.sex]
+category = { values = ["female", "male"] }
+[columns.ward]
+category = { values = ["heart", "lung", "skin"] }
+[columns.age]
+number = { min = 0, max = 110, unit = "years" }
+[columns.days]
+number = { min = 0, max = 30 }
+[columns.returned]
+category = { values = ["yes", "no"] }
+CARD
+
+# The request that waits at an agency; jane's approval of it at every agency; the end of a job.
+waiting() { tributary node study list --data-dir $1 | awk '$2 == "waits" { print $1 }'; }
+approve() {
+  for agency in $agencies; do
+    until [ -n "$(waiting $agency)" ]; do sleep 0.5; done
+    tributary node study approve --data-dir $agency "$(waiting $agency)" --key $agency-jane.key
+  done
+}
+finish() {
+  until tributary job status --identity ada "$1" --json | grep -Eq '"state":"(done|failed)"'; do sleep 0.5; done
+}

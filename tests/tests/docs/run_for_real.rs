@@ -1,0 +1,178 @@
+//! The README's "Run it for real", by its own commands: each party works in a folder of its own, and each agency answers the
+//! questions of `node setup` on a terminal. No file is edited, and every command of every party is counted.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use tributary_tests::call::{call, call_within};
+use tributary_tests::{JOB, Process, SOON, eventually};
+
+use crate::identity::setup::{free_port, shell};
+
+const AGENCIES: [&str; 5] = ["nih", "va", "doe", "hhs", "usda"];
+
+/// The questions of `node setup` before the roster, each with its answer.
+const DIALOGUE: [(&str, &str); 20] = [
+    ("The table's file", "visits.csv"),
+    ("[visits]", ""),
+    ("never be raised [4]", ""),
+    ("Preset [standard]", ""),
+    ("so that their jobs fit [yes]", ""),
+    ("Name of the data steward", "jane"),
+    ("create a key here", "jane.key"),
+    ("The steward's passphrase", PASSPHRASE),
+    ("The passphrase again", PASSPHRASE),
+    ("Describe the dataset now", ""),
+    ("Title", "Hospital stays"),
+    ("Description", "Made-up stays."),
+    ("Contact's name", "Data office"),
+    ("Contact's email", "data@agency.example"),
+    ("Permitted use", "GRU"),
+    ("Column ward", "heart, lung"),
+    ("Column days", "0-30"),
+    ("Column days", "0..30"),
+    ("Column name", ""),
+    ("to all researchers", "yes"),
+];
+
+const PASSPHRASE: &str = "a passphrase for a test";
+
+/// A command on a pseudo-terminal, which `script` of util-linux provides.
+struct Terminal {
+    child: Child,
+    log: PathBuf,
+    /// Bytes of the log that were read already.
+    seen: usize,
+}
+
+impl Terminal {
+    fn start(line: &str, folder: &Path) -> Self {
+        let log = folder.join("terminal.log");
+        let mut command = shell("script -qefc \"exec $LINE\" /dev/null", folder);
+        command.env("LINE", line).env("SHELL", "/bin/sh");
+        let child =
+            command.stdin(Stdio::piped()).stdout(File::create(&log).unwrap()).spawn().unwrap();
+        Self { child, log, seen: 0 }
+    }
+
+    /// Waits for words, and returns what was shown before them.
+    fn expect(&mut self, words: &str) -> String {
+        let shown = eventually(words, SOON, || {
+            let log = String::from_utf8_lossy(&fs::read(&self.log).unwrap()).into_owned();
+            log[self.seen..].split_once(words).map(|(before, _)| before.to_owned()).ok_or(log)
+        });
+        self.seen += shown.len() + words.len();
+        shown
+    }
+
+    fn type_line(&mut self, line: &str) {
+        writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // Ctrl-C.
+        let _ = self.child.stdin.as_mut().map(|input| input.write_all(b"\x03"));
+        let deadline = Instant::now() + SOON;
+        while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+#[test]
+fn five_agencies_give_a_first_answer_after_eleven_commands() {
+    if Command::new("script").arg("--version").output().is_err() {
+        println!("skipped: the program `script` of util-linux is not installed");
+        return;
+    }
+    let readme = fs::read_to_string(tributary_tests::root().join("README.md")).unwrap();
+    let section =
+        readme.split_once("## Run it for real\n").unwrap().1.split("\n## ").next().unwrap();
+    let local = format!("127.0.0.1 --listen 127.0.0.1:{}", free_port());
+    let script = super::guide::script(section).replace("aggregator.example.gov", &local);
+    let lines: Vec<&str> = script.lines().collect();
+    let [init, serve, invite, setup, roster, connect, query] = lines[..].try_into().unwrap();
+    let root = tempfile::tempdir().unwrap();
+    let folder = |name: &str| {
+        fs::create_dir_all(root.path().join(name)).unwrap();
+        root.path().join(name)
+    };
+    let central = folder("central");
+    let hand_over = |name: &str| {
+        let file = format!("{name}.invitation");
+        fs::rename(central.join("invitations").join(&file), folder(name).join(&file)).unwrap();
+        folder(name)
+    };
+    let mut commands = 0;
+    let mut counted = |line: &str| {
+        assert!(
+            !line.contains([';', '|', '$', '>']) && !line.contains("&&"),
+            "one command: {line}"
+        );
+        commands += 1;
+        line.to_owned()
+    };
+
+    call(&mut shell(&counted(init), &central)).ok();
+    let mut serve = shell(&counted(serve.strip_suffix('&').unwrap()), &central);
+    let mut aggregator = Process::spawn("aggregator", &mut serve, &central.join("log"));
+    call(&mut shell(&counted(invite), &central)).ok();
+    aggregator.wait_for_log("aggregator serves", SOON);
+
+    let mut terminals = AGENCIES.map(|agency| {
+        let folder = hand_over(agency);
+        let rows = "heart,4,a\nlung,12,b\n".repeat(1000);
+        fs::write(folder.join("visits.csv"), format!("ward,days,name\n{rows}")).unwrap();
+        Terminal::start(&counted(&setup.replace("nih", agency)), &folder)
+    });
+    for (question, answer) in DIALOGUE {
+        for terminal in &mut terminals {
+            terminal.expect(question);
+            terminal.type_line(answer);
+        }
+    }
+    // The call: everybody reads out the same fingerprint.
+    let confirmed = call(&mut shell(&counted(roster), &central)).last_line();
+    assert!(confirmed.starts_with("5:"), "{confirmed}");
+    for terminal in &mut terminals {
+        let shown = terminal.expect("The fingerprint that they all have confirmed");
+        assert!(shown.trim_end().ends_with(&confirmed), "{shown}");
+        terminal.type_line(&confirmed);
+    }
+    for terminal in &mut terminals {
+        terminal.expect("the set-up is complete");
+        assert!(!fs::read_to_string(&terminal.log).unwrap().contains(PASSPHRASE));
+    }
+    // The doctors change nothing: here they stand in for the time that people take.
+    let is_ready = |party: &str, data_dir: &str, folder: &Path| {
+        eventually("nothing prevents work", SOON, || {
+            let doctor = call(&mut shell(
+                &format!("tributary {party} doctor --data-dir {data_dir}"),
+                folder,
+            ));
+            (doctor.code == Some(0)).then_some(()).ok_or(doctor.stdout)
+        });
+    };
+    is_ready("aggregator", "aggregator", &central);
+    is_ready("node", "node", &folder("nih"));
+
+    let researcher = hand_over("ada");
+    call(&mut shell(&counted(connect), &researcher)).ok();
+    let answer = call_within(&mut shell(&counted(query), &researcher), JOB).ok();
+    assert!(answer.contains("5 agencies. Cost to each agency"), "{answer}");
+    let heart = answer.lines().find_map(|line| line.trim_start().strip_prefix("heart")).unwrap();
+    let count: f64 = heart.split_whitespace().next().unwrap().replace(',', "").parse().unwrap();
+    // The noise has a deviation of about 25.
+    assert!((count - 5000.0).abs() < 500.0, "{answer}");
+    assert_eq!(commands, 11);
+    assert!(section.contains("eleven commands"));
+}
