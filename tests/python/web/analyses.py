@@ -25,7 +25,6 @@ def open_result(scene: Scene, *command: str) -> Person:
             json.loads(bob.download("JSON", pathlib.Path(folder)).read_text())["job"]
             == job
         )
-    scene.picture(f"analysis-{command[0]}", bob)
     return bob
 
 

@@ -64,7 +64,7 @@ class Scene:
         box = (until or person.page.locator("main")).bounding_box()
         assert box is not None
         path = self.pictures / f"{name}.png"
-        height = box["y"] + box["height"] + 18
+        height = person.page.evaluate("scrollY") + box["y"] + box["height"] + 18
         person.page.screenshot(
             path=path,
             full_page=True,

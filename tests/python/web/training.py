@@ -7,8 +7,9 @@ import pathlib
 import re
 import struct
 import tempfile
+import time
 
-from browsing import Person
+from browsing import SOON, Person
 from harness import SCRIPT, Scene, run
 
 DEMO_JOB = (
@@ -23,11 +24,24 @@ def upload(person: Person, content: bytes) -> None:
     person.press("Upload")
 
 
+def wait_until_trained(person: Person) -> None:
+    """Waits for as long as the job's rounds advance, however slow the machine is."""
+    rounds, since = None, time.monotonic()
+    while "Training is finished" not in (text := person.said()):
+        current = re.findall(r"(\d+) of \d+ rounds are certified", text)
+        if current != rounds:
+            rounds, since = current, time.monotonic()
+        assert time.monotonic() < since + SOON, text
+        time.sleep(2)
+        person.page.reload()
+    person.inspector.look(person.page)
+
+
 def trains_from_the_form(scene: Scene) -> None:
     """From a dataset's page through mistakes and the cost to a learning curve and the model's file."""
     ada = scene.sign_in("researcher/ada")
     ada.go(f"/jobs/{scene.description['job']}")
-    ada.waits_for("Training is finished")
+    wait_until_trained(ada)
     ada.follow("Train")
     ada.press("Choose the columns")
     ada.go("/catalogue/b6/flights")
@@ -49,10 +63,10 @@ def trains_from_the_form(scene: Scene) -> None:
     ada.reads(
         "At most epsilon 0.", SCRIPT, "distance, hour, month, origin, precip, visib"
     )
-    scene.picture("portal-train", ada, ada.part("What it costs"))
+    scene.picture("portal-train", ada, ada.page.locator("#epsilon-hint"))
     ada.press("Submit to 5 agencies")
     ada.reads(SCRIPT)
-    ada.waits_for("Training is finished")
+    wait_until_trained(ada)
     curve = ada.part("How good its model is")
     assert curve.get_by_role("img").count() > 0, ada.said()
     curve.get_by_text("The same as a table").click()

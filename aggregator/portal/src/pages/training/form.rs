@@ -231,7 +231,7 @@ impl Form<'_> {
         let problem = problem_of(self.wrong, "columns");
         let about = hint(
             problem,
-            "The target is never among them. Leave out what is unknown when a prediction is needed.",
+            "The target is left out even if ticked. Untick what is unknown when a prediction is needed.",
         );
         let curve = [(
             "yes",
