@@ -39,5 +39,6 @@ pub use plan::{Operation, OperationPlan, Plan, PlanError};
 pub use release::schedule::Schedule;
 pub use release::{Choice, EvaluationPoint};
 pub use spec::JobSpec;
+pub use tributary_analyses as analyses;
 pub use tributary_ledger::canonical_json;
 pub use version::Version;

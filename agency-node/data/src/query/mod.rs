@@ -8,6 +8,9 @@
 //!
 //! Knows no noise and nobody to send anything to.
 
+mod analysis_table;
+#[cfg(test)]
+mod analysis_tests;
 mod batches;
 mod cells;
 mod condition;
@@ -21,6 +24,7 @@ pub mod survey;
 use rand_core::{CryptoRng, RngCore};
 use tributary_job::query::{Grid, Key, Moments, QuerySpec, Tally};
 
+pub use self::analysis_table::read_analysis_table;
 use self::cells::Cells;
 use self::persons::Persons;
 use self::sums::Sums;
@@ -69,7 +73,12 @@ pub(crate) fn is_bounded(spec: &QuerySpec, column: &str) -> bool {
     let of_table = |table: &Tally| {
         table.moments.iter().any(in_sums) || table.bands.as_ref().is_some_and(in_bands)
     };
-    spec.groups.iter().any(in_bands) || spec.tables.iter().any(of_table)
+    let in_analysis = spec
+        .analysis
+        .iter()
+        .flat_map(|analysis| analysis.method().columns())
+        .any(|name| name == column);
+    in_analysis || spec.groups.iter().any(in_bands) || spec.tables.iter().any(of_table)
 }
 
 /// Reads a table to its end. `grid` is that of the question's release, and `rng` rounds values to it.
@@ -85,6 +94,14 @@ pub fn count<R: RngCore + CryptoRng + ?Sized>(
     scan(table, spec, grid, &mut rng)
 }
 
+/// Selects the question's columns, and behind them the person identifier, whose position it returns.
+fn select_columns(table: &mut dyn Table, spec: &QuerySpec) -> Result<usize, DataError> {
+    let sources = spec.columns.iter().map(|(name, column)| column.source(name).to_owned());
+    let person = spec.person.iter().map(|person| person.column.clone());
+    table.select(&sources.chain(person).collect::<Vec<_>>())?;
+    Ok(spec.columns.len())
+}
+
 /// Not generic: its loops would be compiled with the caller's crate, and a daemon's is optimised for size.
 fn scan(
     table: &mut dyn Table,
@@ -92,11 +109,7 @@ fn scan(
     grid: Grid,
     rng: &mut dyn CryptoRng,
 ) -> Result<QuerySums, DataError> {
-    let sources = spec.columns.iter().map(|(name, column)| column.source(name).to_owned());
-    let mut wanted: Vec<String> = sources.collect();
-    let whose = wanted.len();
-    wanted.extend(spec.person.iter().map(|person| person.column.clone()));
-    table.select(&wanted)?;
+    let whose = select_columns(table, spec)?;
     let mut cells = Cells::of(spec, table.zone());
     let mut sums = Sums::of(spec, grid)
         .ok_or_else(|| DataError::Malformed("the question has nothing to sum".to_owned()))?;

@@ -36,7 +36,16 @@ pub(super) fn question(tables: Vec<Tally>) -> QuerySpec {
     let answer =
         Selection { columns: vec![n], having: None, order: Vec::new(), limit: None, offset: 0 };
     let (filter, groups, person) = (None, Vec::new(), None);
-    QuerySpec { columns, filter, groups, tables, answer, person, noise_multiplier: 20.0 }
+    QuerySpec {
+        analysis: None,
+        columns,
+        filter,
+        groups,
+        tables,
+        answer,
+        person,
+        noise_multiplier: 20.0,
+    }
 }
 
 /// The sums over rows `who,port,x,y`, in quarters: all values of these tests are on that grid.

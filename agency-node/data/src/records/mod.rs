@@ -163,6 +163,21 @@ impl Records {
         Report::of_question(&mut self.asked(spec)?, spec).map_err(|e| e.of_file(&self.path))
     }
 
+    /// Reads the rows of a statistical analysis, with the counts for the agency's own log.
+    ///
+    /// # Errors
+    /// If the table cannot be read, or the analysis reads a column that is missing or `hidden`.
+    pub fn read_analysis(
+        &self,
+        spec: &QuerySpec,
+        hidden: &[String],
+        rng: &mut dyn CryptoRng,
+    ) -> Result<(tributary_job::analyses::Table, QuerySums), DataError> {
+        check_hidden(spec, hidden)?;
+        crate::query::read_analysis_table(&mut self.asked(spec)?, spec, rng)
+            .map_err(|e| e.of_file(&self.path))
+    }
+
     fn asked(&self, spec: &QuerySpec) -> Result<Mapped<'_>, DataError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
         person.map_or(Ok(()), |column| self.mapping.check_person(column))?;

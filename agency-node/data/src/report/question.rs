@@ -122,6 +122,7 @@ mod tests {
             answer,
             person: None,
             noise_multiplier: 1.0,
+            analysis: None,
         }
     }
 

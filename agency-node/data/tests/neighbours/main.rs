@@ -65,6 +65,7 @@ fn question() -> QuerySpec {
         },
         person: None,
         noise_multiplier: 20.0,
+        analysis: None,
     }
 }
 

@@ -18,6 +18,10 @@ pub(super) enum Objection {
     Numbers,
     /// It learns classes without noise.
     Labels,
+    /// It is an analysis without noise.
+    ExactAnalysis,
+    /// It is a regression with a term for each agency.
+    AgencyEffects,
     /// Its bounds and values were read from a table, so epsilon does not cover them.
     TableBounds,
     /// The documents of its model name the agencies.
@@ -36,6 +40,8 @@ impl fmt::Display for Objection {
             Self::Labels => {
                 "the job learns without noise, which can give the labels of single records away"
             }
+            Self::ExactAnalysis => "the analysis has no noise, which can give single records away",
+            Self::AgencyEffects => "the result has an estimate for this agency, beside its name",
             Self::TableBounds => "the job's bounds and values were read from a table, and epsilon does not cover them",
             Self::Names => "the documents of its model name this agency",
             Self::Words => {
@@ -70,7 +76,8 @@ pub(super) fn objection(spec: &JobSpec, knows_network: bool) -> Option<Objection
         // Operations that a study or the policy has to name.
         evaluation: _,
         fairness: _,
-        query: _,
+        // The same: but for an analysis without noise, or with a term for each agency.
+        query,
         // Leaves records out of training, by a column of `data`.
         repair: _,
         card,
@@ -94,6 +101,11 @@ pub(super) fn objection(spec: &JobSpec, knows_network: bool) -> Option<Objection
         (is_new, Objection::Network),
         (spec.gives_numbers_away(), Objection::Numbers),
         (spec.gives_labels_away(), Objection::Labels),
+        (query.as_ref().is_some_and(|query| query.is_exact_analysis()), Objection::ExactAnalysis),
+        (
+            spec.analysis().is_some_and(|analysis| analysis.method().singles_out_agencies()),
+            Objection::AgencyEffects,
+        ),
         (spec.data.bounds_from == BoundsFrom::Table, Objection::TableBounds),
         (names, Objection::Names),
         (speaks, Objection::Words),
@@ -158,5 +170,15 @@ mod tests {
                 assert!(GUIDE.contains(&format!("| `{field}` |")), "{field}");
             }
         }
+    }
+
+    #[test]
+    fn an_analysis_without_noise_needs_a_reader() {
+        let mut spec = JobSpec::from_toml(QUESTION).unwrap();
+        let summary = r#"{"summary": {"characteristics": [{"number": {"column": "x", "min": 0.0, "max": 10.0}}]}}"#;
+        spec.query.as_mut().unwrap().analysis = Some(serde_json::from_str(summary).unwrap());
+        assert_eq!(objection(&spec, true), None);
+        spec.query.as_mut().unwrap().noise_multiplier = 0.0;
+        assert_eq!(objection(&spec, true), Some(Objection::ExactAnalysis));
     }
 }

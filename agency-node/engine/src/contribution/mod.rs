@@ -3,6 +3,7 @@
 //! The order of the privacy argument (see `dp/`): what leaves [`make`] is the only thing derived from records that is
 //! ever sent, and only masked. Each kind of release has a file that says what records become in it.
 
+mod analysis;
 mod attribution;
 mod calibration;
 mod comparing;
@@ -25,6 +26,7 @@ use tributary_job::{Job, JobSpec, ModelState, Operation, OperationPlan, Plan};
 use tributary_secagg::Lanes;
 use tributary_training::{Explained, Trainer};
 
+pub(crate) use self::analysis::analysis_vector;
 pub use self::attribution::{Scored, scores_of_each};
 pub use self::error::ContributionError;
 pub(crate) use self::gradients::{clipped_gradients, clipped_gradients_within};
@@ -129,6 +131,13 @@ pub(crate) struct MaskableVector {
     pub(crate) rows: ComputedRows,
     /// As [`Vector::client_state`].
     pub(crate) client_state: Option<Vec<f32>>,
+}
+
+impl From<Lanes> for MaskableVector {
+    /// A vector that no trainer has computed.
+    fn from(lanes: Lanes) -> Self {
+        Self { lanes, non_finite: 0, rows: ComputedRows::default(), client_state: None }
+    }
 }
 
 /// What an agency adds to a round, noise included.

@@ -14,7 +14,13 @@ impl Contribution for Query {
         Err(ContributionError::QuestionAsRound)
     }
 
-    fn leaves(&self, _: &Plan, operation: &OperationPlan) -> String {
+    fn leaves(&self, plan: &Plan, operation: &OperationPlan) -> String {
+        if plan.is_analysis {
+            let (rounds, (_, sums)) = (plan.rounds, operation.analysis_vector());
+            return format!(
+                "one masked vector of {sums} sums in each round of the analysis ({rounds} in all)"
+            );
+        }
         format!(
             "one masked vector of {} sums for the answer, and another one with fresh noise each time the round has to be \
              repeated (up to {} attempts)",

@@ -8,7 +8,7 @@
 
 use tributary_data::Dataset;
 use tributary_dp::{DiscreteGaussian, PreparedNoise, SecretRng};
-use tributary_job::{Job, ModelState, OperationPlan};
+use tributary_job::{Job, JobSpec, ModelState, OperationPlan, Plan};
 use tributary_secagg::Lanes;
 use tributary_training::Trainer;
 
@@ -78,6 +78,28 @@ pub fn answer(
     seed: [u8; 32],
 ) -> Result<Lanes, ContributionError> {
     contribution::counted(operation, sums, prepared(operation, Some(noise), seed))
+}
+
+/// As [`vector`], for the round of an analysis that follows `state`. Without `noise`, the plan must have none either.
+///
+/// # Errors
+/// If the job is no analysis.
+pub fn analysis_vector(
+    job: (&JobSpec, &Plan),
+    state: &ModelState,
+    table: &tributary_job::analyses::Table,
+    noise: Option<&DiscreteGaussian>,
+    seed: [u8; 32],
+) -> Result<Lanes, ContributionError> {
+    let (operation, mut rng) = (job.1.main(), SecretRng::danger_deterministic(seed));
+    contribution::analysis_vector(
+        job,
+        operation,
+        state,
+        table,
+        prepared(operation, noise, seed),
+        &mut rng,
+    )
 }
 
 /// As a node does: the noise comes first, from a generator of its own.

@@ -1,4 +1,4 @@
-//! What a job's vectors are computed from: records with a trainer, or the sums of a question.
+//! What a job's vectors are computed from: records with a trainer, the sums of a question, or the rows of an analysis.
 //!
 //! Read once, when the job is accepted, and again only if the dataset has changed and somebody has approved that. No cell
 //! decides whether it can be read.
@@ -6,6 +6,7 @@
 use tributary_data::{DataError, Dataset};
 use tributary_dp::Release;
 use tributary_job::Job;
+use tributary_job::analyses::Table;
 use tributary_job::query::QuerySpec;
 use tributary_training::Trainer;
 use tributary_wire::session::{RefusalCode, RefusalDetail};
@@ -79,6 +80,8 @@ pub(super) enum Input {
     /// A question's sums over the whole table, in steps of its release's grid. Counted before a round opens, so that
     /// nobody sees how long it takes. Noise comes in each attempt.
     Sums(Zeroizing<Vec<i64>>),
+    /// The rows of a statistical analysis, which every round sums anew.
+    Rows(Table),
 }
 
 impl Input {
@@ -91,6 +94,14 @@ impl Input {
         hidden: &[String],
     ) -> Result<(Self, String), Deferral> {
         let spec = job.spec();
+        if let Some(query) = spec.query.as_ref().filter(|query| query.analysis.is_some()) {
+            let (table, version) = of_one_version(source, || {
+                let mut rng = (setup.randomness)().map_err(|error| error.to_string())?;
+                (source.read_analysis)(query, hidden, &mut rng)
+            })?;
+            let agency = spec.agencies.iter().position(|name| *name == setup.agency);
+            return Ok((Self::Rows(table.at_agency(agency.unwrap_or_default())), version));
+        }
         if let Some(query) = &spec.query {
             let (sums, version) = count(setup, source, (job, query), hidden)?;
             return Ok((Self::Sums(sums), version));

@@ -108,7 +108,12 @@ pub type QueryCounter = Box<
 
 /// Reads the rows of an analysis. The names are those of the columns that it must not read.
 pub type AnalysisReader = Box<
-    dyn Fn(&QuerySpec, &[String], &mut SecretRng) -> Result<tributary_job::analyses::Table, DatasetProblem> + Send,
+    dyn Fn(
+            &QuerySpec,
+            &[String],
+            &mut SecretRng,
+        ) -> Result<tributary_job::analyses::Table, DatasetProblem>
+        + Send,
 >;
 
 /// Names what a dataset holds now.

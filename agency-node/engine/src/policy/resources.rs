@@ -72,7 +72,9 @@ const PLACES: u64 = 4;
 pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let (spec, plan) = (job.spec(), job.plan());
     if let Some(query) = &spec.query {
-        let sums = u64::from(plan.main().vector_len).saturating_mul(PER_COORDINATE);
+        // An analysis keeps the sum of every round, as integers and as real numbers, in two states at a time.
+        let kept = if plan.is_analysis { 32 * u64::from(plan.rounds) } else { 0 };
+        let sums = u64::from(plan.main().vector_len).saturating_mul(PER_COORDINATE + kept);
         return mib(sums.saturating_add(counting(query, declared_records)).saturating_add(BASE));
     }
     // Those of evaluations are short whatever the model.
@@ -119,10 +121,16 @@ pub fn seconds_a_round(job: &Job, declared_records: u64) -> Option<f64> {
     Some(3.0 * records * (computed / MULTIPLY_ADDS + begun) + records.min(declared) * frozen)
 }
 
-/// What counting takes besides the sums. Rows are read one by one and not kept.
+/// What counting takes besides the sums. A question in SQL reads rows one by one and does not keep them.
 fn counting(query: &QuerySpec, declared_records: u64) -> u64 {
     let texts = query.columns.values().filter(|column| matches!(column, Column::Text { .. }));
     let texts = texts.count() as u64 * TEXTS;
+    if query.analysis.is_some() {
+        // An analysis keeps every row, and the end of each unit. With persons the rows are copied once more, and ranked.
+        let row = (query.columns.len() as u64 + 2) * PER_KEPT;
+        let row = if query.person.is_some() { 2 * row + PER_PERSON } else { row };
+        return texts.saturating_add(declared_records.saturating_mul(row));
+    }
     let Some(person) = &query.person else { return texts };
     let kept = |tally: &Tally| {
         let columns: BTreeSet<_> = tally.moments.iter().flat_map(|sums| &sums.columns).collect();

@@ -1,7 +1,7 @@
 //! Resolves the parts of a formula that stand for one column: transformations, categories and binary outcomes.
 
 use anyhow::{Result, bail, ensure};
-use tributary_analyses::regression::{Input, MAX_EXACT_TERMS, Operation, Quantity};
+use tributary_analyses::regression::{Input, MAX_EXACT_TERMS, Quantity, Transformation};
 use tributary_value::matching::truth;
 
 use super::syntax::{Expression, Node};
@@ -48,7 +48,7 @@ fn find_level(levels: &[String], wanted: &str, column: &str) -> Result<usize> {
 
 /// Resolves arithmetic on one column, such as `log(pay + 1)` or `status == "dead"`.
 pub(super) fn quantity(expression: &Expression, schema: &Schema) -> Result<Quantity> {
-    let extend = |inner: &Expression, operations: &[Operation]| -> Result<Quantity> {
+    let extend = |inner: &Expression, operations: &[Transformation]| -> Result<Quantity> {
         let mut quantity = quantity(inner, schema)?;
         quantity.operations.extend_from_slice(operations);
         Ok(quantity)
@@ -60,15 +60,15 @@ pub(super) fn quantity(expression: &Expression, schema: &Schema) -> Result<Quant
     };
     match &expression.node {
         Node::Name(name) => column_kind(schema, name).map(|_| Quantity::from_column(name)),
-        Node::Negation(inner) => extend(inner, &[Operation::Multiply(-1.0)]),
+        Node::Negation(inner) => extend(inner, &[Transformation::Multiply(-1.0)]),
         Node::Call(function, arguments) => {
-            let operations: &[Operation] = match function.trim_start_matches("np.") {
+            let operations: &[Transformation] = match function.trim_start_matches("np.") {
                 "I" => &[],
-                "log" => &[Operation::Log],
-                "log1p" => &[Operation::Add(1.0), Operation::Log],
-                "log2" => &[Operation::Log2],
-                "log10" => &[Operation::Log10],
-                "sqrt" => &[Operation::Sqrt],
+                "log" => &[Transformation::Log],
+                "log1p" => &[Transformation::Add(1.0), Transformation::Log],
+                "log2" => &[Transformation::Log2],
+                "log10" => &[Transformation::Log10],
+                "sqrt" => &[Transformation::Sqrt],
                 _ => {
                     let known = "I, log, log1p, log2, log10 and sqrt, and for terms C, factor, relevel and offset";
                     return Err(expression.error(format!(
@@ -88,28 +88,32 @@ pub(super) fn quantity(expression: &Expression, schema: &Schema) -> Result<Quant
                 let value = values[find_level(values, &literal(right)?, column)?].clone();
                 return extend(
                     left,
-                    &[if *symbol == "==" { Operation::Is(value) } else { Operation::IsNot(value) }],
+                    &[if *symbol == "==" {
+                        Transformation::Is(value)
+                    } else {
+                        Transformation::IsNot(value)
+                    }],
                 );
             }
             match (*symbol, constant(left), constant(right)) {
-                ("+", None, Some(value)) => extend(left, &[Operation::Add(value)]),
-                ("-", None, Some(value)) => extend(left, &[Operation::Add(-value)]),
-                ("*", None, Some(value)) => extend(left, &[Operation::Multiply(value)]),
-                ("/", None, Some(value)) => extend(left, &[Operation::Divide(value)]),
-                ("^", None, Some(value)) => extend(left, &[Operation::Power(value)]),
-                ("<", None, Some(value)) => extend(left, &[Operation::Below(value)]),
-                ("<=", None, Some(value)) => extend(left, &[Operation::AtMost(value)]),
-                (">", None, Some(value)) => extend(left, &[Operation::Above(value)]),
-                (">=", None, Some(value)) => extend(left, &[Operation::AtLeast(value)]),
-                ("==", None, Some(value)) => extend(left, &[Operation::Equals(value)]),
-                ("!=", None, Some(value)) => extend(left, &[Operation::Differs(value)]),
-                ("+", Some(value), None) => extend(right, &[Operation::Add(value)]),
+                ("+", None, Some(value)) => extend(left, &[Transformation::Add(value)]),
+                ("-", None, Some(value)) => extend(left, &[Transformation::Add(-value)]),
+                ("*", None, Some(value)) => extend(left, &[Transformation::Multiply(value)]),
+                ("/", None, Some(value)) => extend(left, &[Transformation::Divide(value)]),
+                ("^", None, Some(value)) => extend(left, &[Transformation::Power(value)]),
+                ("<", None, Some(value)) => extend(left, &[Transformation::Below(value)]),
+                ("<=", None, Some(value)) => extend(left, &[Transformation::AtMost(value)]),
+                (">", None, Some(value)) => extend(left, &[Transformation::Above(value)]),
+                (">=", None, Some(value)) => extend(left, &[Transformation::AtLeast(value)]),
+                ("==", None, Some(value)) => extend(left, &[Transformation::Equals(value)]),
+                ("!=", None, Some(value)) => extend(left, &[Transformation::Differs(value)]),
+                ("+", Some(value), None) => extend(right, &[Transformation::Add(value)]),
                 ("-", Some(value), None) => {
-                    extend(right, &[Operation::Multiply(-1.0), Operation::Add(value)])
+                    extend(right, &[Transformation::Multiply(-1.0), Transformation::Add(value)])
                 }
-                ("*", Some(value), None) => extend(right, &[Operation::Multiply(value)]),
+                ("*", Some(value), None) => extend(right, &[Transformation::Multiply(value)]),
                 ("/", Some(value), None) => {
-                    extend(right, &[Operation::Power(-1.0), Operation::Multiply(value)])
+                    extend(right, &[Transformation::Power(-1.0), Transformation::Multiply(value)])
                 }
                 _ => Err(unsupported()),
             }
@@ -140,13 +144,13 @@ pub(super) fn outcome(
                 "{name} must be a number or have two values, but it has {}; name the event, as in I({name} == {example:?})",
                 values.len()
             );
-            event.cloned().map(Operation::Is)
+            event.cloned().map(Transformation::Is)
         }
         ColumnKind::Number { min, max, values: Some(values), .. }
             if is_binary && (*min < 0.0 || *max > 1.0) =>
         {
             match values[..] {
-                [_, larger] => Some(Operation::Equals(larger)),
+                [_, larger] => Some(Transformation::Equals(larger)),
                 _ => None,
             }
         }

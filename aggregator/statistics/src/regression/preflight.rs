@@ -1,7 +1,7 @@
 //! Finds the mistakes in a model that the public description of the columns shows, before any budget is spent.
 
 use anyhow::Result;
-use tributary_analyses::regression::{Operation, Regression};
+use tributary_analyses::regression::{Regression, Transformation};
 use tributary_analyses::{Context, Method, Table, Variable, VariableKind};
 
 use super::inputs::column_kind;
@@ -33,8 +33,8 @@ pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
     let context = context(model, schema)?;
     model.shape(&context)?;
     // Made-up rows can miss the narrow range in which a comparison holds, and would then show a constant.
-    let is_comparison = |operation: &Operation| {
-        use Operation::{Above, AtLeast, AtMost, Below, Differs, Equals, Is, IsNot};
+    let is_comparison = |operation: &Transformation| {
+        use Transformation::{Above, AtLeast, AtMost, Below, Differs, Equals, Is, IsNot};
         matches!(
             operation,
             Above(_)

@@ -61,6 +61,9 @@ impl FactorReader<'_> {
     }
 }
 
+/// The most columns by which rows are grouped.
+const MAX_FACTORS: usize = 6;
+
 /// Assigns rows to the combinations of some factors' levels. The last factor varies fastest.
 pub(super) struct GroupReader<'a> {
     factors: Vec<FactorReader<'a>>,
@@ -69,6 +72,10 @@ pub(super) struct GroupReader<'a> {
 
 impl<'a> GroupReader<'a> {
     pub(super) fn new(factors: &'a [Factor], context: &Context) -> Result<Self, AnalysisError> {
+        // Factors with one level add no groups, but a long list would make the time of a round depend on which rows match.
+        if factors.len() > MAX_FACTORS {
+            return Err(AnalysisError(format!("group by at most {MAX_FACTORS} columns")));
+        }
         let factors =
             factors.iter().map(|factor| factor.reader(context)).collect::<Result<Vec<_>, _>>()?;
         let count = factors.iter().map(|factor| factor.levels).fold(1, usize::saturating_mul);

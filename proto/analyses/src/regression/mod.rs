@@ -19,7 +19,7 @@ mod triangle;
 use design::{Design, Standardisation};
 pub use design::{INTERCEPT, MAX_EXACT_TERMS, MAX_INTERACTION_ORDER, MAX_NOISY_TERMS};
 pub use fit::{Counts, Estimate, Fit, Precision, Withheld};
-pub use spec::{Factor, Family, Input, Operation, Quantity, Regression, Response};
+pub use spec::{Factor, Family, Input, Quantity, Regression, Response, Transformation};
 
 use crate::{
     AnalysisError, Context, Contribution, Method, PublishedSum, RoundProgram, Shape, Table, Unit,

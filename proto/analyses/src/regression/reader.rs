@@ -1,6 +1,6 @@
 //! Computes one input of a model from a row's cells, and derives its public range.
 
-use super::spec::{Operation, Quantity};
+use super::spec::{Quantity, Transformation};
 use crate::{AnalysisError, Context, VariableKind};
 
 const MAX_OPERATIONS: usize = 8;
@@ -16,7 +16,7 @@ const POLE_DISTANCE: f64 = 1e-5;
 pub(super) struct Reader {
     /// The index of the cell in a row, or `None` for the agency's index.
     cell: Option<usize>,
-    operations: Vec<Operation>,
+    operations: Vec<Transformation>,
     /// The number of values that the card lists, for a categorical column; infinite otherwise.
     listed: f64,
     /// The value that stands for each level; empty for a number.
@@ -59,8 +59,8 @@ impl Reader {
             match (operations.first_mut(), levels.is_empty()) {
                 (None, false) => {}
                 (Some(first), true) => match &*first {
-                    Operation::Is(text) => *first = Operation::Equals(code(text)?),
-                    Operation::IsNot(text) => *first = Operation::Differs(code(text)?),
+                    Transformation::Is(text) => *first = Transformation::Equals(code(text)?),
+                    Transformation::IsNot(text) => *first = Transformation::Differs(code(text)?),
                     _ => {
                         return Err(fail(
                             "the column is a category; compare it with one of its values in quotes",
@@ -71,7 +71,7 @@ impl Reader {
             }
         }
         for operation in &operations {
-            if matches!(operation, Operation::Is(_) | Operation::IsNot(_)) {
+            if matches!(operation, Transformation::Is(_) | Transformation::IsNot(_)) {
                 return Err(fail("only a category can be compared with a text"));
             }
             range = map_range(operation, range);
@@ -122,32 +122,32 @@ impl Reader {
     }
 }
 
-fn apply(operation: &Operation, value: f64) -> f64 {
+fn apply(operation: &Transformation, value: f64) -> f64 {
     match *operation {
-        Operation::Add(constant) => value + constant,
-        Operation::Multiply(constant) => value * constant,
-        Operation::Divide(constant) => value / constant,
-        Operation::Power(2.0) => value * value,
-        Operation::Power(constant) => libm::pow(value, constant),
-        Operation::Log => libm::log(value),
-        Operation::Log2 => libm::log2(value),
-        Operation::Log10 => libm::log10(value),
-        Operation::Sqrt => value.sqrt(),
-        Operation::Below(constant) => f64::from(value < constant),
-        Operation::AtMost(constant) => f64::from(value <= constant),
-        Operation::Above(constant) => f64::from(value > constant),
-        Operation::AtLeast(constant) => f64::from(value >= constant),
-        Operation::Equals(constant) => f64::from(value == constant),
-        Operation::Differs(constant) => f64::from(value != constant),
-        Operation::Is(_) | Operation::IsNot(_) => f64::NAN,
+        Transformation::Add(constant) => value + constant,
+        Transformation::Multiply(constant) => value * constant,
+        Transformation::Divide(constant) => value / constant,
+        Transformation::Power(2.0) => value * value,
+        Transformation::Power(constant) => libm::pow(value, constant),
+        Transformation::Log => libm::log(value),
+        Transformation::Log2 => libm::log2(value),
+        Transformation::Log10 => libm::log10(value),
+        Transformation::Sqrt => value.sqrt(),
+        Transformation::Below(constant) => f64::from(value < constant),
+        Transformation::AtMost(constant) => f64::from(value <= constant),
+        Transformation::Above(constant) => f64::from(value > constant),
+        Transformation::AtLeast(constant) => f64::from(value >= constant),
+        Transformation::Equals(constant) => f64::from(value == constant),
+        Transformation::Differs(constant) => f64::from(value != constant),
+        Transformation::Is(_) | Transformation::IsNot(_) => f64::NAN,
     }
 }
 
 /// Every operation is monotonic on each side of 0, or a comparison, so its extremes are at the ends, at 0 or at its constant.
-fn map_range(operation: &Operation, (low, high): (f64, f64)) -> (f64, f64) {
+fn map_range(operation: &Transformation, (low, high): (f64, f64)) -> (f64, f64) {
     let near_zero = (high - low) * POLE_DISTANCE;
     let constant = match *operation {
-        Operation::Equals(constant) | Operation::Differs(constant) => constant,
+        Transformation::Equals(constant) | Transformation::Differs(constant) => constant,
         _ => low,
     };
     let beside_zero = if low <= 0.0 { [near_zero, -near_zero] } else { [low; 2] };

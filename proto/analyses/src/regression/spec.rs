@@ -60,13 +60,13 @@ pub struct Quantity {
     pub column: String,
     /// The operations that are applied to the cell, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub operations: Vec<Operation>,
+    pub operations: Vec<Transformation>,
 }
 
 /// One step of a transformation. Comparisons give 1 or 0.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Operation {
+pub enum Transformation {
     /// Adds a constant.
     Add(f64),
     /// Multiplies by a constant.
@@ -191,23 +191,23 @@ impl Quantity {
                 )
             };
             (text, strength) = match operation {
-                Operation::Add(value) if *value < 0.0 => infix(1, 1, format!(" - {}", -value)),
-                Operation::Add(value) => infix(1, 1, format!(" + {value}")),
-                Operation::Multiply(value) => infix(2, 2, format!(" * {value}")),
-                Operation::Divide(value) => infix(2, 2, format!("/{value}")),
-                Operation::Power(value) => infix(4, 3, format!("^{value}")),
-                Operation::Log => (format!("log({text})"), 4),
-                Operation::Log2 => (format!("log2({text})"), 4),
-                Operation::Log10 => (format!("log10({text})"), 4),
-                Operation::Sqrt => (format!("sqrt({text})"), 4),
-                Operation::Below(value) => infix(1, 0, format!(" < {value}")),
-                Operation::AtMost(value) => infix(1, 0, format!(" <= {value}")),
-                Operation::Above(value) => infix(1, 0, format!(" > {value}")),
-                Operation::AtLeast(value) => infix(1, 0, format!(" >= {value}")),
-                Operation::Equals(value) => infix(1, 0, format!(" == {value}")),
-                Operation::Differs(value) => infix(1, 0, format!(" != {value}")),
-                Operation::Is(value) => infix(1, 0, format!(" == {value:?}")),
-                Operation::IsNot(value) => infix(1, 0, format!(" != {value:?}")),
+                Transformation::Add(value) if *value < 0.0 => infix(1, 1, format!(" - {}", -value)),
+                Transformation::Add(value) => infix(1, 1, format!(" + {value}")),
+                Transformation::Multiply(value) => infix(2, 2, format!(" * {value}")),
+                Transformation::Divide(value) => infix(2, 2, format!("/{value}")),
+                Transformation::Power(value) => infix(4, 3, format!("^{value}")),
+                Transformation::Log => (format!("log({text})"), 4),
+                Transformation::Log2 => (format!("log2({text})"), 4),
+                Transformation::Log10 => (format!("log10({text})"), 4),
+                Transformation::Sqrt => (format!("sqrt({text})"), 4),
+                Transformation::Below(value) => infix(1, 0, format!(" < {value}")),
+                Transformation::AtMost(value) => infix(1, 0, format!(" <= {value}")),
+                Transformation::Above(value) => infix(1, 0, format!(" > {value}")),
+                Transformation::AtLeast(value) => infix(1, 0, format!(" >= {value}")),
+                Transformation::Equals(value) => infix(1, 0, format!(" == {value}")),
+                Transformation::Differs(value) => infix(1, 0, format!(" != {value}")),
+                Transformation::Is(value) => infix(1, 0, format!(" == {value:?}")),
+                Transformation::IsNot(value) => infix(1, 0, format!(" != {value:?}")),
             };
         }
         if strength < 4 { format!("I({text})") } else { text }

@@ -91,7 +91,7 @@ fn what_compares_groups_comes_last_whatever_comes_before() {
     // The state carries both kinds of sums, whose bytes `run` reads back.
     let often = of(&often.replace("epsilon = 2.0", "noise_multiplier = 1.0"));
     let best = run(&often, &[counted(&often, [0.7, 0.7])]);
-    let sums = (best.fairness.map(|sums| sums.len()), best.evaluations.map(|e| e.sums.len()));
+    let sums = (best.kept_sums.map(|sums| sums.len()), best.evaluations.map(|e| e.sums.len()));
     assert_eq!((best.completed, sums), (15, (Some(1), Some(3))));
     assert_eq!(job("").plan().rounds, 13);
 }
@@ -161,22 +161,22 @@ fn a_state_with_other_sums_is_none_of_this_job() {
     let good = run(&job, &[counted(&job, [0.5, 0.8]), direction]);
     let refused = |change: &dyn Fn(&mut Vec<Vec<i64>>)| {
         let mut state = good.clone();
-        change(state.fairness.as_mut().unwrap());
+        change(state.kept_sums.as_mut().unwrap());
         plan.check_fairness(&state).unwrap_err().to_string()
     };
     assert!(refused(&|sums| sums.truncate(1)).contains("other sums"));
     assert!(refused(&|sums| sums[1].truncate(1)).contains("other sums"));
     let passed = counted(&job, [0.7, 0.7]);
     assert!(refused(&|sums| sums[0].clone_from(&passed)).contains("had ended the job"));
-    let without = ModelState { fairness: None, ..good.clone() };
+    let without = ModelState { kept_sums: None, ..good.clone() };
     assert!(plan.check_fairness(&without).is_err());
     let hash = |state: &ModelState| state.hash(&job.hash());
     assert_ne!(hash(&without), hash(&good));
     // Other jobs have no such bytes, and read none.
     let plain = of(JOB);
     let first = plain.initial_state();
-    let foreign = ModelState { fairness: Some(Vec::new()), ..first.clone() };
-    assert_eq!((first.fairness.as_ref(), first.encode().len()), (None, plain.state_bytes().0));
+    let foreign = ModelState { kept_sums: Some(Vec::new()), ..first.clone() };
+    assert_eq!((first.kept_sums.as_ref(), first.encode().len()), (None, plain.state_bytes().0));
     assert!(plain.plan().check_fairness(&foreign).is_err());
     assert!(plain.plan().read_state(&foreign.encode()).is_err());
 }

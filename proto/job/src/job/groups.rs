@@ -25,7 +25,7 @@ impl Job {
     /// What the fairness round of a state says; `None` if the job has none, or not yet.
     #[must_use]
     pub fn fairness(&self, state: &ModelState) -> Option<Checked> {
-        let (gate, sums) = self.plan().gate.as_ref().zip(state.fairness.as_ref())?;
+        let (gate, sums) = self.plan().gate.as_ref().zip(state.kept_sums.as_ref())?;
         Some(gate.judge(sums.first()?))
     }
 

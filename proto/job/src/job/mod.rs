@@ -116,7 +116,10 @@ impl Job {
     /// Paid attempts that the job may lose before it fails.
     #[must_use]
     pub fn spare_attempts(&self) -> u32 {
-        if self.spec().is_question() {
+        if self.spec().analysis().is_some() {
+            // A reserve would have to come out of its epsilon and widen every interval, while its rounds take seconds.
+            0
+        } else if self.spec().is_question() {
             // Agencies have reserved every attempt of a question's one round.
             u32::from(self.plan.max_attempts)
         } else {

@@ -73,9 +73,9 @@ impl Plan {
             }
             _ => 0,
         };
-        let fairness =
-            self.gate.as_ref().map_or(0, |_| group_sums::most_bytes(&self.check_lengths()));
-        (least, least + clip + fairness + evaluations)
+        let keeps_sums = self.gate.is_some() || self.is_analysis;
+        let sums = if keeps_sums { group_sums::most_bytes(&self.check_lengths()) } else { 0 };
+        (least, least + clip + sums + evaluations)
     }
 
     /// Reads the canonical bytes of a state. Whether the job can have come to it is for its certificate to say, and for

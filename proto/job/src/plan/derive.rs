@@ -73,7 +73,9 @@ impl Plan {
         };
         // A node's key chains are hashed forward from the beginning of an epoch, and no further.
         let schedule = Schedule::of(spec, goes_on);
-        let others = 1 + u64::from(schedule.evaluations.max(1)) + u64::from(schedule.checks);
+        let others = u64::from(schedule.queries.max(1))
+            + u64::from(schedule.evaluations.max(1))
+            + u64::from(schedule.checks);
         let rounds = u64::from(spec.training.rounds) + others;
         let max_attempts = max_attempts(spec, version, rounds);
         let steps = rounds * u64::from(max_attempts);
@@ -114,6 +116,7 @@ impl Plan {
             schedule,
             rules,
             gate,
+            is_analysis: spec.analysis().is_some(),
             max_attempts,
             max_empty_rounds,
             batch,
@@ -130,7 +133,9 @@ impl Plan {
 fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
     match &spec.data.text {
         // Lanes have 31 bits and a sign.
-        _ if spec.is_question() && version.counts_large_tables() => (1 << 31) - 1,
+        _ if spec.is_question() && spec.analysis().is_none() && version.counts_large_tables() => {
+            (1 << 31) - 1
+        }
         Some(_) => MAX_WINDOWS_PER_NODE,
         None => MAX_RECORDS_PER_NODE,
     }
@@ -158,6 +163,8 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
     let least = if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
     let corrupt = spec.corrupt_fraction.max(least);
     let everybody = match job.privacy.mode {
+        // An analysis combines the sums of its rounds, so they must all be over the same records.
+        _ if job.analysis().is_some() => true,
         // The yardstick's noise is made of all shares.
         PrivacyMode::Central => true,
         // Two exact sums of one round over different agencies differ by somebody's vector.

@@ -71,6 +71,8 @@ pub struct Plan {
     pub rules: Option<Rules>,
     /// What follows from the round of fairness; absent unless the job has one.
     pub gate: Option<Gate>,
+    /// Whether the job is a statistical analysis, whose state keeps the sum of every round.
+    pub is_analysis: bool,
     /// Number of secure rounds in all; fewer run where the job stops early.
     pub rounds: u32,
     /// Attempts one round may take.
@@ -180,7 +182,7 @@ impl Plan {
             growth.begin(&mut state.parameters);
         }
         state.evaluations = self.rules.map(|_| Evaluations::default());
-        state.fairness = self.gate.as_ref().map(|_| Vec::new());
+        state.kept_sums = (self.gate.is_some() || self.is_analysis).then(Vec::new);
         match &training.server {
             Some(rule) => {
                 ModelState { second_moment: Some(rule.initial(self.layout.total())), ..state }

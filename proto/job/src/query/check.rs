@@ -50,7 +50,7 @@ impl QuerySpec {
     /// All mistakes.
     pub fn validate(&self) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
-        let noise = (0.1..=1e6).contains(&self.noise_multiplier);
+        let noise = (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
         found.unless(noise, "noise_multiplier", "must be between 0.1 and 1e6");
         found.unless(self.columns.len() <= MAX_COLUMNS, "columns", "at most 64");
         for (name, column) in &self.columns {
@@ -58,7 +58,8 @@ impl QuerySpec {
         }
         if let Some(person) = &self.person {
             found.check(check_name("person.column", &person.column));
-            let records = (1..=MAX_RECORDS_PER_PERSON).contains(&person.records);
+            let records = (1..=MAX_RECORDS_PER_PERSON).contains(&person.records)
+                || (self.is_exact_analysis() && person.records == u32::MAX);
             found.unless(records, "person.records", "must be between 1 and 256");
         }
         let filters = self.tables.iter().filter_map(|tally| tally.filter.as_ref());
@@ -71,6 +72,10 @@ impl QuerySpec {
             return found.end();
         }
         found.check(check_filter("filter", self.filter.as_ref(), &self.columns));
+        if let Some(analysis) = &self.analysis {
+            found.check(self.check_analysis(analysis));
+            return found.end();
+        }
         found.unless(self.groups.len() <= MAX_GROUPS, "groups", "at most 4");
         for (at, key) in self.groups.iter().enumerate() {
             found.check(key.validate(&format!("groups.{at}"), &self.columns));

@@ -8,6 +8,7 @@
 //!
 //! Knows no SQL, no file and no agency.
 
+mod analysis;
 mod answer;
 mod check;
 mod draws;
@@ -25,6 +26,7 @@ mod time;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use tributary_analyses::Analysis;
 
 pub use answer::{Accuracy, Answer, AnswerValue, Figure, Having, Order, Output, Selection};
 pub use check::{MAX_CELLS, MAX_DEPTH, MAX_GROUPS, MAX_OUTPUTS, MAX_TABLES, MAX_VALUES};
@@ -56,8 +58,11 @@ pub struct QuerySpec {
     /// Whose presence is hidden: a person with all of their rows; without it a single row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<Person>,
-    /// Standard deviation of the honest noise over what one unit can change.
+    /// Standard deviation of the honest noise over what one unit can change. Only an analysis may have 0, for exact sums.
     pub noise_multiplier: f64,
+    /// The statistical analysis that takes the place of `groups`, `tables` and `answer`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub analysis: Option<Analysis>,
 }
 
 /// How the cells of a column are understood.
@@ -105,6 +110,15 @@ impl QuerySpec {
     /// Columns of the table that it reads, each once, without that of persons.
     pub fn sources(&self) -> BTreeSet<&str> {
         self.columns.iter().map(|(name, column)| column.source(name)).collect()
+    }
+
+    /// Whether its answer has a weighted sum or mean, which agencies know since manifest version 13.
+    pub fn has_weighted_figures(&self) -> bool {
+        let answer = &self.answer;
+        let columns = answer.columns.iter().map(|output| &output.formula);
+        let order = answer.order.iter().map(|order| &order.formula);
+        let having = answer.having.iter().flat_map(Having::formulas);
+        columns.chain(order).chain(having).any(Formula::is_weighted)
     }
 
     /// Whether it reads days, which agencies know since [`Version::WITH_DAYS`](crate::Version::WITH_DAYS).

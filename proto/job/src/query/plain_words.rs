@@ -12,6 +12,11 @@ use crate::version::Version;
 const NAMED: usize = 12;
 
 impl QuerySpec {
+    /// Describes the question or analysis as these agencies are asked it. The last line says what leaves an agency.
+    pub fn describe(&self, agencies: &[String]) -> Vec<String> {
+        self.describe_analysis(agencies).unwrap_or_else(|| self.in_words())
+    }
+
     /// What is asked, and what leaves the agency: a line for each table of sums, and one for all.
     pub fn in_words(&self) -> Vec<String> {
         let rows = match &self.filter {

@@ -35,6 +35,7 @@ pub(crate) fn spec() -> QuerySpec {
         answer: selection(vec![n, mean]),
         person: None,
         noise_multiplier: 20.0,
+        analysis: None,
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) fn holdout(job: &Outline<'_>) -> f64 {
 /// it.
 pub(super) fn keep(round: &Round<'_>, next: &mut ModelState) {
     next.completed += 1;
-    next.fairness.get_or_insert_default().push(round.sum.to_vec());
+    next.kept_sums.get_or_insert_default().push(round.sum.to_vec());
 }
 
 /// What follows from the fairness round of a job, if it has one.
@@ -69,7 +69,7 @@ impl Plan {
     /// apart whose gap could be explained.
     #[must_use]
     pub fn is_settled(&self, state: &ModelState) -> bool {
-        let first = state.fairness.as_ref().and_then(|sums| sums.first());
+        let first = state.kept_sums.as_ref().and_then(|sums| sums.first());
         let judged = self.gate.as_ref().zip(first);
         state.completed < self.rounds && judged.is_some_and(|(gate, sum)| !gate.leaves_a_gap(sum))
     }
@@ -81,7 +81,13 @@ impl Plan {
     /// What does not fit.
     pub fn check_fairness(&self, state: &ModelState) -> Result<(), StateError> {
         let refuse = |text: &str| Err(StateError(text.to_owned()));
-        let (gate, sums) = match (&self.gate, &state.fairness) {
+        let (gate, sums) = match (&self.gate, &state.kept_sums) {
+            (_, Some(sums)) if self.is_analysis && sums.len() == state.completed as usize => {
+                return Ok(());
+            }
+            _ if self.is_analysis => {
+                return refuse("other sums than the rounds of its analysis have had");
+            }
             (None, None) => return Ok(()),
             (Some(gate), Some(sums)) => (gate, sums),
             (None, Some(_)) => return refuse("sums about fairness, in a job without any"),
@@ -102,18 +108,21 @@ impl Plan {
 
     /// Values of the sums that a state carries of these rounds, in order.
     pub(crate) fn check_lengths(&self) -> Vec<usize> {
+        if self.is_analysis {
+            return vec![self.main.vector_len as usize; self.rounds as usize];
+        }
         let planned = CHECKS.into_iter().filter_map(|kind| self.of(kind));
         planned.map(|planned| planned.vector_len as usize).collect()
     }
 
     /// The direction round's sum in a state, in real units, and the standard deviation of the noise in each value.
     pub(crate) fn direction_sum(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
-        self.in_units(Operation::Direction, state.fairness.as_ref()?.get(1)?)
+        self.in_units(Operation::Direction, state.kept_sums.as_ref()?.get(1)?)
     }
 
     /// The same of the attribution round.
     pub(crate) fn attribution_sum(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
-        self.in_units(Operation::Attribution, state.fairness.as_ref()?.get(2)?)
+        self.in_units(Operation::Attribution, state.kept_sums.as_ref()?.get(2)?)
     }
 
     /// With the noise of the whole roster: fewer agencies make less.

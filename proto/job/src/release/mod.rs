@@ -2,6 +2,7 @@
 //!
 //! Knows no records and no rounds of the protocol.
 
+mod analysis;
 mod attribution;
 mod direction;
 mod evaluation;

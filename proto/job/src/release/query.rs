@@ -9,9 +9,12 @@ use crate::plan::Plan;
 pub(super) struct Query;
 
 impl Kind for Query {
-    /// One round, whose every attempt is a release by itself.
+    /// A question in SQL has one round, whose every attempt is a release by itself.
     fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let query = job.spec.query.as_ref()?;
+        if let Some(shape) = job.spec.analysis_shape() {
+            return Some(super::analysis::plan(job, query, shape));
+        }
         let parameters = query.release(&job.thresholds, job.max_records, job.version);
         let parameters = job.adapt_to_cohort(parameters);
         Some(job.plan(Operation::Query, &parameters, u32::from(job.max_attempts)))
@@ -21,8 +24,11 @@ impl Kind for Query {
         Reach::Outline
     }
 
-    /// The round's certificate covers the sum, and nothing else follows from it.
-    fn apply(&self, _: &Round<'_>, next: &mut ModelState) {
+    /// The round's certificate covers the sum. An analysis keeps its sums in the state, because later rounds depend on them.
+    fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
+        if let Some(sums) = &mut next.kept_sums {
+            sums.push(round.sum.to_vec());
+        }
         next.completed += 1;
     }
 }

@@ -14,7 +14,7 @@ pub(super) struct Training;
 
 impl Kind for Training {
     fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
-        (!job.schedule.asks).then(|| plan(job))
+        (job.schedule.queries == 0).then(|| plan(job))
     }
 
     fn reach(&self, plan: &Plan) -> Reach {

@@ -176,6 +176,7 @@ fn of_question(query: &QuerySpec) -> Vec<ColumnRead<'_>> {
         answer: _,
         person,
         noise_multiplier: _,
+        analysis: _,
     } = query;
     let person = person.iter().map(|Person { column, records: _ }| ColumnRead::person(column));
     query.sources().into_iter().map(ColumnRead::one).chain(person).collect()

@@ -8,12 +8,24 @@ use crate::family::trees::Method;
 /// Every feature that version 13 introduced.
 pub(super) static ALL: &[Feature] = &[
     Feature {
+        is_in: |spec| spec.analysis().is_some(),
+        field: "query.analysis",
+        what: "statistical analyses",
+        lacks: "the one there answers only questions in SQL",
+    },
+    Feature {
         is_in: |spec| {
             spec.model.family().forest().is_some_and(|trees| trees.method != Method::Random)
         },
         field: "model.method",
         what: "greedy or centred trees",
         lacks: "the one there knows only trees with random splits; set model.method = \"random\" to go on without an update",
+    },
+    Feature {
+        is_in: |spec| spec.query.as_ref().is_some_and(|query| query.has_weighted_figures()),
+        field: "query.answer",
+        what: "weighted sums and means",
+        lacks: "the one there knows neither SUM(w * x) nor WEIGHTED_AVG",
     },
     Feature {
         is_in: |spec| spec.training.calibration_rounds > 0,

@@ -13,7 +13,7 @@ use super::cached_vector::CachedVector;
 use super::client_state::ClientState;
 use crate::audit::Event;
 use crate::book::{Book, BookError, ChargeEntry};
-use crate::contribution::{self, Attempt};
+use crate::contribution::{self, Attempt, MaskableVector};
 use crate::engine::input::Input;
 use crate::engine::{Now, Output, Record, Secret, Setup, constant_time, exact};
 
@@ -330,40 +330,56 @@ impl ActiveJob {
         }
         let operation = &running.operation;
         let noise = self.noise_pool.take(operation, &setup.randomness).map_err(training_failed)?;
-        let (data, trainer, cache) = match &mut self.input {
+        let vector = match &mut self.input {
             Input::Sums(sums) => {
                 return contribution::counted(operation, sums, noise).map_err(training_failed);
             }
-            Input::Records { data, trainer, cache } => (data, trainer, cache),
-        };
-        // What is declared counts units, of which each may have many rows.
-        let (spec, kind) = (self.job.spec(), contribution::of(operation.operation));
-        let cached_rows = match kind.constant_time_rows(spec, operation, data.len() as u64) {
-            planned @ 1.. if setup.constant_time => cache
-                .advance(planned, (operation, &self.state), data, trainer.as_mut())
-                .map_err(training_failed)?,
-            _ => data.len(),
-        };
-        let training_rounds_before = self.job.plan().schedule.trained_in(running.round);
-        let job = Some((&self.job, usize::from(self.me.0)));
-        let vector = contribution::make(
-            Attempt { operation, training_rounds_before, job, cached_rows },
-            data,
-            trainer.as_mut(),
-            &self.state,
-            self.client_state.as_ref().map(ClientState::value),
-            noise,
-            &mut rng,
-        )
-        .map_err(training_failed)?;
-        if setup.constant_time {
-            let table = (data.len(), cached_rows);
-            for rest in contribution::padding::missing_rows((spec, operation), table, vector.rows) {
-                let trainer = trainer.as_mut();
-                constant_time::spend(rest, operation, data, trainer, &self.state, &mut rng)
-                    .map_err(training_failed)?;
+            Input::Rows(table) => {
+                let lanes = contribution::analysis_vector(
+                    (self.job.spec(), self.job.plan()),
+                    operation,
+                    &self.state,
+                    table,
+                    noise,
+                    &mut rng,
+                );
+                MaskableVector::from(lanes.map_err(training_failed)?)
             }
-        }
+            Input::Records { data, trainer, cache } => {
+                // What is declared counts units, of which each may have many rows.
+                let (spec, kind) = (self.job.spec(), contribution::of(operation.operation));
+                let cached_rows = match kind.constant_time_rows(spec, operation, data.len() as u64)
+                {
+                    planned @ 1.. if setup.constant_time => cache
+                        .advance(planned, (operation, &self.state), data, trainer.as_mut())
+                        .map_err(training_failed)?,
+                    _ => data.len(),
+                };
+                let training_rounds_before = self.job.plan().schedule.trained_in(running.round);
+                let job = Some((&self.job, usize::from(self.me.0)));
+                let vector = contribution::make(
+                    Attempt { operation, training_rounds_before, job, cached_rows },
+                    data,
+                    trainer.as_mut(),
+                    &self.state,
+                    self.client_state.as_ref().map(ClientState::value),
+                    noise,
+                    &mut rng,
+                )
+                .map_err(training_failed)?;
+                if setup.constant_time {
+                    let table = (data.len(), cached_rows);
+                    for rest in
+                        contribution::padding::missing_rows((spec, operation), table, vector.rows)
+                    {
+                        let trainer = trainer.as_mut();
+                        constant_time::spend(rest, operation, data, trainer, &self.state, &mut rng)
+                            .map_err(training_failed)?;
+                    }
+                }
+                vector
+            }
+        };
         running.client_state = vector.client_state;
         if let Some(seed) = exact {
             let lanes = Zeroizing::new(operation.pack(&vector.lanes));

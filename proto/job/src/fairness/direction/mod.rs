@@ -48,7 +48,7 @@ impl Direction {
     /// Of a job that explains why its model does not pass; `None` before its fairness round, and where there is no gap to
     /// explain.
     pub(crate) fn after(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
-        let (gate, sums) = plan.gate.as_ref().zip(state.fairness.as_ref())?;
+        let (gate, sums) = plan.gate.as_ref().zip(state.kept_sums.as_ref())?;
         let gap = gate.gap(sums.first()?).filter(|_| gate.spec.attribution)?;
         let holdout = spec.evaluation?.holdout;
         let clipping = Clipping::of(spec, plan, state);

@@ -57,7 +57,7 @@ impl ModelState {
         if let Some(factor) = self.clip_factor {
             out.extend_from_slice(&factor.to_le_bytes());
         }
-        if let Some(sums) = &self.fairness {
+        if let Some(sums) = &self.kept_sums {
             group_sums::encode_into(sums, &mut out);
         }
         if let Some(evaluations) = &self.evaluations {

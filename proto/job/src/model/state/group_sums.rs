@@ -1,4 +1,4 @@
-//! What the state of a job carries along that checks fairness: the sums of those rounds.
+//! The encoding of the sums that a state keeps: those of a fairness check, or of a statistical analysis.
 //!
 //! Part of the state, so that its hash is what a quorum signs. Knows bytes; no plan and no verdict.
 

@@ -32,8 +32,9 @@ pub struct ModelState {
     pub clip_factor: Option<f64>,
     /// The evaluations so far; absent unless the job evaluates on the way.
     pub evaluations: Option<Evaluations>,
-    /// Certified sums of the rounds that compare groups, in order, integer units; absent unless the job has them.
-    pub fairness: Option<Vec<Vec<i64>>>,
+    /// Certified sums that later rounds depend on, in order and in integer units: those that compare groups, or those of an
+    /// analysis. Absent unless the job has such rounds.
+    pub kept_sums: Option<Vec<Vec<i64>>>,
 }
 
 /// Standardisation of numeric features, in units of the scaled cell `u` in `[-1, 1]`.
@@ -146,7 +147,7 @@ impl ModelState {
             normalisation: Normalisation::identity(numeric_features),
             clip_factor: None,
             evaluations: None,
-            fairness: None,
+            kept_sums: None,
         }
     }
 
@@ -272,7 +273,7 @@ impl ModelState {
         if clip_factor.is_some_and(|f| !(1e-3..=1e3).contains(&f)) {
             return Err(StateError("a clip norm out of bounds".into()));
         }
-        let (fairness, rest) = match rest.starts_with(group_sums::TAG) {
+        let (kept_sums, rest) = match rest.starts_with(group_sums::TAG) {
             true => group_sums::decode(rest, checks).map(|(sums, rest)| (Some(sums), rest)),
             false => Some((None, rest)),
         }
@@ -304,7 +305,7 @@ impl ModelState {
             normalisation: Normalisation { mean: take(features), inverse_sd: take(features) },
             clip_factor,
             evaluations,
-            fairness,
+            kept_sums,
         })
     }
 }

@@ -28,7 +28,7 @@ const LEAST_DEVIATIONS: f64 = 3.0;
 const HIDDEN_DEVIATIONS: f64 = 2.0;
 
 /// What is shown of the sums.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Selection {
     /// The columns.

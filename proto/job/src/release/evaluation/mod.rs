@@ -95,7 +95,7 @@ impl Plan {
     /// units, as the state carries them.
     #[must_use]
     pub fn rounds_behind(&self, completed: u32, evaluations: &[Vec<i64>]) -> u32 {
-        if self.schedule.asks {
+        if self.schedule.queries > 0 {
             return completed;
         }
         let rules = self.rules.as_ref().filter(|rules| rules.keep == Keep::Best);

@@ -24,9 +24,9 @@ pub struct Schedule {
     pub every: Option<u32>,
     /// Evaluation rounds.
     pub evaluations: u32,
-    /// Whether the only round is a question's.
+    /// Rounds of a job without a model: 1 for a question in SQL, and more for some analyses.
     #[serde(skip_serializing_if = "is_default")]
-    pub asks: bool,
+    pub queries: u32,
     /// Rounds after the last evaluation that compare groups; fewer run where the model passes.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: u32,
@@ -49,7 +49,9 @@ impl Schedule {
             Some(fairness) if !fairness.attribution => 1,
             Some(_) => CHECKS.len() as u32,
         };
-        Self { statistics, training, every, evaluations, asks: spec.query.is_some(), checks }
+        let queries =
+            spec.analysis_shape().map_or(u32::from(spec.is_question()), |shape| shape.rounds);
+        Self { statistics, training, every, evaluations, queries, checks }
     }
 
     /// Secure rounds in all.
@@ -60,7 +62,7 @@ impl Schedule {
 
     /// Those up to the last evaluation.
     fn before_checks(&self) -> u32 {
-        u32::from(self.statistics) + self.training + self.evaluations + u32::from(self.asks)
+        u32::from(self.statistics) + self.training + self.evaluations + self.queries
     }
 
     /// What a round (counted from 0) computes; `None` past the last.
@@ -69,7 +71,7 @@ impl Schedule {
         if round >= self.rounds() {
             return None;
         }
-        if self.asks {
+        if self.queries > 0 {
             return Some(Operation::Query);
         }
         if let Some(check) = round.checked_sub(self.before_checks()) {

@@ -6,7 +6,7 @@ use super::*;
 
 fn schedule(statistics: bool, training: u32, every: Option<u32>) -> Schedule {
     let evaluations = every.map_or(1, |every| training.div_ceil(every));
-    Schedule { statistics, training, every, evaluations, asks: false, checks: 0 }
+    Schedule { statistics, training, every, evaluations, queries: 0, checks: 0 }
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn ten_rounds_by_hand() {
 
 #[test]
 fn a_question_has_one_round_and_trains_nothing() {
-    let question = Schedule { evaluations: 0, asks: true, ..schedule(false, 0, None) };
+    let question = Schedule { evaluations: 0, queries: 1, ..schedule(false, 0, None) };
     let rounds = [0, 1].map(|round| question.operation(round));
     assert_eq!(rounds, [Some(Operation::Query), None]);
     assert_eq!((question.rounds(), question.trained_in(1)), (1, 0));

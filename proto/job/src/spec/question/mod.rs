@@ -1,10 +1,11 @@
-//! A job that asks a question: one secure round, and no model.
+//! A job without a model: a question in SQL, which takes one secure round, or a statistical analysis, which may take several.
 //!
 //! Its data, model and training are nothing, and stand in no file. Whom it protects and with how much noise follows from
 //! the question. Knows no SQL.
 
 use std::borrow::Cow;
 
+use tributary_analyses::{Analysis, Shape};
 use tributary_ledger::canonical_json;
 
 use super::privacy::default_statistics_noise;
@@ -40,9 +41,14 @@ impl JobSpec {
         let thresholds = SecureAggregationSpec::for_agencies(agencies.len());
         let all = u16::try_from(agencies.len()).unwrap_or(u16::MAX);
         let min_survivors = thresholds.min_survivors.max(USUAL_SURVIVORS.min(all));
+        // The description of an invalid analysis is undefined.
+        if query.analysis.is_some() {
+            query.validate()?;
+            query.analysis_shape(agencies)?;
+        }
         let spec = Self {
             name: name(&query, dataset, agencies, (None, None))?,
-            description: description(&query),
+            description: description(&query, agencies),
             agencies: agencies.to_vec(),
             dataset: dataset.to_owned(),
             data: DataSpec::default(),
@@ -110,9 +116,27 @@ impl JobSpec {
     #[must_use]
     pub fn purpose(&self) -> Cow<'_, str> {
         match &self.query {
-            Some(query) => Cow::Owned(description(query)),
+            Some(query) => Cow::Owned(description(query, &self.agencies)),
             None => Cow::Borrowed(&self.description),
         }
+    }
+
+    /// Returns the statistical analysis that the job asks for, if any.
+    #[must_use]
+    pub fn analysis(&self) -> Option<&Analysis> {
+        self.query.as_ref()?.analysis.as_ref()
+    }
+
+    /// Returns the size of that analysis. The specification must be valid.
+    #[must_use]
+    pub fn analysis_shape(&self) -> Option<Shape> {
+        self.query.as_ref()?.analysis_shape(&self.agencies).ok().flatten()
+    }
+
+    /// Describes the job's question or analysis in plain words. The list is empty for a job that trains a model.
+    #[must_use]
+    pub fn describe_question(&self) -> Vec<String> {
+        self.query.iter().flat_map(|query| query.describe(&self.agencies)).collect()
     }
 
     /// The column that says whose a row is, if persons are told apart.
@@ -140,7 +164,9 @@ impl JobSpec {
                 "is for jobs that train a model, and this one asks a question",
             );
         }
-        found.check(query.validate().map_err(|error| error.within("query")));
+        let checked =
+            query.validate().and_then(|()| query.analysis_shape(&self.agencies).map(drop));
+        found.check(checked.map_err(|error| error.within("query")));
         let privacy = PrivacySpec::of_question(query, self.privacy.delta);
         if !(self.privacy.delta > 0.0 && self.privacy.delta < 0.01) {
             found.say("privacy.delta", "must be in (0, 0.01)");
@@ -156,9 +182,15 @@ impl JobSpec {
 impl PrivacySpec {
     /// That of a question. Numbers that it has no use for are those of mode `none`.
     fn of_question(query: &QuerySpec, delta: f64) -> Self {
-        let persons = query.person.is_some();
+        let mode = if query.is_exact_analysis() {
+            PrivacyMode::None
+        } else if query.person.is_some() {
+            PrivacyMode::Person
+        } else {
+            PrivacyMode::Record
+        };
         Self {
-            mode: if persons { PrivacyMode::Person } else { PrivacyMode::Record },
+            mode,
             epsilon: None,
             noise_multiplier: None,
             delta,
@@ -190,8 +222,8 @@ fn name(
 }
 
 /// What is asked, as far as there is room for it.
-fn description(query: &QuerySpec) -> String {
-    let mut lines = query.in_words();
+fn description(query: &QuerySpec, agencies: &[String]) -> String {
+    let mut lines = query.describe(agencies);
     // The last one says what leaves.
     lines.pop();
     let text = printable(&lines.join(" "));

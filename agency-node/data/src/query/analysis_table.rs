@@ -1,0 +1,146 @@
+//! Reads the rows that a statistical analysis uses into memory, grouped by privacy unit.
+//!
+//! What a unit holds depends on its own rows alone. A row that fails the filter is kept as a unit that is computed and then
+//! discarded, so that neither memory nor the time of a round shows how many rows match.
+
+use std::collections::HashMap;
+
+use rand_core::CryptoRng;
+use tributary_job::analyses;
+use tributary_job::plan::MAX_RECORDS_PER_NODE;
+use tributary_job::query::{Column, QuerySpec, Truth};
+
+use super::QuerySums;
+use super::cells::{CellValue, Cells};
+use super::condition::{Condition, place, seen};
+use super::draw::mixed;
+use crate::error::DataError;
+use crate::persons::Name;
+use crate::source::{Row, Table};
+
+/// Reads a table to its end. The second result has the counts for the agency's own log, and no sums.
+///
+/// # Errors
+/// As [`Table::select`] for the analysis' columns, or if the file cannot be read on. Neither depends on a cell.
+pub fn read_analysis_table(
+    table: &mut dyn Table,
+    spec: &QuerySpec,
+    rng: &mut dyn CryptoRng,
+) -> Result<(analyses::Table, QuerySums), DataError> {
+    let names = spec.analysis.iter().flat_map(|analysis| analysis.method().columns());
+    let variables: Vec<(usize, &Column)> =
+        names.filter_map(|name| Some((place(&name, spec), spec.columns.get(&name)?))).collect();
+    let person_place = super::select_columns(table, spec)?;
+    let (mut cells, filter) =
+        (Cells::of(spec, table.zone()), Condition::of(spec.filter.as_ref(), spec));
+    let mut units = analyses::Table::new(0, variables.len());
+    let mut persons =
+        spec.person.as_ref().map(|person| PersonRows::new(person.records, rng.next_u64()));
+    let (mut row, mut scratch, mut values) = (Row::default(), Vec::new(), Vec::new());
+    let (mut rows, mut unread) = (0, 0);
+    while table.next(&mut row)? {
+        rows += 1;
+        // The plan's allowance for rounding errors covers no more rows.
+        let is_usable = row.defect().is_none() && row.is_text() && rows <= MAX_RECORDS_PER_NODE;
+        if !is_usable || (persons.is_some() && !row.identifies(person_place)) {
+            unread += 1;
+            continue;
+        }
+        let read = cells.read(&row);
+        let matches = filter.holds(read) == Truth::Yes;
+        values.clear();
+        values.extend(variables.iter().map(|(at, column)| encode(seen(read, *at), column)));
+        match &mut persons {
+            Some(persons) => {
+                persons.add(Name::of(row.cell(person_place).text(&mut scratch)), matches, &values)
+            }
+            None if matches => units.push_unit(&values),
+            None => units.push_discarded_unit(&values),
+        }
+    }
+    if let Some(persons) = persons {
+        persons.move_into(&mut units, variables.len());
+    }
+    let (bad_numbers, beyond) = (cells.bad_numbers, cells.beyond(spec));
+    Ok((units, QuerySums { sums: Vec::new(), rows, unread, bad_numbers, beyond }))
+}
+
+/// Encodes a cell as [`analyses::VariableKind`] describes.
+fn encode(cell: CellValue, column: &Column) -> f64 {
+    match (cell, column.bounds()) {
+        (CellValue::Number(number), Some((min, max))) => number.max(min).min(max),
+        (CellValue::Listed(index), _) => index as f64,
+        (CellValue::Other, _) => column.values().len() as f64,
+        _ => f64::NAN,
+    }
+}
+
+/// All rows with their persons, from which at most `limit` of each person are drawn.
+///
+/// A row's rank follows from a random key, the person's identifier and the row's position among that person's rows. So
+/// adding a person changes no other person's draw, whatever the key.
+struct PersonRows {
+    limit: usize,
+    key: u64,
+    /// Each person's number in the order of first appearance, and the number of their rows so far.
+    persons: HashMap<Name, (u32, u32)>,
+    rows: Vec<RankedRow>,
+    /// Row-major, in the order of the table.
+    cells: Vec<f64>,
+}
+
+/// The order of the fields is the sort order: by person, with matching rows first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RankedRow {
+    person: u32,
+    fails_filter: bool,
+    rank: u64,
+    index: u32,
+}
+
+impl PersonRows {
+    fn new(limit: u32, key: u64) -> Self {
+        Self {
+            limit: limit as usize,
+            key,
+            persons: HashMap::new(),
+            rows: Vec::new(),
+            cells: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, name: Name, matches: bool, values: &[f64]) {
+        let next = self.persons.len() as u32;
+        let (person, count) = self.persons.entry(name).or_insert((next, 0));
+        *count += 1;
+        // Where all rows count, they keep their order, so that an exact sum can be repeated bit for bit.
+        let counts_all = self.limit == u32::MAX as usize;
+        let rank = if counts_all {
+            0
+        } else {
+            mixed(name.numbers().fold(self.key, mixed), u64::from(*count))
+        };
+        let index = self.rows.len() as u32;
+        self.rows.push(RankedRow { person: *person, fails_filter: !matches, rank, index });
+        self.cells.extend_from_slice(values);
+    }
+
+    fn move_into(mut self, units: &mut analyses::Table, width: usize) {
+        self.rows.sort_unstable();
+        let mut unit = Vec::new();
+        for own in self.rows.chunk_by(|a, b| a.person == b.person) {
+            let drawn = own.get(..self.limit).unwrap_or(own);
+            for rows in drawn.chunk_by(|a, b| a.fails_filter == b.fails_filter) {
+                unit.clear();
+                for row in rows {
+                    unit.extend(self.cells.iter().skip(row.index as usize * width).take(width));
+                }
+                if rows.iter().any(|row| row.fails_filter) {
+                    units.push_discarded_unit(&unit);
+                } else {
+                    units.push_unit(&unit);
+                }
+            }
+        }
+    }
+}

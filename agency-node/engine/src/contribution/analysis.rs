@@ -1,0 +1,36 @@
+//! A round of a statistical analysis: each unit's contribution is clipped to norm 1, summed, rounded, and noise is added.
+
+use tributary_dp::{PreparedNoise, SecretRng};
+use tributary_job::analyses::{Table, sum_units};
+use tributary_job::{JobSpec, ModelState, OperationPlan, Plan};
+use tributary_secagg::Lanes;
+use zeroize::Zeroizing;
+
+use super::ContributionError;
+
+/// Returns the vector of the round that follows `state`, and uses the noise up.
+///
+/// # Errors
+/// If the job is no analysis, or the plan has noise and none is given.
+pub(crate) fn analysis_vector(
+    (spec, plan): (&JobSpec, &Plan),
+    operation: &OperationPlan,
+    state: &ModelState,
+    table: &Table,
+    noise: Option<PreparedNoise>,
+    rng: &mut SecretRng,
+) -> Result<Lanes, ContributionError> {
+    if operation.release().is_some() && noise.is_none() {
+        return Err(ContributionError::MissingNoise);
+    }
+    let asked = spec.query.as_ref().and_then(|query| query.analysis_at(&spec.agencies));
+    let (analysis, context) = asked.ok_or(ContributionError::QuestionAsRound)?;
+    let program = analysis.method().round(&context, &plan.published_sums(state));
+    let (sensitivity, length) = operation.analysis_vector();
+    let sum = Zeroizing::new(sum_units(program.as_ref(), table, length, sensitivity));
+    let mut integers = Zeroizing::new(operation.encode_analysis_sum(&sum, rng));
+    if let Some(noise) = noise {
+        noise.add_to(&mut integers)?;
+    }
+    Ok(operation.to_lanes(&integers))
+}

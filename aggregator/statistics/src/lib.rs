@@ -1,0 +1,25 @@
+//! The researcher's side of statistical analyses: it compiles a command's options into an analysis, and turns the
+//! published sums into tables, figures and files.
+//!
+//! The same code serves local files and real federations. It never sees a record, and knows no jobs, keys or network.
+
+mod default_report;
+mod descriptive;
+mod options;
+mod outcome;
+mod output;
+pub mod plot;
+mod question;
+mod regression;
+mod request;
+mod synthetic;
+
+pub use descriptive::survival::SurvivalArgs;
+pub use descriptive::table1::Table1Args;
+pub use options::{Epsilon, Options, OutputFormat};
+pub use outcome::{Figure, Forecast, Outcome, Report};
+pub use output::Finished;
+pub use question::{AnalysisQuestion, unknown_column};
+pub use regression::RegressArgs;
+pub use request::{ColumnInfo, ColumnKind, Request, Schema};
+pub use synthetic::SynthesizeArgs;

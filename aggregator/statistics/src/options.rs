@@ -1,0 +1,108 @@
+//! The command-line options that all analyses share, on local files and at real agencies.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use tributary_job::query::Person;
+use tributary_job::spec::MAX_RECORDS_PER_PERSON;
+
+/// The range of `--epsilon`. Outside it the noise multiplier would leave the range that agencies accept.
+const EPSILON_RANGE: std::ops::RangeInclusive<f64> = 0.001..=64.0;
+
+const DEFAULT_EPSILON: f64 = 1.0;
+
+/// The options that all analyses share.
+#[derive(Debug, Clone, clap::Args)]
+#[group(id = "analysis-options")]
+pub struct Options {
+    /// The privacy cost of the whole analysis at delta 1e-6, or `none` for exact results that protect nothing [default: 1].
+    #[arg(long, value_name = "E", allow_negative_numbers = true)]
+    pub epsilon: Option<Epsilon>,
+    /// Use only the rows that meet this SQL condition, such as "age >= 18 AND sex = 'female'".
+    #[arg(long = "where", value_name = "CONDITION")]
+    pub condition: Option<String>,
+    /// The column with the person identifier. Persons then are the unit of privacy and of standard errors.
+    #[arg(long, value_name = "COLUMN")]
+    pub person: Option<String>,
+    /// The most rows of one person that count; they are drawn at random [default: 1, or all with --epsilon none].
+    #[arg(long, value_name = "N", requires = "person",
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
+    pub records_per_person: Option<u32>,
+    /// Only show what leaves an agency, what it costs, and how precise the result will be.
+    #[arg(long)]
+    pub plan: bool,
+    /// The output format.
+    #[arg(long, value_enum, default_value_t = OutputFormat::Table)]
+    pub format: OutputFormat,
+    /// Also write the result's plot to this SVG file.
+    #[arg(long, value_name = "FILE", conflicts_with = "plan")]
+    pub svg: Option<PathBuf>,
+}
+
+/// The privacy cost of an analysis; `None` means no noise.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Epsilon(pub Option<f64>);
+
+/// How a result is printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum OutputFormat {
+    /// Tables for people.
+    Table,
+    /// The same tables in Markdown.
+    Markdown,
+    /// Comma-separated values.
+    Csv,
+    /// One JSON object.
+    Json,
+}
+
+impl Options {
+    /// Returns the privacy cost that was asked for; `None` for exact results.
+    pub fn epsilon(&self) -> Option<f64> {
+        self.epsilon.map_or(Some(DEFAULT_EPSILON), |epsilon| epsilon.0)
+    }
+
+    /// Returns the person that is the privacy unit, if any.
+    pub fn unit(&self) -> Option<Person> {
+        let records = match self.epsilon() {
+            Some(_) => self.records_per_person.unwrap_or(1),
+            None => u32::MAX,
+        };
+        self.person.clone().map(|column| Person { column, records })
+    }
+
+    /// Checks the options against each other and the file system, before any privacy budget is spent.
+    ///
+    /// # Errors
+    /// If the plot's folder does not exist, or an option would have no effect.
+    pub fn check(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self.epsilon().is_some() || self.records_per_person.is_none(),
+            "with --epsilon none all rows of a person count: leave out --records-per-person"
+        );
+        let Some(path) = &self.svg else { return Ok(()) };
+        anyhow::ensure!(!path.is_dir(), "--svg {} is a folder: name a file", path.display());
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        anyhow::ensure!(
+            folder.is_none_or(std::path::Path::is_dir),
+            "--svg {}: its folder does not exist; create it first",
+            path.display()
+        );
+        Ok(())
+    }
+}
+
+impl FromStr for Epsilon {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.eq_ignore_ascii_case("none") {
+            return Ok(Self(None));
+        }
+        let epsilon = text.parse().ok().filter(|epsilon| EPSILON_RANGE.contains(epsilon));
+        let (min, max) = EPSILON_RANGE.into_inner();
+        epsilon.map(|epsilon| Self(Some(epsilon))).ok_or_else(|| {
+            format!("give a number from {min} to {max}, or `none` for exact results")
+        })
+    }
+}

@@ -1,0 +1,65 @@
+//! What an analysis has published, and the report that is made of it.
+
+use tributary_analyses::{Analysis, Context, PublishedSum};
+use tributary_render::Section;
+
+/// An analysis with the published sums of all its rounds. The result is a function of these alone.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Outcome {
+    /// What was asked.
+    pub analysis: Analysis,
+    /// Its public context.
+    pub context: Context,
+    /// One sum for each round.
+    pub sums: Vec<PublishedSum>,
+}
+
+/// What is known about an analysis before it runs.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Forecast {
+    /// What would be asked.
+    pub analysis: Analysis,
+    /// Its public context.
+    pub context: Context,
+    /// The standard deviation of the noise in each value of each round's sum, if all agencies take part.
+    pub noise: f64,
+    /// The number of rows that the agencies declare in total, before any filter.
+    pub rows: u64,
+}
+
+/// A result in every output format. The caller adds the privacy cost and the job's identifier.
+#[derive(Debug, Clone, Default)]
+pub struct Report {
+    /// The result for people, on a terminal or a page.
+    pub sections: Vec<Section>,
+    /// The fields of the object that `--format json` prints.
+    pub json: serde_json::Map<String, serde_json::Value>,
+    /// The rows that `--format csv` prints, beginning with the header.
+    pub csv: Vec<Vec<String>>,
+    /// The plot, if the analysis has one.
+    pub figure: Option<Figure>,
+    /// Warnings in whole sentences. They go to the standard error stream, and into the JSON as `warnings`.
+    pub warnings: Vec<String>,
+}
+
+/// A plot of a result.
+#[derive(Debug, Clone)]
+pub struct Figure {
+    /// A standalone SVG document, in which all text is escaped.
+    pub svg: String,
+    /// A text alternative for screen readers.
+    pub description: String,
+}
+
+impl Outcome {
+    /// Returns the outcome of a job in this state, or `None` unless it is an analysis that has finished all its rounds.
+    pub fn from_job(job: &tributary_job::Job, state: &tributary_job::ModelState) -> Option<Self> {
+        let (analysis, context) = job.spec().query.as_ref()?.analysis_at(&job.spec().agencies)?;
+        let sums = job.plan().published_sums(state);
+        (sums.len() == job.plan().rounds as usize).then(|| Self {
+            analysis: analysis.clone(),
+            context,
+            sums,
+        })
+    }
+}

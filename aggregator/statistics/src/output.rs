@@ -1,0 +1,126 @@
+//! Prints a result or a plan with its privacy cost, in the format that the user has chosen.
+
+use std::path::Path;
+
+use anyhow::Context as _;
+use serde_json::{Value, json};
+use tributary_job::Plan;
+use tributary_job::query::QuerySpec;
+use tributary_render::{Section, in_lines};
+use tributary_sql::{Cost, DELTA, show};
+
+use crate::{AnalysisQuestion, Forecast, OutputFormat, Report, Schema};
+
+/// A report with the facts about its run.
+#[derive(Debug, Clone)]
+pub struct Finished {
+    /// The result, or the plan.
+    pub report: Report,
+    /// The agencies that took part.
+    pub agencies: Vec<String>,
+    /// The cost to each agency; `None` if there was no noise, or no round.
+    pub cost: Option<Cost>,
+    /// The job's identifier; `None` for local files.
+    pub job: Option<String>,
+    /// The last line of the output for people.
+    pub footer: String,
+}
+
+impl Finished {
+    /// Wraps a report for which no round was run.
+    pub fn without_rounds(report: Report, agencies: Vec<String>) -> Self {
+        Self {
+            report,
+            agencies,
+            cost: None,
+            job: None,
+            footer: "No privacy budget was spent.".to_owned(),
+        }
+    }
+
+    /// Describes what an analysis would release and cost, and how precise it would be. `plan` is `None` only for exact
+    /// results on local files.
+    ///
+    /// # Errors
+    /// From the request or the accountant.
+    pub fn from_plan(
+        question: &AnalysisQuestion<'_>,
+        schema: &Schema,
+        query: &QuerySpec,
+        plan: Option<&Plan>,
+    ) -> anyhow::Result<Self> {
+        let agencies: Vec<String> = schema.agencies.iter().map(|(name, _)| name.clone()).collect();
+        let (analysis, context) =
+            query.analysis_at(&agencies).context("the question is no analysis")?;
+        let noise = plan.map_or(0.0, |plan| plan.main().noise_in_units(agencies.len()));
+        let rows = schema.agencies.iter().map(|(_, rows)| rows).sum();
+        let forecast = Forecast { analysis: analysis.clone(), context, noise, rows };
+        let mut report = question.request.forecast(schema, &forecast)?;
+        let cost = plan.map(Cost::from_plan).transpose()?.flatten();
+        let cost_line = match cost {
+            Some(cost) => format!(
+                "Cost to each agency: {cost}. That budget pays for {:.0} such analyses.",
+                (1.0 / cost.share).floor()
+            ),
+            None => "No privacy budget is spent, and nothing is protected.".to_owned(),
+        };
+        let released = query.describe(&agencies);
+        report.json.insert("releases".to_owned(), json!(released));
+        report.sections.insert(0, Section::new("What leaves each agency").say_all(released));
+        report.sections.insert(0, Section::new("Cost").say(cost_line));
+        let footer = format!("{} agencies. Nothing was asked or spent.", agencies.len());
+        Ok(Self { report, agencies, cost, job: None, footer })
+    }
+
+    /// Returns the object that `--format json` prints.
+    pub fn to_json(&self) -> Value {
+        let mut object = self.report.json.clone();
+        let shared = [
+            ("epsilon", json!(self.cost.map(|cost| cost.epsilon))),
+            ("delta", json!(self.cost.map(|_| DELTA))),
+            ("budget_share", json!(self.cost.map(|cost| cost.share))),
+            ("agencies", json!(self.agencies)),
+            ("job", json!(self.job)),
+            ("warnings", json!(self.report.warnings)),
+            ("svg", json!(self.report.figure.as_ref().map(|figure| &figure.svg))),
+        ];
+        for (key, value) in shared {
+            object.entry(key).or_insert(value);
+        }
+        Value::Object(object)
+    }
+
+    /// Prints the result to the standard output and the warnings to the standard error stream, and writes the plot.
+    ///
+    /// # Errors
+    /// If the plot cannot be written. The result has been printed by then, so nothing that was paid for is lost.
+    pub fn print(&self, format: OutputFormat, svg: Option<&Path>) -> anyhow::Result<()> {
+        let Self { report, footer, .. } = self;
+        report.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        match format {
+            OutputFormat::Table => {
+                println!("{}\n\n{footer}", in_lines(&report.sections).trim_end())
+            }
+            OutputFormat::Markdown => {
+                report.sections.iter().for_each(|section| println!("{}", section.markdown()))
+            }
+            OutputFormat::Csv => print!("{}", show::csv_rows(&report.csv)),
+            OutputFormat::Json => println!("{:#}", self.to_json()),
+        }
+        if format != OutputFormat::Table {
+            eprintln!("{footer}");
+        }
+        match (svg, &report.figure) {
+            (Some(path), Some(figure)) => std::fs::write(path, &figure.svg)
+                .with_context(|| format!("--svg {}", path.display())),
+            (Some(path), None) => {
+                eprintln!(
+                    "warning: this result has no plot, so {} was not written",
+                    path.display()
+                );
+                Ok(())
+            }
+            (None, _) => Ok(()),
+        }
+    }
+}

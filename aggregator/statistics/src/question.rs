@@ -1,0 +1,220 @@
+//! Compiles a request and its `--where` condition into the typed question that agencies receive.
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use tributary_job::query::{Column, MAX_VALUES, QuerySpec, Selection, TimePart, TimeUnit};
+use tributary_settings::nearest::nearest;
+use tributary_sql::{Kind, Question};
+
+use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
+
+/// The most distinct numbers that [`ColumnKind::Number`] lists.
+const MAX_LISTED_NUMBERS: usize = 100;
+
+/// The noise multiplier of a question until it is calibrated for its epsilon, which needs the job's plan.
+const UNCALIBRATED_NOISE: f64 = 20.0;
+
+/// A request with the shared options, checked as far as that is possible without the dataset.
+pub struct AnalysisQuestion<'a> {
+    /// The command's own options.
+    pub request: &'a dyn Request,
+    /// The shared options.
+    pub options: &'a Options,
+    condition: Option<Question>,
+    named_columns: Option<Vec<String>>,
+}
+
+impl<'a> AnalysisQuestion<'a> {
+    /// Parses the request's formula and the condition.
+    ///
+    /// # Errors
+    /// If one of them is malformed.
+    pub fn new(request: &'a dyn Request, options: &'a Options) -> anyhow::Result<Self> {
+        options.check()?;
+        ensure!(
+            request.needs_rounds()
+                || (options.epsilon.is_none() && options.condition.is_none() && !options.plan),
+            "this request measures nothing and costs nothing: leave out --epsilon, --where and --plan"
+        );
+        let condition = options.condition.as_deref().map(Question::from_condition);
+        let condition = condition.transpose().context("--where")?;
+        Ok(Self { request, options, condition, named_columns: request.columns()? })
+    }
+
+    /// Whether the request takes all usable columns, in addition to [`Self::named_columns`].
+    pub fn takes_all_columns(&self) -> bool {
+        self.named_columns.is_none()
+    }
+
+    /// Returns the columns that the request and the condition name, each once.
+    pub fn named_columns(&self) -> Vec<String> {
+        let mut names = self.named_columns.clone().unwrap_or_default();
+        for name in self.condition.iter().flat_map(Question::columns) {
+            if !names.iter().any(|known| known.to_lowercase() == name.to_lowercase()) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
+    /// Returns the columns in the request's terms, and a note about those that it cannot use.
+    ///
+    /// # Errors
+    /// If the request names a column that is unknown or unusable.
+    pub fn schema(
+        &self,
+        columns: &tributary_sql::Schema,
+        agencies: Vec<(String, u64)>,
+    ) -> anyhow::Result<(Schema, Vec<String>)> {
+        let (dataset, person) = (self.request.dataset(), self.options.person.as_ref());
+        let max_listed =
+            if self.request.needs_long_lists() { MAX_VALUES } else { MAX_LISTED_NUMBERS };
+        let (mut usable, mut unusable) = (Vec::new(), Vec::new());
+        for (name, kind) in columns.columns().iter().filter(|(name, _)| Some(name) != person) {
+            match column_kind(kind, max_listed) {
+                Some(kind) => usable.push(ColumnInfo { name: name.clone(), kind }),
+                None => unusable.push(name.as_str()),
+            }
+        }
+        for name in self.named_columns.iter().flatten() {
+            ensure!(
+                Some(name) != person,
+                "{name} identifies persons (--person), so it cannot also be analysed"
+            );
+            ensure!(
+                !unusable.contains(&name.as_str()),
+                "{name} is empty, or has neither numeric bounds nor a list of at most 1,000 values, so it cannot be analysed"
+            );
+            if !usable.iter().any(|column| column.name == *name) {
+                return Err(unknown_column(
+                    dataset,
+                    name,
+                    usable.iter().map(|column| column.name.as_str()),
+                ));
+            }
+        }
+        let notes = (self.takes_all_columns() && !unusable.is_empty()).then(|| {
+            let names = unusable.join(", ");
+            format!("left out, because they are empty or have neither bounds nor a list of at most 1,000 values: {names}")
+        });
+        let schema = Schema {
+            dataset: dataset.to_owned(),
+            columns: usable,
+            agencies,
+            person_column: person.cloned(),
+            is_exact: self.options.epsilon().is_none(),
+            is_local: false,
+            seed: None,
+        };
+        Ok((schema, notes.into_iter().collect()))
+    }
+
+    /// Returns the typed question, whose noise is not calibrated yet, and remarks about its condition.
+    ///
+    /// # Errors
+    /// If the request or the condition does not fit the columns.
+    pub fn compile(
+        &self,
+        columns: &tributary_sql::Schema,
+        schema: &Schema,
+    ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
+        let analysis = self.request.compile(schema)?;
+        let filtered = self.condition.as_ref().map(|condition| {
+            condition.ask_with_remarks(columns, &tributary_sql::Options::default())
+        });
+        let (mut read, filter, remarks) = match filtered.transpose().context("--where")? {
+            Some((counting, remarks)) => (counting.columns, counting.filter, remarks),
+            None => Default::default(),
+        };
+        for name in analysis.method().columns() {
+            let column = query_column(schema.column(&name)?);
+            if let Some(known) =
+                read.insert(name.clone(), column.clone()).filter(|known| *known != column)
+            {
+                check_same_reading(&name, &known, &column)?;
+            }
+        }
+        let query = QuerySpec {
+            columns: read,
+            filter,
+            groups: Vec::new(),
+            tables: Vec::new(),
+            answer: Selection::default(),
+            person: self.options.unit(),
+            noise_multiplier: if schema.is_exact { 0.0 } else { UNCALIBRATED_NOISE },
+            analysis: Some(analysis),
+        };
+        query.validate()?;
+        Ok((query, remarks))
+    }
+}
+
+/// Returns the error for a column that the dataset lacks, with the nearest name or else all names.
+pub fn unknown_column<'a>(
+    dataset: &str,
+    name: &str,
+    known: impl Iterator<Item = &'a str> + Clone,
+) -> anyhow::Error {
+    match nearest(name, known.clone()) {
+        Some(meant) => anyhow!("{dataset} has no column {name}; did you mean {meant}?"),
+        None => anyhow!(
+            "{dataset} has no column {name}; its columns are: {}",
+            known.collect::<Vec<_>>().join(", ")
+        ),
+    }
+}
+
+/// Refuses a column that the condition reads differently from the analysis, since a question reads each column in one way.
+fn check_same_reading(name: &str, condition: &Column, analysis: &Column) -> anyhow::Result<()> {
+    match (condition, analysis) {
+        (Column::Number { .. }, Column::Number { .. }) => Ok(()),
+        (Column::Text { values: asked }, Column::Text { values })
+            if asked.iter().all(|value| values.contains(value)) =>
+        {
+            Ok(())
+        }
+        _ => bail!(
+            "--where reads {name} in another way than the analysis does: compare it only with its listed values, or with whole days"
+        ),
+    }
+}
+
+fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {
+    match kind {
+        Kind::Number { min, max, values } => Some(ColumnKind::Number {
+            min: *min,
+            max: *max,
+            is_whole: values.as_ref().map(|values| values.iter().all(|value| value.fract() == 0.0)),
+            values: values.clone().filter(|values| values.len() <= max_listed),
+        }),
+        Kind::Truth => {
+            Some(ColumnKind::Category { values: vec!["false".to_owned(), "true".to_owned()] })
+        }
+        Kind::Days(days) => {
+            let (min, max) = TimePart::Unit(TimeUnit::Day).bounds(days.first, days.last);
+            Some(ColumnKind::Date { min: min as f64, max: max.max(min + 1) as f64 })
+        }
+        // Cells that are no numbers then count as missing, and a note says so.
+        Kind::Text { numbers: Some((min, max)), values, .. }
+            if min < max && values.as_ref().is_none_or(|values| values.len() > max_listed) =>
+        {
+            Some(ColumnKind::Number { min: *min, max: *max, is_whole: None, values: None })
+        }
+        Kind::Text { values, .. } => values
+            .clone()
+            .filter(|values| !values.is_empty())
+            .map(|values| ColumnKind::Category { values }),
+    }
+}
+
+fn query_column(column: &ColumnInfo) -> Column {
+    match &column.kind {
+        ColumnKind::Number { min, max, .. } => Column::Number { min: *min, max: *max },
+        ColumnKind::Date { min, max } => Column::Time {
+            column: column.name.clone(),
+            part: TimePart::Unit(TimeUnit::Day),
+            min: *min,
+            max: *max,
+        },
+        ColumnKind::Category { values } => Column::Text { values: values.clone() },
+    }
+}

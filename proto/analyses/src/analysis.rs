@@ -1,0 +1,34 @@
+//! The list of all analyses.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Method;
+use crate::descriptive::{Summary, Survival};
+use crate::marginals::Marginals;
+use crate::regression::Regression;
+
+/// The analysis that a job asks for, with its settings. It is part of the signed manifest.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Analysis {
+    /// A regression with standard errors.
+    Regression(Regression),
+    /// Kaplan-Meier curves.
+    Survival(Survival),
+    /// A Table 1.
+    Summary(Summary),
+    /// The counts for a synthetic table.
+    Marginals(Marginals),
+}
+
+impl Analysis {
+    /// Returns the implementation.
+    pub fn method(&self) -> &dyn Method {
+        match self {
+            Self::Regression(regression) => regression,
+            Self::Survival(survival) => survival,
+            Self::Summary(summary) => summary,
+            Self::Marginals(marginals) => marginals,
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Adds up the units' contributions to a round, and bounds the norm of each.
+
+use crate::{Table, Unit};
+
+/// Units that are added up before their sum joins the total. Short chains of additions keep the effect of one unit on the
+/// rounding of the others within the plan's allowance for floating-point error.
+const GROUP_SIZE: usize = 4096;
+
+/// Makes the computed norm an upper bound: it exceeds the relative rounding error of a sum of 2^24 squares.
+const NORM_MARGIN: f64 = 1.0 + 1e-8;
+
+/// What one unit adds to one round.
+pub trait RoundProgram {
+    /// Writes the unit's contribution into `out`, which is all zeros. Unless the sums are exact, its L2 norm should be at
+    /// most 1; a larger one is scaled down. The method takes `&self`, so that no unit can affect another's contribution.
+    fn contribute(&self, unit: Unit<'_>, out: &mut Contribution);
+}
+
+/// Whether the contributions to a sum are clipped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sensitivity {
+    /// Every contribution has an L2 norm of at most 1.
+    One,
+    /// Contributions are added as they are. This is only for sums without noise.
+    Unbounded,
+}
+
+/// The vector that one unit adds to a round. It has a dense prefix and sparse entries behind it.
+#[derive(Debug)]
+pub struct Contribution {
+    values: Vec<f64>,
+    dense_length: usize,
+    /// Indices that `add` has changed; one occurs again if its value has returned to 0 in between.
+    touched: Vec<usize>,
+    /// The sparse entries behind the dense prefix, each once.
+    sparse: Vec<(usize, f64)>,
+    scratch: Vec<f64>,
+}
+
+impl Contribution {
+    fn new(length: usize) -> Self {
+        let values = vec![0.0; length];
+        Self {
+            values,
+            dense_length: 0,
+            touched: Vec::new(),
+            sparse: Vec::new(),
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Returns the first `length` values (at most all), and `scratch_length` zeros for intermediate results.
+    pub fn dense(&mut self, length: usize, scratch_length: usize) -> (&mut [f64], &mut [f64]) {
+        let length = length.min(self.values.len());
+        self.dense_length = self.dense_length.max(length);
+        self.scratch.clear();
+        self.scratch.resize(scratch_length, 0.0);
+        (self.values.get_mut(..length).unwrap_or_default(), &mut self.scratch)
+    }
+
+    /// Adds to one value. An index beyond the vector is ignored.
+    pub fn add(&mut self, index: usize, amount: f64) {
+        if let Some(value) = self.values.get_mut(index) {
+            // Otherwise the list would grow with the number of a person's rows.
+            if *value == 0.0 && amount != 0.0 {
+                self.touched.push(index);
+            }
+            *value += amount;
+        }
+    }
+
+    /// Adds the clipped contribution to `sum` and resets it to zeros. A contribution that is not finite adds nothing.
+    fn move_into(&mut self, sum: &mut [f64], sensitivity: Sensitivity) {
+        for index in self.touched.drain(..).filter(|index| *index >= self.dense_length) {
+            if let Some(value) = self.values.get_mut(index).filter(|value| **value != 0.0) {
+                self.sparse.push((index, std::mem::take(value)));
+            }
+        }
+        let dense =
+            self.values.get_mut(..std::mem::take(&mut self.dense_length)).unwrap_or_default();
+        let sparse_squares: f64 = self.sparse.iter().map(|(_, value)| value * value).sum();
+        let norm = (sum_squares(dense) + sparse_squares).sqrt() * NORM_MARGIN;
+        if norm.is_finite() {
+            let factor =
+                if sensitivity == Sensitivity::One && norm > 1.0 { 1.0 / norm } else { 1.0 };
+            for (total, value) in sum.iter_mut().zip(dense.iter()) {
+                *total += factor * value;
+            }
+            for (index, value) in &self.sparse {
+                if let Some(total) = sum.get_mut(*index) {
+                    *total += factor * value;
+                }
+            }
+        }
+        dense.fill(0.0);
+        self.sparse.clear();
+    }
+}
+
+/// Returns the sum of all units' contributions, which has `length` values.
+pub fn sum_units(
+    program: &dyn RoundProgram,
+    table: &Table,
+    length: usize,
+    sensitivity: Sensitivity,
+) -> Vec<f64> {
+    let (mut total, mut group) = (vec![0.0; length], vec![0.0; length]);
+    let (mut contribution, mut discarded) = (Contribution::new(length), vec![0.0; length]);
+    let mut flush = |group: &mut [f64]| {
+        for (total, value) in total.iter_mut().zip(group) {
+            *total += std::mem::take(value);
+        }
+    };
+    for (index, unit) in table.units().enumerate() {
+        program.contribute(unit, &mut contribution);
+        contribution
+            .move_into(if unit.is_discarded { &mut discarded } else { &mut group }, sensitivity);
+        if (index + 1) % GROUP_SIZE == 0 {
+            flush(&mut group);
+        }
+    }
+    flush(&mut group);
+    std::hint::black_box(discarded);
+    total
+}
+
+/// Uses eight partial sums, which lets the compiler vectorise the loop.
+fn sum_squares(values: &[f64]) -> f64 {
+    let (chunks, rest) = values.as_chunks::<8>();
+    let mut partial = [0.0; 8];
+    for chunk in chunks {
+        for (sum, value) in partial.iter_mut().zip(chunk) {
+            *sum += value * value;
+        }
+    }
+    partial.iter().sum::<f64>() + rest.iter().map(|value| value * value).sum::<f64>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Writes a row's first cell densely, and adds its second cell twice at index 0 and twice at index 3.
+    struct Careless;
+
+    impl RoundProgram for Careless {
+        fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
+            for row in unit.rows() {
+                out.dense(2, 0).0[1] += row[0];
+                for index in [0, 3, 0, 3, 99] {
+                    out.add(index, row[1]);
+                }
+            }
+        }
+    }
+
+    fn sum(units: &[&[f64]], sensitivity: Sensitivity) -> Vec<f64> {
+        let mut table = Table::new(0, 2);
+        units.iter().for_each(|unit| table.push_unit(unit));
+        sum_units(&Careless, &table, 4, sensitivity)
+    }
+
+    #[test]
+    fn small_contributions_are_added_unchanged() {
+        let units = vec![[0.5, 0.125].as_slice(); 5000];
+        assert_eq!(sum(&units, Sensitivity::One), [1250.0, 2500.0, 0.0, 1250.0]);
+    }
+
+    #[test]
+    fn no_unit_moves_the_sum_by_more_than_one() {
+        let usual = [0.5, 0.125].as_slice();
+        let before = sum(&[usual, usual], Sensitivity::One);
+        let many_rows = [0.4; 200];
+        for extreme in [
+            &[1e9, -1e9],
+            &[0.0, 0.5],
+            &[1e300, 1.0],
+            &[f64::NAN, 1.0],
+            &[1.0, f64::INFINITY],
+            many_rows.as_slice(),
+        ] {
+            let after = sum(&[usual, extreme, usual], Sensitivity::One);
+            let squares: f64 = after.iter().zip(&before).map(|(a, b)| (a - b) * (a - b)).sum();
+            assert!(squares <= 1.0, "{extreme:?} moved the sum by {}", squares.sqrt());
+        }
+    }
+
+    #[test]
+    fn a_discarded_unit_adds_nothing() {
+        let mut table = Table::new(0, 2);
+        table.push_discarded_unit(&[0.5, 0.25]);
+        table.push_unit(&[0.25, 0.0]);
+        assert_eq!(sum_units(&Careless, &table, 4, Sensitivity::One), [0.0, 0.25, 0.0, 0.0]);
+    }
+
+    #[test]
+    fn exact_sums_are_not_clipped() {
+        assert_eq!(sum(&[&[30.0, 2.0]], Sensitivity::Unbounded), [4.0, 30.0, 0.0, 4.0]);
+    }
+}

@@ -1,0 +1,72 @@
+//! The interface between an analysis and the rounds that compute it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{RoundProgram, Variable};
+
+/// What all parties know about an analysis before its first round.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Context {
+    /// The columns of [`Method::columns`], in that order.
+    pub variables: Vec<Variable>,
+    /// The agencies' names, in the job's order.
+    pub agencies: Vec<String>,
+    /// The most records in one unit if the unit is a person (`u32::MAX` for all of them), or `None` if it is a record.
+    pub records_per_person: Option<u32>,
+    /// Whether the sums have no noise. Contributions are then not clipped, and may be as large as 2^40 in total.
+    pub is_exact: bool,
+}
+
+/// The size of an analysis. All rounds have the same length and the same privacy cost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Shape {
+    /// The number of secure rounds.
+    pub rounds: u32,
+    /// The number of values in each round's vector.
+    pub length: usize,
+}
+
+/// The sum of one round over all agencies that took part in it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PublishedSum {
+    /// The sum of the units' contributions plus noise; it has [`Shape::length`] values.
+    pub values: Vec<f64>,
+    /// The standard deviation of the independent noise in each value; 0 for exact sums.
+    pub noise: f64,
+}
+
+/// Why an analysis cannot be run, or has no result. The message names the remedy and never repeats a cell.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct AnalysisError(pub String);
+
+/// One kind of analysis.
+pub trait Method {
+    /// Returns the names of the columns that the analysis reads, each once. There is at least one.
+    fn columns(&self) -> Vec<String>;
+
+    /// Checks the settings, which come from outside, against the context and returns the size of the analysis.
+    ///
+    /// # Errors
+    /// If a setting is invalid or beyond a limit. The other methods are called only after this one has succeeded.
+    fn shape(&self, context: &Context) -> Result<Shape, AnalysisError>;
+
+    /// Derives the round that follows the published sums of `earlier` rounds. A dishonest agency can make those sums
+    /// arbitrary, so this must neither panic nor fail to end, whatever they are.
+    fn round<'a>(
+        &'a self,
+        context: &'a Context,
+        earlier: &[PublishedSum],
+    ) -> Box<dyn RoundProgram + 'a>;
+
+    /// Returns a one-line title, such as the model's formula.
+    fn title(&self) -> String;
+
+    /// Describes for a data steward, in whole sentences of plain words, what is computed and which sums are released.
+    fn describe(&self, context: &Context) -> Vec<String>;
+
+    /// Whether the result has figures about single agencies, which needs their consent.
+    fn singles_out_agencies(&self) -> bool {
+        false
+    }
+}

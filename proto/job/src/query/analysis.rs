@@ -1,0 +1,109 @@
+//! A question that asks for a statistical analysis instead of SQL's sums: its checks, its public context, and its
+//! description for a data steward.
+
+use tributary_analyses::{Analysis, Context, Shape, Variable, VariableKind};
+
+use super::{Column, QuerySpec, Selection};
+use crate::spec::{SpecError, printable, require};
+
+/// The most secure rounds of an analysis.
+const MAX_ROUNDS: u32 = 64;
+
+/// The most sums in one of its rounds. An agency's policy usually allows fewer.
+const MAX_SUMS: usize = 1 << 20;
+
+impl QuerySpec {
+    /// Whether this is an analysis without noise.
+    pub fn is_exact_analysis(&self) -> bool {
+        self.analysis.is_some() && self.noise_multiplier == 0.0
+    }
+
+    /// Returns the analysis with its public context at these agencies, or `None` for a question in SQL.
+    pub fn analysis_at(&self, agencies: &[String]) -> Option<(&Analysis, Context)> {
+        let analysis = self.analysis.as_ref()?;
+        let variable = |name: String| {
+            let kind = match self.columns.get(&name)? {
+                Column::Number { min, max } | Column::Time { min, max, .. } => {
+                    VariableKind::Number { min: *min, max: *max }
+                }
+                Column::Text { values } => VariableKind::Category { values: values.clone() },
+            };
+            Some(Variable { name, kind })
+        };
+        let context = Context {
+            // `validate` refuses a column that is not listed.
+            variables: analysis.method().columns().into_iter().filter_map(variable).collect(),
+            agencies: agencies.to_vec(),
+            records_per_person: self.person.as_ref().map(|person| person.records),
+            is_exact: self.is_exact_analysis(),
+        };
+        Some((analysis, context))
+    }
+
+    /// Checks the analysis for these agencies and returns its size, or `None` for a question in SQL.
+    ///
+    /// # Errors
+    /// If its settings are invalid or it is too large.
+    pub fn analysis_shape(&self, agencies: &[String]) -> Result<Option<Shape>, SpecError> {
+        let Some((analysis, context)) = self.analysis_at(agencies) else { return Ok(None) };
+        let shape = analysis.method().shape(&context);
+        let shape = shape.map_err(|error| SpecError::new("analysis", printable(&error.0)))?;
+        let fits =
+            (1..=MAX_SUMS).contains(&shape.length) && (1..=MAX_ROUNDS).contains(&shape.rounds);
+        let problem =
+            format!("at most {MAX_ROUNDS} rounds of {MAX_SUMS} sums: use fewer columns or groups");
+        require(fits, "analysis", &problem)?;
+        Ok(Some(shape))
+    }
+
+    /// Checks what does not depend on the agencies.
+    pub(super) fn check_analysis(&self, analysis: &Analysis) -> Result<(), SpecError> {
+        let has_no_sql =
+            self.groups.is_empty() && self.tables.is_empty() && self.answer == Selection::default();
+        require(has_no_sql, "analysis", "cannot be combined with groups, tables or an answer")?;
+        let columns = analysis.method().columns();
+        let are_listed =
+            !columns.is_empty() && columns.iter().all(|name| self.columns.contains_key(name));
+        let are_distinct =
+            columns.iter().collect::<std::collections::BTreeSet<_>>().len() == columns.len();
+        require(
+            are_listed && are_distinct,
+            "analysis",
+            "must read one or more distinct columns that `columns` lists",
+        )
+    }
+
+    /// Describes the analysis for a data steward, or returns `None` for a question in SQL. The last line says what leaves
+    /// the agency. Names and values come from the researcher, so control characters are removed.
+    pub(super) fn describe_analysis(&self, agencies: &[String]) -> Option<Vec<String>> {
+        let (analysis, context) = self.analysis_at(agencies)?;
+        let shape = self.analysis_shape(agencies).ok().flatten()?;
+        let mut lines = analysis.method().describe(&context);
+        lines.extend(
+            self.filter
+                .iter()
+                .map(|filter| format!("Only rows where {} are used.", self.condition(filter))),
+        );
+        if analysis.method().singles_out_agencies() {
+            lines.push("The result has an estimate for each agency, beside its name.".to_owned());
+        }
+        let vectors = match shape.rounds {
+            1 => format!("One masked vector of {} sums leaves", shape.length),
+            rounds => format!(
+                "In each of {rounds} rounds, one masked vector of {} sums leaves",
+                shape.length
+            ),
+        };
+        let unit = match &self.person {
+            Some(person) => format!("one person (all rows with the same {:?})", person.column),
+            None => "one row".to_owned(),
+        };
+        let protection = if context.is_exact {
+            "WITHOUT NOISE: a researcher who compares such results can learn the values of single rows".to_owned()
+        } else {
+            format!("with noise of {:.3} times what {unit} can change", self.noise_multiplier)
+        };
+        lines.push(format!("{vectors}. Only the total over all agencies is opened, {protection}."));
+        Some(lines.iter().map(|line| printable(line)).collect())
+    }
+}

@@ -1,0 +1,143 @@
+//! The rounds of a statistical analysis: their plan, the encoding of an agency's sum, and the decoding of published sums.
+//!
+//! With noise, every round is the wide encoding of contributions with an L2 norm of at most 1, so the sensitivity does not
+//! depend on the method. Without noise nothing is clipped, so one lane is too narrow: each value is a fixed-point number
+//! that is split into [`LIMBS`] lanes.
+
+use tributary_analyses::{PublishedSum, Sensitivity, Shape};
+use tributary_dp::{Encoding, JobPrivacy, Mechanism, Part, ReleaseParameters, SecretRng};
+
+use super::outline::{Derived, Outline};
+use crate::model::state::ModelState;
+use crate::operation::Operation;
+use crate::plan::{OperationPlan, Plan, PlanError};
+use crate::query::QuerySpec;
+use crate::spec::JobSpec;
+use crate::version::Version;
+
+/// Lanes for one exact value.
+const LIMBS: usize = 6;
+
+/// Bits of a value in one lane. The sum over 2,000 agencies then fits into 31 bits.
+const LIMB_BITS: u32 = 19;
+
+/// Fixed-point units in 1, which is 2^60. The other 54 bits hold the whole part.
+const FIXED_POINT_ONE: f64 = (1_u64 << 60) as f64;
+
+/// Plans the rounds. Each may be charged once: see [`Job::spare_attempts`](crate::Job::spare_attempts).
+pub(super) fn plan(job: &Outline<'_>, query: &QuerySpec, shape: Shape) -> Derived {
+    let parameters = job.wide(shape.length, 1.0, query.noise_multiplier);
+    if !query.is_exact_analysis() {
+        // All of an agency's units may add 1 to the same value.
+        let room = Some(job.max_records as f64);
+        return job.plan(Operation::Query, &ReleaseParameters { room, ..parameters }, shape.rounds);
+    }
+    let parameters = ReleaseParameters { dimension: shape.length * LIMBS, ..parameters };
+    let plan = job.plan(Operation::Query, &parameters, shape.rounds)?;
+    let encoding =
+        Encoding { scale: 1.0, clamp: 1 << LIMB_BITS, lane_bits: 32, ..plan.mechanism.encoding() };
+    Ok(OperationPlan { mechanism: Mechanism::Plain(encoding), ..plan })
+}
+
+impl JobSpec {
+    /// Returns the smallest noise multiplier with which all rounds of this job's analysis together cost `epsilon`, at
+    /// agencies that declare so many records. The job's own noise multiplier must be above 0, and has no effect.
+    ///
+    /// # Errors
+    /// If the job has no plan, or the epsilon cannot be met.
+    pub fn noise_for_epsilon(&self, declared: &[u64], epsilon: f64) -> Result<f64, PlanError> {
+        let plan = Plan::expected(self, declared, false)?;
+        let main = plan.main();
+        let release = main
+            .release()
+            .ok_or_else(|| PlanError::Size("the job has no noise to calibrate".into()))?;
+        let rounds = (main.operation.name(), &release.parameters, main.attempts, Part::All);
+        let accountant = Version::NEWEST.accountant();
+        let job =
+            JobPrivacy::calibrate(accountant, epsilon, self.privacy.delta, Vec::new(), rounds)?;
+        Ok(job.main.release.parameters.noise_multiplier)
+    }
+}
+
+impl OperationPlan {
+    /// Returns the bound on one unit's contribution to a round of an analysis, and the number of values in it.
+    #[must_use]
+    pub fn analysis_vector(&self) -> (Sensitivity, usize) {
+        match self.release() {
+            Some(_) => (Sensitivity::One, self.vector_len as usize),
+            None => (Sensitivity::Unbounded, self.vector_len as usize / LIMBS),
+        }
+    }
+
+    /// Converts an agency's sum in a round of an analysis to the integers that its noise share is added to.
+    pub fn encode_analysis_sum(&self, values: &[f64], rng: &mut SecretRng) -> Vec<i64> {
+        match self.release() {
+            Some(_) => tributary_dp::quantise(values, self.scale(), self.clamp(), rng),
+            None => values.iter().flat_map(|value| split_into_limbs(*value)).collect(),
+        }
+    }
+
+    /// Converts the sum of so many agencies' integers back to real numbers.
+    #[must_use]
+    pub fn decode_analysis_sum(&self, sum: &[i64], agencies: usize) -> PublishedSum {
+        let values = match self.release() {
+            Some(_) => sum.iter().map(|value| *value as f64 / self.scale()).collect(),
+            None => sum.chunks(LIMBS).map(join_limbs).collect(),
+        };
+        PublishedSum { values, noise: self.noise_in_units(agencies) }
+    }
+}
+
+impl Plan {
+    /// Returns the sums that an analysis has published up to this state. Every round is over all agencies.
+    #[must_use]
+    pub fn published_sums(&self, state: &ModelState) -> Vec<PublishedSum> {
+        let agencies = usize::from(self.thresholds.n);
+        state
+            .kept_sums
+            .iter()
+            .flatten()
+            .map(|sum| self.main.decode_analysis_sum(sum, agencies))
+            .collect()
+    }
+}
+
+/// Splits a value into limbs with its sign, the least significant first. A value beyond 2^54 counts as that bound.
+fn split_into_limbs(value: f64) -> [i64; LIMBS] {
+    let limit = (1_u128 << (LIMB_BITS * LIMBS as u32)) - 1;
+    let fixed = (value * FIXED_POINT_ONE) as i128;
+    let magnitude = fixed.unsigned_abs().min(limit);
+    std::array::from_fn(|limb| {
+        let digit = (magnitude >> (LIMB_BITS * limb as u32)) & ((1 << LIMB_BITS) - 1);
+        digit as i64 * fixed.signum() as i64
+    })
+}
+
+/// Joins summed limbs. They come from other parties, so the arithmetic saturates.
+fn join_limbs(limbs: &[i64]) -> f64 {
+    let shift_in = |high: i128, limb: &i64| {
+        high.saturating_mul(1 << LIMB_BITS).saturating_add(i128::from(*limb))
+    };
+    limbs.iter().rev().fold(0, shift_in) as f64 / FIXED_POINT_ONE
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limbs_add_up_to_the_sum_of_the_values() {
+        let add = |values: &[f64]| {
+            let mut total = [0; LIMBS];
+            for limbs in values.iter().map(|value| split_into_limbs(*value)) {
+                total.iter_mut().zip(limbs).for_each(|(sum, limb)| *sum += limb);
+            }
+            assert!(total.iter().all(|sum| i32::try_from(*sum).is_ok()), "{total:?}");
+            join_limbs(&total)
+        };
+        assert_eq!(add(&[1e12, 0.015_625, -1e12]), 0.015_625);
+        assert_eq!(add(&[-0.1]), -0.1);
+        assert_eq!(add(&[f64::NAN, 2.0]), 2.0);
+        assert_eq!(add(&[f64::INFINITY; 2000]), 2000.0 * 2.0_f64.powi(54));
+    }
+}
