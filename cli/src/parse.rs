@@ -40,7 +40,7 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
             ShellSupport::Man { out } => Invocation::ManualPages(out),
         });
     }
-    if name == query::NAME {
+    if query::NAMES.contains(&name) {
         let merged = command.find_subcommand_mut(name).ok_or_else(no_command)?;
         let program = query::choose(merged, inner)?;
         let definition = program.command().bin_name(crate::NAME);

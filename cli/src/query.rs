@@ -1,4 +1,4 @@
-//! `tributary query`: the simulator's and the aggregator's `query` as one command.
+//! `tributary query` and the analyses: the simulator's and the aggregator's command of the same name as one command.
 //!
 //! The arguments are parsed twice: with the options of both, to choose who answers, and then by that program's own
 //! definition, so that its defaults and checks apply.
@@ -9,13 +9,18 @@ use clap::{Arg, ArgMatches, Command, Error};
 
 use crate::routes::Program;
 
-pub(crate) const NAME: &str = "query";
+const QUERY: &str = "query";
+
+/// The commands that both programs have.
+pub(crate) const NAMES: [&str; 5] = [QUERY, "regress", "survival", "table1", "synthesize"];
 
 const LOCAL_HEADING: &str = "Local files";
 const REMOTE_HEADING: &str = "Agencies";
 
 /// The option that selects local files, by its id.
 const DATA: &str = "data";
+/// The option of `synthesize` that needs no data at all, by its id.
+const FROM_MEASUREMENT: &str = "from_measurement";
 /// The options that select an aggregator, by their ids.
 const TARGETS: [&str; 2] = ["identity", "data_dir"];
 
@@ -41,6 +46,49 @@ Examples:
   tributary query --identity ada --plan \"SELECT MEDIAN(dep_delay) FROM flights\"
   tributary query --identity ada --within 25 \"SELECT COUNT(*) FROM flights\"";
 
+const ANALYSIS_EXPLANATION: &str = "\
+With --data the analysis runs on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency. No privacy \
+budget is spent, and --epsilon none gives exact results.
+
+With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are opened, with \
+noise, and an analysis that was run before costs nothing. --plan shows the cost and the precision first.";
+
+/// The positional arguments of each analysis, and its examples without the command's name.
+const ANALYSES: [(&str, &str, [&str; 2]); 4] = [
+    (
+        "regress",
+        "<FORMULA> <TABLE>",
+        [
+            "--data tables --family logistic --epsilon 1 \"rich ~ age + school + sex\" income",
+            "--identity ada --plan \"Surv(days, died) ~ age + C(stage)\" cohort",
+        ],
+    ),
+    (
+        "survival",
+        "<FORMULA> <TABLE>",
+        [
+            "--data tables --svg curves.svg \"Surv(days, died) ~ arm\" cohort",
+            "--identity ada --epsilon 0.5 \"Surv(days, died) ~ 1\" cohort",
+        ],
+    ),
+    (
+        "table1",
+        "--columns <COLUMNS> <TABLE>",
+        [
+            "--data tables --by arm --columns age,sex,bmi cohort",
+            "--identity ada --by arm --columns age,sex --format csv cohort",
+        ],
+    ),
+    (
+        "synthesize",
+        "--out <DIR> <TABLE>",
+        [
+            "--identity ada --from-cards --out mock income",
+            "--identity ada --epsilon 1 --target rich --out mock income",
+        ],
+    ),
+];
+
 const NO_SOURCE: &str = "\
 say whose data to ask:
   --data DATADIR   local files, with a folder for each agency
@@ -48,8 +96,12 @@ say whose data to ask:
   --data-dir DIR   real agencies, from the aggregator's own machine";
 
 /// The command with the options of both programs. Options that only one of them has are under a heading of their own.
-pub(crate) fn merge(simulator: &Command, aggregator: &Command) -> Option<Command> {
-    let (local, remote) = (simulator.find_subcommand(NAME)?, aggregator.find_subcommand(NAME)?);
+pub(crate) fn merge(
+    name: &'static str,
+    simulator: &Command,
+    aggregator: &Command,
+) -> Option<Command> {
+    let (local, remote) = (simulator.find_subcommand(name)?, aggregator.find_subcommand(name)?);
     let has = |command: &Command, option: &Arg| {
         command.get_arguments().any(|own| own.get_id() == option.get_id())
     };
@@ -57,12 +109,32 @@ pub(crate) fn merge(simulator: &Command, aggregator: &Command) -> Option<Command
         let options = own.get_arguments().filter(|option| !has(other, option));
         options.map(|option| option.clone().required(false).help_heading(heading)).collect()
     };
-    let about = crate::help::summary(NAME)?;
-    let merged = Command::new(NAME)
+    let about = crate::help::summary(name)?;
+    let (explanation, usage, examples) = match ANALYSES
+        .iter()
+        .find(|(analysis, ..)| *analysis == name)
+    {
+        Some((_, arguments, [first, second])) => (
+            ANALYSIS_EXPLANATION,
+            format!(
+                "tributary {name} --data <DATADIR> [OPTIONS] {arguments}\n       tributary {name} --identity <DIR> [OPTIONS] {arguments}"
+            ),
+            format!("Examples:\n  tributary {name} {first}\n  tributary {name} {second}"),
+        ),
+        None => (EXPLANATION, USAGE.to_owned(), EXAMPLES.to_owned()),
+    };
+    let merged = Command::new(name)
         .about(about)
-        .long_about(format!("{about}.\n\n{EXPLANATION}"))
-        .override_usage(USAGE)
-        .after_help(EXAMPLES)
+        .long_about(format!("{about}.\n\n{explanation}"))
+        .aliases((name == "synthesize").then_some("synthesise"))
+        .override_usage(usage)
+        .after_help(examples)
+        .groups(
+            remote
+                .get_groups()
+                .filter(|group| local.get_groups().any(|own| own.get_id() == group.get_id()))
+                .cloned(),
+        )
         .args(remote.get_arguments().filter(|option| has(local, option)))
         .args(only(local, remote, LOCAL_HEADING))
         .args(only(remote, local, REMOTE_HEADING));
@@ -79,7 +151,11 @@ pub(crate) fn choose(merged: &mut Command, matches: &ArgMatches) -> Result<Progr
         });
         typed.and_then(Arg::get_long)
     };
-    let (kind, problem) = if is_typed(DATA) {
+    let needs_no_data = merged.get_arguments().any(|option| option.get_id() == FROM_MEASUREMENT)
+        && is_typed(FROM_MEASUREMENT);
+    let (kind, problem) = if is_typed(DATA)
+        || (needs_no_data && first_typed(REMOTE_HEADING).is_none())
+    {
         let Some(option) = first_typed(REMOTE_HEADING) else { return Ok(Program::Simulator) };
         let problem = format!(
             "--data asks local files, and --{option} is for real agencies: leave out one of them"

@@ -51,8 +51,9 @@ pub(crate) fn root() -> Command {
 fn subcommands() -> Vec<Command> {
     let [simulator, aggregator, node] = Program::ALL.map(|program| respell_help(program.command()));
     let placed_in = |group: Option<&str>| -> Vec<Command> {
-        let routes =
-            ROUTES.iter().filter(|route| route.group == group && route.name != query::NAME);
+        let routes = ROUTES
+            .iter()
+            .filter(|route| route.group == group && !query::NAMES.contains(&route.name));
         let definitions = routes.filter_map(|route| match route.program {
             Program::Simulator => simulator.find_subcommand(route.name),
             Program::Aggregator => aggregator.find_subcommand(route.name),
@@ -65,7 +66,9 @@ fn subcommands() -> Vec<Command> {
         let members = placed_in(Some(command.get_name()));
         commands.push(extend_group(command, members));
     }
-    commands.extend(query::merge(&simulator, &aggregator));
+    commands.extend(
+        query::NAMES.into_iter().filter_map(|name| query::merge(name, &simulator, &aggregator)),
+    );
     commands.extend(operator_group(Program::Node, node).map(|node| node.alias("agency-node")));
     commands.extend(operator_group(Program::Aggregator, aggregator));
     commands.extend(ShellSupport::augment_subcommands(root()).get_subcommands().cloned());

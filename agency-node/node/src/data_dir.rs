@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use tributary_daemon::data_dir::file_modes::make_private;
 use tributary_daemon::keys::signing_key;
+use tributary_data::query::QuerySums;
 use tributary_data::query::pushdown::Counted;
 use tributary_data::{Assets, DataError};
 use tributary_dp::SecretRng;
@@ -22,7 +23,7 @@ use crate::consent::VersionError;
 use crate::datasets::declared::Watch;
 use crate::datasets::format_changes::FormatWatch;
 use crate::datasets::records::Records;
-use crate::engine::{DatasetProblem, DatasetSource, QueryCounter, Setup};
+use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, QueryCounter, Setup};
 use crate::policy::Policy;
 use crate::policy_file;
 use crate::state::lock::{DirLock, LockError};
@@ -241,7 +242,9 @@ impl DataDir {
 fn source(watch: Watch, row: &DatasetRow, salt: &[u8], assets: Assets) -> (String, DatasetSource) {
     let (path, records) = (PathBuf::from(&row.path), row.records());
     let formats = Arc::new(FormatWatch::new(&row.name));
-    let count = counter(records.clone(), watch, formats.clone());
+    let watch = Arc::new(watch);
+    let count = counter(records.clone(), watch.clone(), formats.clone());
+    let read_analysis = analysis_reader(records.clone(), watch, formats.clone());
     let load = Box::new(move |spec: &_| {
         let records = records.as_ref().map_err(Clone::clone)?;
         let read = records.load(spec, &assets);
@@ -259,7 +262,7 @@ fn source(watch: Watch, row: &DatasetRow, salt: &[u8], assets: Assets) -> (Strin
     let version = crate::datasets::version::Versions::of(row, salt);
     let version = Box::new(move || version.now().map_err(VersionError::Unreadable));
     let declared_records = row.declared_records;
-    (row.name.clone(), DatasetSource { declared_records, load, count, version })
+    (row.name.clone(), DatasetSource { declared_records, load, count, read_analysis, version })
 }
 
 /// Why a job gets nothing from a file, in words that name it.
@@ -275,7 +278,7 @@ fn problem_of(path: &Path, error: DataError) -> DatasetProblem {
 
 fn counter(
     records: Result<Records, String>,
-    watch: Watch,
+    watch: Arc<Watch>,
     formats: Arc<FormatWatch>,
 ) -> QueryCounter {
     Box::new(move |spec: &QuerySpec, hidden: &[String], grid: Grid, rng: &mut SecretRng| {
@@ -290,27 +293,48 @@ fn counter(
         if is_whole {
             watch.found(counted.rows);
         }
-        if counted.unread > 0 {
-            // For this log alone: the number depends on the records.
-            tracing::warn!(
-                path = %records.path().display(), rows = counted.unread,
-                "rows that cannot be read, or belong to nobody, are in no answer"
-            );
-        }
-        if counted.bad_numbers > 0 {
-            tracing::warn!(
-                path = %records.path().display(), cells = counted.bad_numbers,
-                "cells that are not numbers count as missing in answers; `agency-node study show` names the columns"
-            );
-        }
-        for (column, share) in &counted.beyond {
-            tracing::warn!(
-                path = %records.path().display(), column,
-                "{share} % of the numbers are out of the question's bounds and count as the nearer: is the unit right?"
-            );
-        }
+        log_unusable(records, &counted);
         Ok(counted.sums)
     })
+}
+
+fn analysis_reader(
+    records: Result<Records, String>,
+    watch: Arc<Watch>,
+    formats: Arc<FormatWatch>,
+) -> AnalysisReader {
+    Box::new(move |spec: &QuerySpec, hidden: &[String], rng: &mut SecretRng| {
+        let records = records.as_ref().map_err(Clone::clone)?;
+        let read = records.read_analysis(spec, hidden, rng);
+        formats.check(records);
+        let (table, counted) = read.map_err(|error| problem_of(records.path(), error))?;
+        watch.found(counted.rows);
+        log_unusable(records, &counted);
+        Ok(table)
+    })
+}
+
+/// Logs the rows and cells that a question or analysis could not use as they are.
+fn log_unusable(records: &Records, counted: &QuerySums) {
+    if counted.unread > 0 {
+        // For this log alone: the number depends on the records.
+        tracing::warn!(
+            path = %records.path().display(), rows = counted.unread,
+            "rows that cannot be read, or belong to nobody, are in no answer"
+        );
+    }
+    if counted.bad_numbers > 0 {
+        tracing::warn!(
+            path = %records.path().display(), cells = counted.bad_numbers,
+            "cells that are not numbers count as missing in answers; `agency-node study show` names the columns"
+        );
+    }
+    for (column, share) in &counted.beyond {
+        tracing::warn!(
+            path = %records.path().display(), column,
+            "{share} % of the numbers are out of the question's bounds and count as the nearer: is the unit right?"
+        );
+    }
 }
 
 #[cfg(test)]

@@ -50,7 +50,11 @@ impl Replay {
     /// # Errors
     /// If the sum cannot be read.
     pub fn answer(&self, run: &RunDir) -> Result<Option<Answer>, EvidenceError> {
-        let round = self.record.rounds.first().filter(|_| self.job.spec().query.is_some());
+        let round = self
+            .record
+            .rounds
+            .first()
+            .filter(|_| self.job.spec().is_question() && !self.job.plan().is_analysis);
         let Some(CertifiedRound { entry, .. }) = round else { return Ok(None) };
         let answer = self.job.answer(&run.read_sum(entry.round)?, entry.summands());
         answer.map(Some).map_err(|error| EvidenceError::refused("the answer", error))

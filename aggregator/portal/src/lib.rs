@@ -186,7 +186,10 @@ fn router(portal: Arc<Portal>) -> Router {
             "/jobs/{job}/cancel",
             get(pages::jobs::cancel::page).post(pages::jobs::cancel::cancel),
         )
-        .route(pages::notifications::PATH, get(pages::notifications::page).post(pages::notifications::change))
+        .route(
+            pages::notifications::PATH,
+            get(pages::notifications::page).post(pages::notifications::change),
+        )
         .route(pages::operations::PATH, get(pages::operations::page))
         .route("/models/{job}", get(pages::jobs::model::page))
         .route("/models/{job}/release.tar", get(pages::jobs::model::release).head(no_head))

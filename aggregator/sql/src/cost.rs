@@ -4,6 +4,7 @@ use std::fmt;
 
 use tributary_dp::account::AccountTerms;
 use tributary_dp::{DpError, JobPrivacy, Release};
+use tributary_job::Plan;
 
 /// Delta of a question, and of the budget that it is compared with.
 pub const DELTA: f64 = 1e-6;
@@ -32,6 +33,22 @@ impl Cost {
             None => f64::INFINITY,
         };
         Ok(Self { epsilon: epsilon.epsilon, share })
+    }
+
+    /// Returns the cost of a question's one attempt, or of all rounds of an analysis; `None` without noise.
+    ///
+    /// # Errors
+    /// From the accountant.
+    pub fn from_plan(plan: &Plan) -> Result<Option<Self>, DpError> {
+        let Some(release) = plan.main().release() else { return Ok(None) };
+        let one = Self::of(release)?;
+        let Some(privacy) = plan.privacy.as_ref().filter(|_| plan.is_analysis) else {
+            return Ok(Some(one));
+        };
+        Ok(Some(Self {
+            epsilon: privacy.epsilon()?.epsilon,
+            share: one.share * f64::from(plan.rounds),
+        }))
     }
 }
 

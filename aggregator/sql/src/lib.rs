@@ -20,6 +20,7 @@ mod forecast;
 mod question;
 mod range;
 mod refusal;
+pub mod report;
 mod schema;
 mod select;
 pub mod show;

@@ -121,10 +121,18 @@ impl Question {
     pub fn from_condition(condition: &str) -> Result<Self, Refusal> {
         let question = Self::parse(&format!("SELECT COUNT(*) FROM t WHERE {condition}"))?;
         let Self { groups, having, order, limit, offset, .. } = &question;
-        if groups.is_empty() && having.is_none() && order.is_empty() && limit.is_none() && *offset == 0 {
+        if groups.is_empty()
+            && having.is_none()
+            && order.is_empty()
+            && limit.is_none()
+            && *offset == 0
+        {
             return Ok(question);
         }
-        refuse(Location::empty(), "only a condition is allowed here, without GROUP BY, HAVING, ORDER BY or LIMIT")
+        refuse(
+            Location::empty(),
+            "only a condition is allowed here, without GROUP BY, HAVING, ORDER BY or LIMIT",
+        )
     }
 
     /// The table that it is about.

@@ -79,6 +79,11 @@ impl Schema {
         Self(columns.into_iter().collect())
     }
 
+    /// Returns the columns with their names.
+    pub fn columns(&self) -> &[(String, Kind)] {
+        &self.0
+    }
+
     /// The column that a name means: the one that is written so, or whose letters are the same.
     pub(crate) fn find(&self, name: &Name) -> Result<(&str, &Kind), Refusal> {
         let exact = self.0.iter().find(|(known, _)| *known == name.text);

@@ -113,9 +113,20 @@ pub fn csv(answer: &Answer) -> String {
     };
     let names = columns(answer).iter().map(|name| no_formula(name)).collect();
     let rows = answer.rows.iter().map(|row| values(answer, row).into_iter().map(cell).collect());
+    write_csv(once(names).chain(rows))
+}
+
+/// Comma-separated values of any rows. A cell that is no number is written so that no spreadsheet runs it as a formula.
+pub fn csv_rows(rows: &[Vec<String>]) -> String {
+    let cell =
+        |text: &String| if text.parse::<f64>().is_ok() { text.clone() } else { no_formula(text) };
+    write_csv(rows.iter().map(|row| row.iter().map(cell).collect()))
+}
+
+fn write_csv(rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
     // Writing into memory cannot fail.
-    once(names).chain(rows).for_each(|cells: Vec<String>| drop(writer.write_record(cells)));
+    rows.for_each(|cells| drop(writer.write_record(cells)));
     String::from_utf8_lossy(&writer.into_inner().unwrap_or_default()).into_owned()
 }
 
@@ -148,7 +159,7 @@ fn columns(answer: &Answer) -> Vec<String> {
 }
 
 /// The cells of a group, as many as there are names.
-fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
+pub(crate) fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
     let mut values = Vec::new();
     for (at, shown) in row.iter().enumerate() {
         match shown {
@@ -171,7 +182,7 @@ fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
     values
 }
 
-fn has_interval(answer: &Answer, column: usize) -> bool {
+pub(crate) fn has_interval(answer: &Answer, column: usize) -> bool {
     let within = |row: &Vec<AnswerValue>| {
         matches!(row.get(column), Some(AnswerValue::Figure(Figure { within: Some(_), .. })))
     };

@@ -56,7 +56,7 @@ fn help_and_version_name_tributary() {
     let version = concat!("tributary ", env!("CARGO_PKG_VERSION"));
     expect(here, "--version", 0, &[version]);
     expect(here, "help node dataset add", 0, &["Usage: tributary node dataset add", "<DATASET>"]);
-    expect(here, "help node", 0, &["tributary node enrol --data-dir /var/lib/tributary-node"]);
+    expect(here, "help node", 0, &["tributary node setup INVITATION"]);
     expect(here, "help aggregator", 0, &["--data-dir /var/lib/tributary-aggregator"]);
     expect(here, "help query", 0, &["Local files:", "Agencies:", "TRIBUTARY_IDENTITY"]);
     let verify = expect(here, "model verify -h", 0, &["tributary model verify --run evidence"]);

@@ -24,7 +24,7 @@ pub mod statistics;
 use tributary_dp::PrivacyStatement;
 use tributary_job::JobSpec;
 
-pub use files::{FilePipeline, add_planted};
+pub use files::{FilePipeline, add_planted, add_planted_analyses};
 pub use mechanism::{Mechanism, NodePipeline};
 pub use mutants::{Broken, Mutant};
 pub use report::{Check, Claim, Report, Verdict};

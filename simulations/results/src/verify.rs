@@ -8,7 +8,7 @@ use tributary_analysis::parameters::have_same_bits;
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
-use tributary_job::query::{Answer, QuerySpec};
+use tributary_job::query::Answer;
 use tributary_model_files::card::Fairness;
 use tributary_model_files::description::{KEY_FROM_JOB, KEY_SIMULATION};
 use tributary_model_files::export::{ModelFile, read_with_metadata};
@@ -266,8 +266,20 @@ impl fmt::Display for Verdict {
             )?;
         }
         if let Some(answer) = &self.answer {
-            let asked = job.spec().query.as_ref().map_or_else(Vec::new, QuerySpec::in_words);
+            let asked = job.spec().describe_question();
             write!(f, "\n\n{}\n\n{}", asked.join("\n"), show::table(answer).trim_end())?;
+        }
+        if let Some(outcome) = tributary_statistics::Outcome::from_job(job, state) {
+            let result = match outcome.report() {
+                Ok(report) => tributary_render::in_lines(&report.sections),
+                Err(error) => format!("The sums hold, but they have no result: {error:#}"),
+            };
+            write!(
+                f,
+                "\n\n{}\n\n{}",
+                job.spec().describe_question().join("\n"),
+                result.trim_end()
+            )?;
         }
         if let Some(found) = &self.fairness {
             let title = "Groups of people, computed again from the sums:";

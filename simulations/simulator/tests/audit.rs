@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 
 use tributary_audit::{
     AUDIT_DELTA, Broken, COMPACT, Effort, FilePipeline, MOST_CHECKS, Mutant, NodePipeline, Report,
-    Subject, Verdict, add_compact, add_planted, built_in_job, run, run_releases, state,
+    Subject, Verdict, add_compact, add_planted, add_planted_analyses, built_in_job, run,
+    run_releases, state,
 };
 use tributary_federation::trainers::TrainerKind;
 
@@ -146,13 +147,28 @@ fn faults_of_both_encodings_are_caught_in_the_compact_one_too() {
     }
 }
 
-/// A report that has nothing else.
-fn planted(pipeline: &mut dyn FilePipeline) -> Report {
+/// A report without checks, to which planted ones are added.
+fn empty_report() -> Report {
     static BASE: LazyLock<Report> =
         LazyLock::new(|| run_releases(&subject(), &mut NodePipeline, LITTLE, 1).unwrap());
     let mut report = Report { checks: Vec::new(), passed: true, ..BASE.clone() };
+    report
+}
+
+/// A report that has nothing else.
+fn planted(pipeline: &mut dyn FilePipeline) -> Report {
+    let mut report = empty_report();
     add_planted(&mut report, pipeline, LITTLE, &mut |_, _, _| {}).unwrap();
     report
+}
+
+#[test]
+fn planted_rows_stay_within_the_sensitivity_of_every_analysis() {
+    let mut report = empty_report();
+    add_planted_analyses(&mut report, &mut |_, _, _| {}).unwrap();
+    let planted = report.checks.iter().filter(|check| check.name.starts_with("planted.analysis."));
+    assert_eq!(planted.count(), 15);
+    assert!(report.passed, "{report}");
 }
 
 #[test]

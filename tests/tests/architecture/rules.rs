@@ -13,8 +13,27 @@ const ONLY: &[(&str, &[&str], &str)] = &[
     ("tributary-settings", &[], "it reads any settings file and must know no particular one"),
     ("tributary-dp", &[], "the privacy argument must not depend on who calls it"),
     (
+        "tributary-analyses",
+        &[],
+        "every party derives the same round from it, so it knows no file, noise, key or job",
+    ),
+    (
+        "tributary-statistics",
+        &[
+            "tributary-analyses",
+            "tributary-job",
+            "tributary-render",
+            "tributary-settings",
+            "tributary-sql",
+            "tributary-value",
+            "tributary-files",
+        ],
+        "a result is the same for local files and real agencies: it knows no record and no service",
+    ),
+    (
         "tributary-job",
         &[
+            "tributary-analyses",
             "tributary-settings",
             "tributary-value",
             "tributary-secagg",
@@ -230,6 +249,7 @@ const AGGREGATOR: &[&str] = &[
     "tributary-coordinator",
     "tributary-evidence",
     "tributary-sql",
+    "tributary-statistics",
     "tributary-store",
     "tributary-control-plane",
     "tributary-portal",
@@ -304,6 +324,7 @@ const SOLE: &[(&str, &[&str], &str)] = &[
             "tributary-node",
             "tributary-federation",
             "tributary-results",
+            "tributary-statistics",
             "tributary-sweep",
             "tributary-audit",
             "tributary-simulator",

@@ -19,7 +19,7 @@ use crate::identity::help::{elsewhere, person};
 const QUESTION: &str =
     "SELECT kind, COUNT(*) AS n, AVG(x1) AS x FROM toy GROUP BY kind ORDER BY kind";
 
-const CARD: &str = r#"
+pub(super) const CARD: &str = r#"
 title = "Made-up visits"
 description = "Records that a test has drawn."
 contact = { name = "Data office", email = "data@agency.example" }
@@ -74,7 +74,7 @@ fn truth(agencies: u64) -> BTreeMap<String, (f64, f64)> {
 }
 
 /// The job that an answer names.
-fn job_of(said: &str) -> String {
+pub(super) fn job_of(said: &str) -> String {
     let words = said.split_whitespace().rev().filter(|word| word.starts_with("query-"));
     words.map(|word| word.trim_matches(['.', ',', ':'])).next().unwrap().to_owned()
 }

@@ -1,5 +1,6 @@
 //! The catalogue and SQL questions with real daemons.
 
+mod analyses;
 mod asking;
 mod catalogue;
 mod postgres;

@@ -62,6 +62,8 @@ fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
     assert_eq!(places("contribution::vector("), once("unmasked.rs"));
     assert_eq!(places("unmasked::"), []);
     assert_eq!(places("contribution::counted("), makers);
+    assert_eq!(places("contribution::analysis_vector("), makers);
+    assert_eq!(places("audit::analysis_vector"), []);
     assert_eq!(places("audit::vector"), []);
     assert_eq!(places("audit::answer"), []);
     assert_eq!(places(".provide_vector("), once("round.rs"));

@@ -28,7 +28,7 @@ pub fn outline(
         normalisation: Normalisation::identity(0),
         clip_factor: None,
         evaluations,
-        fairness: plan.gate.as_ref().map(|_| in_units(plan, checks)),
+        kept_sums: plan.gate.as_ref().map(|_| in_units(plan, checks)),
     }
 }
 

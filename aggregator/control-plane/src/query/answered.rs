@@ -11,6 +11,7 @@ use tributary_job::JobSpec;
 use tributary_job::query::Answer;
 use tributary_secagg::VerifyingKey;
 use tributary_sql::Cost;
+use tributary_statistics::Outcome;
 
 use super::is_of;
 use crate::models::transfer::file_receiver::FileReceiver;
@@ -20,8 +21,16 @@ pub struct Answered {
     /// The job that has asked.
     pub job: String,
     /// What it says.
-    pub answer: Answer,
+    pub content: AnswerContent,
     replay: Replay,
+}
+
+/// What a job without a model has published.
+pub enum AnswerContent {
+    /// The answer to a question in SQL.
+    Table(Answer),
+    /// The sums of a statistical analysis.
+    Analysis(Box<Outcome>),
 }
 
 impl Answered {
@@ -45,8 +54,12 @@ impl Answered {
             !replay.job.manifest().is_simulated(),
             "{job}: its evidence calls itself a simulation: tell the agencies"
         );
-        let answer = replay.answer(&run)?.with_context(|| format!("{job} has no answer"))?;
-        Ok(Self { job: job.to_owned(), answer, replay })
+        let content = match Outcome::from_job(&replay.job, &replay.state) {
+            Some(outcome) => Some(AnswerContent::Analysis(Box::new(outcome))),
+            None => replay.answer(&run)?.map(AnswerContent::Table),
+        };
+        let content = content.with_context(|| format!("{job} has no answer"))?;
+        Ok(Self { job: job.to_owned(), content, replay })
     }
 
     /// Like [`Self::read`], for evidence that arrives as a stream. It passes through a temporary folder.
@@ -75,22 +88,27 @@ impl Answered {
     /// Which rows of each person count, where persons are protected; a sentence with a blank before it.
     pub fn rows_of_persons(&self) -> String {
         let person = self.spec().query.as_ref().and_then(|query| query.person.as_ref());
+        let person = person.filter(|person| person.records < u32::MAX);
         let words = person.zip(self.replay.job.manifest().version().ok());
         words.map(|(person, version)| format!(" {}.", person.in_words(version))).unwrap_or_default()
     }
 
-    /// What every agency has paid for an attempt.
+    /// What every agency has paid for an attempt of a question, or for all rounds of an analysis.
     ///
     /// # Errors
     /// From the accountant.
     pub fn cost(&self) -> anyhow::Result<Option<Cost>> {
-        let release = self.replay.job.plan().main().release();
-        Ok(release.map(Cost::of).transpose()?)
+        Ok(Cost::from_plan(self.replay.job.plan())?)
     }
 
     /// The day of the answer, by the aggregator's clock.
     pub fn day(&self) -> &str {
         self.replay.record.until.split('T').next().unwrap_or_default()
+    }
+
+    /// The number of agencies in the sum.
+    pub fn survivor_count(&self) -> usize {
+        self.replay.record.rounds.last().map_or(0, |round| round.entry.survivors.len())
     }
 
     /// Attempts that came to nothing before the one that did not.
@@ -101,7 +119,8 @@ impl Answered {
     /// Who is in it, and who was asked and is not. `all` agencies have the table; without it those count that were asked.
     pub fn agencies(&self, all: Option<usize>) -> String {
         let asked = &self.spec().agencies;
-        let survivors = self.replay.record.rounds.iter().flat_map(|round| &round.entry.survivors);
+        let survivors =
+            self.replay.record.rounds.last().into_iter().flat_map(|round| &round.entry.survivors);
         let survivors: Vec<&String> = survivors.collect();
         let lost = asked.iter().filter(|agency| !survivors.contains(agency));
         let lost: Vec<&str> = lost.map(String::as_str).collect();

@@ -15,12 +15,13 @@ mod outliers;
 mod refusals;
 mod remembered;
 mod repeated;
+mod subject;
 #[cfg(test)]
 mod tests;
 mod units;
 mod waiting;
 
-pub use answered::Answered;
+pub use answered::{AnswerContent, Answered};
 pub use ended::{Ended, PATIENCE};
 pub use example::example;
 pub use inquiry::{
@@ -29,5 +30,6 @@ pub use inquiry::{
 };
 pub use refusals::{OUTSIDE_PROJECT, Refused};
 pub use remembered::{Remembered, is_of, remembered};
+pub use subject::{Subject, analysis_schema};
 pub use units::mixed_units;
 pub use waiting::{Missing, Words};

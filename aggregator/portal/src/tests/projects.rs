@@ -201,7 +201,9 @@ async fn call(
                     v1::LineageRequest { dataset: "nih/flights".into(), ..none() }
                 )
         }
-        "ListStudies" => many!(list_studies, v1::ListStudiesRequest { spending_of: hex::decode(study).unwrap() }),
+        "ListStudies" => {
+            many!(list_studies, v1::ListStudiesRequest { spending_of: hex::decode(study).unwrap() })
+        }
         "CloseStudy" => {
             one!(close_study, v1::CloseStudyRequest { study: hex::decode(study).unwrap() })
         }

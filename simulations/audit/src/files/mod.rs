@@ -4,6 +4,7 @@
 //! are read, or counts for more than it may, shows in the vector. The same is asked of all rows of a person. It must not know
 //! how a table is read or summed.
 
+mod analyses;
 mod pipeline;
 mod table;
 mod tasks;
@@ -13,6 +14,7 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 use tributary_data::records::{Records, Source};
 
+pub use analyses::add_planted_analyses;
 pub use pipeline::{FileCall, FilePipeline};
 pub use tasks::{Task, Work};
 

@@ -49,7 +49,7 @@ fn data(problem: String) -> SimulationError {
 }
 
 /// The entries of a folder, by name.
-fn entries(folder: &Path) -> Result<Vec<PathBuf>, SimulationError> {
+pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, SimulationError> {
     if folder.is_file() {
         return Err(SimulationError::Data(format!(
             "{} is a file; --data names a folder with a subfolder for each agency, as in DATADIR/AGENCY/TABLE.csv",

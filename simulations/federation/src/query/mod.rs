@@ -4,6 +4,8 @@
 //! out: they cancel exactly in the sum. Bounds and values of columns are read off the tables, which only somebody may do
 //! who sees all of them anyway.
 
+mod analysis;
+pub mod catalogue;
 mod files;
 mod notes;
 mod release;
@@ -18,6 +20,7 @@ use tributary_job::Version;
 use tributary_job::query::{Accuracy, Answer, Grid, Key, MAX_VALUES, Person, QuerySpec};
 use tributary_sql::{Cost, Forecast, Options, Question, Refusal, Schema, show};
 
+pub use self::analysis::LocalFiles;
 use self::files::{TableSurvey, Tables, each};
 use self::notes::{explained, left_out};
 use self::release::release;
@@ -218,14 +221,18 @@ impl QueryRequest {
 
     /// An agency's randomness.
     fn generator(&self, table: &AgencyTable) -> Result<SecretRng, SimulationError> {
-        let Some(seed) = self.seed else {
-            return SecretRng::from_os().map_err(SimulationError::settings);
-        };
-        let seed = seed.to_le_bytes();
-        let parts = [seed.as_slice(), table.agency.as_bytes()];
-        let seed = tributary_secagg::hash("tributary/simulated-question/v1", &parts);
-        Ok(SecretRng::danger_deterministic(seed.0))
+        agency_rng(self.seed, &table.agency)
     }
+}
+
+/// Returns the randomness with this label, which is repeatable if there is a seed.
+fn agency_rng(seed: Option<u64>, label: &str) -> Result<SecretRng, SimulationError> {
+    let Some(seed) = seed else { return SecretRng::from_os().map_err(SimulationError::settings) };
+    let seed = tributary_secagg::hash(
+        "tributary/simulated-question/v1",
+        &[&seed.to_le_bytes(), label.as_bytes()],
+    );
+    Ok(SecretRng::danger_deterministic(seed.0))
 }
 
 fn accounting(error: DpError) -> SimulationError {

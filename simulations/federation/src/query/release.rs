@@ -16,11 +16,24 @@ pub(super) fn release(
     agencies: usize,
     rows: &[u64],
 ) -> Result<Release, SimulationError> {
+    let (job, declared) = simulated_job(spec, agencies, rows)?;
+    let plan = Plan::expected(&job, &declared, false).map_err(SimulationError::settings)?;
+    let release = plan.main().release().cloned();
+    release.ok_or_else(|| SimulationError::settings("a question without noise has no release"))
+}
+
+/// Returns the job that would ask so many real agencies, and the rows that they would declare.
+pub(super) fn simulated_job(
+    spec: &QuerySpec,
+    agencies: usize,
+    rows: &[u64],
+) -> Result<(JobSpec, Vec<u64>), SimulationError> {
     let settings = SimulationError::Settings;
     if agencies < 3 {
+        let exact = if spec.analysis.is_some() { "--epsilon none" } else { "--noise 0" };
         return Err(settings(format!(
             "{agencies} agencies: in a sum over fewer than three, one that works with the aggregator would see another's \
-             part. --noise 0 answers exactly, and protects nothing"
+             part. {exact} answers exactly, and protects nothing"
         )));
     }
     // No number depends on names, and folders and files may have any.
@@ -28,8 +41,5 @@ pub(super) fn release(
     let declared = |agency: usize| rows.get(agency).map_or(ASSUMED_ROWS, |rows| (*rows).max(1));
     let declared: Vec<u64> = (0..agencies).map(declared).collect();
     let job = JobSpec::question(spec.clone(), "table", &names, DELTA);
-    let job = job.map_err(|e| settings(e.to_string()))?;
-    let plan = Plan::expected(&job, &declared, false).map_err(|e| settings(e.to_string()))?;
-    let release = plan.main().release().cloned();
-    release.ok_or_else(|| settings("a question without noise has no release".to_owned()))
+    Ok((job.map_err(SimulationError::settings)?, declared))
 }

@@ -272,14 +272,33 @@ impl AgencyTable {
         grid: Grid,
         rng: &mut R,
     ) -> Result<Counted, SimulationError> {
+        let counted = self.scan(spec, |table| Ok(((), query::count(table, spec, grid, rng)?)));
+        counted.map(|((), counted)| counted)
+    }
+
+    /// Reads the rows of a statistical analysis.
+    pub(super) fn read_analysis(
+        &self,
+        spec: &QuerySpec,
+        rng: &mut dyn CryptoRng,
+    ) -> Result<(tributary_job::analyses::Table, Counted), SimulationError> {
+        self.scan(spec, |table| query::read_analysis_table(table, spec, rng))
+    }
+
+    /// Reads the table to its end with `read`, and finds the lines of rows that do not count.
+    fn scan<T>(
+        &self,
+        spec: &QuerySpec,
+        read: impl FnOnce(&mut dyn Table) -> Result<(T, QuerySums), DataError>,
+    ) -> Result<(T, Counted), SimulationError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
         let open = || self.file.open().map(|table| self.every_row(table, person));
         let counted = open().and_then(|mut table| {
-            let sums = query::count(&mut table, spec, grid, rng)?;
+            let (result, sums) = read(&mut table)?;
             let blank = table.notes().blank;
             // Other rows that do not count are errors.
             let of_nobody = table.finish(sums.unread, open)?.map(|line| (sums.unread, line));
-            Ok(Counted { sums, of_nobody, blank })
+            Ok((result, Counted { sums, of_nobody, blank }))
         });
         counted.map_err(|error| self.refused(&error))
     }

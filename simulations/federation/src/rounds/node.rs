@@ -12,8 +12,8 @@ use tributary_data::{Assets, Dataset, query};
 use tributary_dp::SecretRng;
 use tributary_engine::book::{Book, BudgetLimit, JobCost, ProtectedUnit};
 use tributary_engine::engine::{
-    AgencyModel, AnalysisReader, DatasetSource, Engine, MakeTrainerError, NewTrainer, Output, QueryCounter, Record,
-    Setup,
+    AgencyModel, AnalysisReader, DatasetSource, Engine, MakeTrainerError, NewTrainer, Output,
+    QueryCounter, Record, Setup,
 };
 use tributary_engine::policy::{Approval, Policy, RosterTrust, TermsRule};
 use tributary_job::spec::PrivacyMode;

@@ -1,6 +1,8 @@
 //! The command line of `simulate`, with help worth reading.
 
+mod analysis;
 mod audit;
+mod tables;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -20,9 +22,11 @@ use tributary_sweep::experiment;
 use tributary_training::TrainerKind;
 use tributary_training::compute::{Compute, Device, Precision};
 
+pub use self::analysis::LocalAnalysis;
 use crate::progress::Form;
 
 pub use audit::AuditArgs;
+pub use tables::TablesArgs;
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -154,6 +158,20 @@ pub enum Command {
     /// the tables here: a question to real agencies takes them from what is publicly known.
     #[command(after_help = QUERY_EXAMPLES)]
     Query(QueryArgs),
+    /// Fit a regression with standard errors: linear, logistic, Poisson or Cox.
+    Regress(LocalAnalysis<tributary_statistics::RegressArgs>),
+    /// Write synthetic tables for preparing analyses.
+    #[command(alias = "synthesise")]
+    Synthesize(LocalAnalysis<tributary_statistics::SynthesizeArgs>),
+    /// Describe groups in a Table 1, with standardised differences.
+    Table1(LocalAnalysis<tributary_statistics::Table1Args>),
+    /// Estimate Kaplan-Meier curves by group, with bands and a log-rank test.
+    Survival(LocalAnalysis<tributary_statistics::SurvivalArgs>),
+    /// List the tables in a folder of local files, or the columns of one with their bounds and values.
+    ///
+    /// DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one virtual agency. Everything is read from the
+    /// records, without noise.
+    Tables(TablesArgs),
     /// Audit the privacy of the node's pipeline from outside: noise, sensitivity, sampling, epsilon.
     ///
     /// Runs the code of every round many times on synthetic records within a job's bounds, and compares
@@ -473,6 +491,8 @@ pub enum AnswerFormat {
     Csv,
     /// An array of objects.
     Json,
+    /// One JSON object: columns, rows, cost and job.
+    Report,
 }
 
 /// The options of an experiment, and who trains.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use tributary_audit::{
     Broken, COMPACT, Effort, FilePipeline, Mechanism, Mutant, NodePipeline, Report, Subject,
-    add_compact, add_planted, built_in_job, run, state,
+    add_compact, add_planted, add_planted_analyses, built_in_job, run, state,
 };
 use tributary_federation::SimulationError;
 use tributary_results::statement;
@@ -45,6 +45,10 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
             None => &mut pipeline,
         };
         add_planted(&mut report, pipeline, effort, &mut progress)?;
+    }
+    // No mutant has a fault in the rounds of analyses.
+    if built_in && args.mutant.is_none() {
+        add_planted_analyses(&mut report, &mut progress)?;
     }
     spinner.finish_and_clear();
     let json = serde_json::to_string_pretty(&report)? + "\n";

@@ -1,5 +1,6 @@
 //! One file per subcommand that does more than call the library.
 
+mod analysis;
 mod audit;
 mod demo;
 mod experiment;
@@ -9,6 +10,7 @@ mod query;
 mod run;
 mod secagg;
 mod sweep;
+mod tables;
 mod tokenizer;
 mod verify;
 
@@ -71,6 +73,11 @@ pub fn run(cli: Cli) -> Result<()> {
         Command::Privacy(args) => privacy::run(&args),
         Command::Secagg(args) => secagg::run(&args),
         Command::Query(args) => query::run(&args),
+        Command::Regress(args) => analysis::run(&args),
+        Command::Synthesize(args) => analysis::run(&args),
+        Command::Table1(args) => analysis::run(&args),
+        Command::Survival(args) => analysis::run(&args),
+        Command::Tables(args) => tables::run(&args),
         Command::Audit(args) => audit::audit(&args),
         Command::Sweep(args) => sweep::run(&args),
         Command::Utility(args) => experiment::utility(&args),

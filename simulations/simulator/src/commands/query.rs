@@ -3,6 +3,7 @@
 use anyhow::Result;
 use tributary_federation::query::QueryRequest;
 use tributary_job::query::Person;
+use tributary_sql::report::{self, Report};
 use tributary_sql::show;
 
 use crate::cli::{AnswerFormat, QueryArgs};
@@ -21,7 +22,10 @@ pub fn run(args: &QueryArgs) -> Result<()> {
     if args.plan {
         let (forecast, notes) = request.plan()?;
         notes.iter().for_each(|note| eprintln!("note: {note}"));
-        print!("{}", show::forecast(&forecast));
+        match args.format {
+            AnswerFormat::Report => println!("{}", report::forecast(&forecast)),
+            _ => print!("{}", show::forecast(&forecast)),
+        }
         return Ok(());
     }
     let result = request.answer()?;
@@ -35,6 +39,10 @@ pub fn run(args: &QueryArgs) -> Result<()> {
         AnswerFormat::Table => print!("{}", result.table()),
         AnswerFormat::Csv => print!("{}", show::csv(&result.answer)),
         AnswerFormat::Json => print!("{}", show::json(&result.answer, &[])),
+        AnswerFormat::Report => {
+            let (answer, cost, agencies) = (&result.answer, result.cost, result.agencies);
+            println!("{}", Report { answer, cost, agencies, job: None, warnings: &[] }.to_json());
+        }
     }
     Ok(())
 }

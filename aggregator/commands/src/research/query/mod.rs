@@ -3,6 +3,7 @@
 //! The text is read here; agencies get the typed question. What is to be said beside an answer goes to where errors go, so
 //! that programs read the answer alone.
 
+mod analysis;
 mod ask;
 
 use std::collections::BTreeSet;
@@ -12,13 +13,18 @@ use anyhow::anyhow;
 use clap::ValueEnum;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::query::driver::{self, QueryRequest};
-use tributary_control_plane::query::{Answered, Inquiry, Noise, USUAL_NOISE, mixed_units};
+use tributary_control_plane::query::{
+    AnswerContent, Answered, Inquiry, Noise, USUAL_NOISE, mixed_units,
+};
 use tributary_job::query::Person;
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
+use tributary_sql::report::{self, Report};
 use tributary_sql::{Question, show};
+use tributary_statistics::{Outcome, OutputFormat};
 use tributary_wire::Text;
 use tributary_wire::control::Wanted;
 
+pub(crate) use self::analysis::RemoteAnalysis;
 use self::ask::Received;
 use crate::client::Client;
 use crate::target::TargetArgs;
@@ -82,6 +88,8 @@ pub enum AnswerFormat {
     Csv,
     /// An array of objects.
     Json,
+    /// One JSON object: columns, rows, cost and job.
+    Report,
 }
 
 impl Query {
@@ -102,7 +110,10 @@ impl Query {
             ask::tell(&inquiry, &there, &mut BTreeSet::new());
             ask::warn_of_few(there.len());
             warn(&mixed_units(&inquiry.job(&there)?, &entries));
-            print!("{}", show::forecast(&forecast));
+            match self.format {
+                AnswerFormat::Report => println!("{}", report::forecast(&forecast)),
+                _ => print!("{}", show::forecast(&forecast)),
+            }
             return Ok(());
         }
         let received = ask::ask(&mut client, &at, inquiry, self.again).await?;
@@ -129,11 +140,7 @@ impl Query {
             }
         };
         let question = Question::parse(self.sql.as_deref().unwrap_or_default())?;
-        let mut entries = find(client, question.table()).await?;
-        if !client.is_served()? {
-            // What is written down of sessions is of an earlier service.
-            entries.iter_mut().for_each(|entry| entry.report.away = false);
-        }
+        let entries = find_current(client, question.table()).await?;
         let records = self.records_per_person;
         let person = self.person.clone().map(|column| Person { column, records });
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
@@ -151,6 +158,15 @@ impl Query {
         end: &str,
         catalogue: &[Entry],
     ) -> anyhow::Result<()> {
+        let AnswerContent::Table(answer) = &answered.content else {
+            let format = match self.format {
+                AnswerFormat::Table => OutputFormat::Table,
+                AnswerFormat::Csv => OutputFormat::Csv,
+                AnswerFormat::Json | AnswerFormat::Report => OutputFormat::Json,
+            };
+            return analysis::finish(answered, all, end, catalogue, Outcome::report)?
+                .print(format, None);
+        };
         let (agencies, cost) = (answered.agencies(all), answered.cost()?);
         let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
         let line = format!("{agencies}.{}{cost} {end}", answered.rows_of_persons());
@@ -161,15 +177,34 @@ impl Query {
         let warnings = mixed_units(answered.spec(), catalogue);
         warn(&warnings);
         match self.format {
-            AnswerFormat::Table => println!("{}{line}", show::table(&answered.answer)),
-            AnswerFormat::Csv => print!("{}", show::csv(&answered.answer)),
-            AnswerFormat::Json => print!("{}", show::json(&answered.answer, &warnings)),
+            AnswerFormat::Table => println!("{}{line}", show::table(answer)),
+            AnswerFormat::Csv => print!("{}", show::csv(answer)),
+            AnswerFormat::Json => print!("{}", show::json(answer, &warnings)),
+            AnswerFormat::Report => {
+                let report = Report {
+                    answer,
+                    cost: answered.cost()?,
+                    agencies: answered.survivor_count(),
+                    job: Some(&answered.job),
+                    warnings: &warnings,
+                };
+                println!("{}", report.to_json());
+            }
         }
         if self.format != AnswerFormat::Table {
             eprintln!("{line}");
         }
         Ok(())
     }
+}
+
+/// As [`find`]. Without a running service no agency counts as away, since the stored sessions are of an earlier one.
+async fn find_current(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
+    let mut entries = find(client, table).await?;
+    if !client.is_served()? {
+        entries.iter_mut().for_each(|entry| entry.report.away = false);
+    }
+    Ok(entries)
 }
 
 /// What the catalogue has of a table.

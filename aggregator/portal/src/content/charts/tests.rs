@@ -50,6 +50,7 @@ fn asked(groups: Vec<Key>) -> (QuerySpec, Answer) {
         answer: selection,
         person: None,
         noise_multiplier: 1.0,
+        analysis: None,
     };
     (query, answer)
 }

@@ -49,11 +49,8 @@ impl Scene {
         for _ in 0..2 {
             let (pages, refused) = (config.portal.as_ref().unwrap(), Revocations::new([]).list());
             let data_dir = tributary_control_plane::data_dir::DataDir::at(folder.path());
-            let portal =
-                Portal::new(store.clone(), key.clone(), refused, &config, pages, data_dir)
-                    .with_sign_in(SignIn::of(&config, folder.path()).unwrap(), || {
-                        Fingerprint([1; 32])
-                    });
+            let portal = Portal::new(store.clone(), key.clone(), refused, &config, pages, data_dir)
+                .with_sign_in(SignIn::of(&config, folder.path()).unwrap(), || Fingerprint([1; 32]));
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             portals.push(listener.local_addr().unwrap());
             tokio::spawn(Listening { listener, tls: None }.serve(portal));

@@ -9,11 +9,11 @@ use maud::{Markup, html};
 use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::jobs::{StoredJob, arrange, job_names};
-use tributary_control_plane::query::{Ended, PATIENCE, Words};
+use tributary_control_plane::query::{AnswerContent, Ended, PATIENCE, Words};
 use tributary_control_plane::unix_now;
 use tributary_store::JobState;
 
-use super::{drawn, offer};
+use super::{analysis, drawn, offer};
 use crate::content::answers::{Given, give, question};
 use crate::pages::jobs::job::Choice;
 use crate::request::page_content::{self, PageContent, Problem};
@@ -53,7 +53,7 @@ pub async fn page(
         @if let Some(words) = button { (again(&visitor, &id, words)) }
         section {
             h2 { "What was asked" }
-            @for line in spec.query.iter().flat_map(|query| query.in_words()) { p { (line) } }
+            @for line in spec.describe_question() { p { (line) } }
         }
         p { a href={ "/jobs/" (id) } { "Its job" } ": " (id) }
     };
@@ -74,10 +74,17 @@ pub async fn file(
         || Problem::unknown("The question's page has links to its answer once that is there.");
     let job = job_names::job(&visitor.view(), &id).await?;
     question(&job)?;
-    let wanted = drawn::File::named(&name).filter(|_| job.state == JobState::Done);
-    let wanted = wanted.ok_or_else(none)?;
+    let wanted = drawn::File::named(&name);
+    if job.state != JobState::Done || (wanted.is_none() && !analysis::is_file(&name)) {
+        return Err(none());
+    }
     let entries = catalogue::all(&visitor.view()).await?;
-    let (kind, text) = wanted.of(&give(&visitor, job, &entries).await?).ok_or_else(none)?;
+    let given = give(&visitor, job, &entries).await?;
+    let file = match &given.answered.content {
+        AnswerContent::Table(answer) => wanted.and_then(|wanted| wanted.of(&given, answer)),
+        AnswerContent::Analysis(outcome) => analysis::file(&given, outcome, &name),
+    };
+    let (kind, text) = file.ok_or_else(none)?;
     Ok(page_content::download(kind, &format!("{id}-{name}"), Body::from(text)))
 }
 
@@ -91,7 +98,10 @@ pub async fn shown(
     entries: &[Entry],
 ) -> Result<Markup, Problem> {
     let Given { answered, cost, warnings } = give(visitor, job, entries).await?;
-    let (figures, files) = drawn::answer(&answered);
+    let (figures, files) = match &answered.content {
+        AnswerContent::Table(answer) => drawn::answer(&answered, answer),
+        AnswerContent::Analysis(outcome) => analysis::result(&answered.job, outcome),
+    };
     let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
     let (agencies, attempts) = (answered.agencies(None), answered.failed_attempts() + 1);
     Ok(html! {

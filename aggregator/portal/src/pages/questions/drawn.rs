@@ -2,6 +2,7 @@
 
 use maud::{Markup, PreEscaped, html};
 use tributary_control_plane::query::Answered;
+use tributary_job::query::Answer;
 use tributary_render::chart::Chart;
 use tributary_render::{Tile, tiles};
 use tributary_sql::show;
@@ -48,12 +49,17 @@ impl File {
     }
 
     /// Its media type and text; `None` for a column that has no chart.
-    pub fn of(self, Given { answered, warnings, .. }: &Given) -> Option<(&'static str, String)> {
+    pub fn of(
+        self,
+        Given { answered, warnings, .. }: &Given,
+        answer: &Answer,
+    ) -> Option<(&'static str, String)> {
         match self {
-            Self::Csv => Some(("text/csv; charset=utf-8", show::csv(&answered.answer))),
-            Self::Json => Some(("application/json", show::json(&answered.answer, warnings))),
+            Self::Csv => Some(("text/csv; charset=utf-8", show::csv(answer))),
+            Self::Json => Some(("application/json", show::json(answer, warnings))),
             Self::Picture(number) => {
-                let (_, chart) = charts(answered).into_iter().find(|(at, _)| at + 1 == number)?;
+                let (_, chart) =
+                    charts(answered, answer).into_iter().find(|(at, _)| at + 1 == number)?;
                 // A picture travels without its page.
                 let (spec, agencies) = (answered.spec(), answered.agencies(None));
                 let source =
@@ -68,8 +74,8 @@ impl File {
 }
 
 /// The figures of an answer, and what ends it: links to its files, and the table of what was drawn.
-pub fn answer(answered: &Answered) -> (Markup, Markup) {
-    let (answer, charts) = (&answered.answer, charts(answered));
+pub fn answer(answered: &Answered, answer: &Answer) -> (Markup, Markup) {
+    let charts = charts(answered, answer);
     let address = |file: File| format!("/answers/{}/{}", answered.job, file.name());
     let table = cells("The answer", &show::cells(answer));
     let has_groups = answered.spec().query.as_ref().is_some_and(|query| !query.groups.is_empty());
@@ -105,9 +111,9 @@ pub fn answer(answered: &Answered) -> (Markup, Markup) {
     (figures, files)
 }
 
-fn charts(answered: &Answered) -> Vec<(usize, Chart)> {
+fn charts(answered: &Answered, answer: &Answer) -> Vec<(usize, Chart)> {
     let query = answered.spec().query.as_ref();
-    query.map(|query| charts::of(query, &answered.answer)).unwrap_or_default()
+    query.map(|query| charts::of(query, answer)).unwrap_or_default()
 }
 
 fn has_intervals(chart: &Chart) -> bool {

@@ -1,5 +1,6 @@
 //! The pages that ask a question in SQL and show its answer.
 
+mod analysis;
 pub mod answer;
 pub mod ask;
 pub(crate) mod drawn;

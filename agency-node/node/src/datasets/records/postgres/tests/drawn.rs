@@ -266,7 +266,16 @@ pub fn question(
     let shown = vec![Output { name: "n".into(), formula: Formula::Rows { table: 0 } }];
     let answer =
         Selection { columns: shown, having: None, order: Vec::new(), limit: None, offset: 0 };
-    QuerySpec { columns, filter, groups, tables, answer, person: None, noise_multiplier: 20.0 }
+    QuerySpec {
+        analysis: None,
+        columns,
+        filter,
+        groups,
+        tables,
+        answer,
+        person: None,
+        noise_multiplier: 20.0,
+    }
 }
 
 /// Makes every rounding one to the nearest step, and downwards at a tie, in whatever order rows come.

@@ -1,0 +1,123 @@
+//! What an [`Inquiry`](super::Inquiry) asks: a question in SQL, or a statistical analysis.
+
+use tributary_job::catalogue::DatasetCard;
+use tributary_job::query::QuerySpec;
+use tributary_sql::{Options, Question};
+use tributary_statistics::{AnalysisQuestion, Schema};
+
+use super::columns::Columns;
+use super::inquiry::unknown;
+use crate::catalogue::Entry;
+
+/// Something that compiles into a typed question, given the cards of the agencies that can be asked.
+pub trait Subject: Sync {
+    /// Returns the dataset's name.
+    fn table(&self) -> &str;
+
+    /// Returns the columns that it names.
+    fn columns(&self) -> Vec<String>;
+
+    /// Returns the typed question, with remarks for the researcher.
+    ///
+    /// # Errors
+    /// If it does not fit the cards.
+    fn compile(
+        &self,
+        cards: &[(&Entry, &DatasetCard)],
+        options: &Options,
+    ) -> anyhow::Result<(QuerySpec, Vec<String>)>;
+}
+
+impl Subject for Question {
+    fn table(&self) -> &str {
+        Self::table(self)
+    }
+
+    fn columns(&self) -> Vec<String> {
+        Self::columns(self)
+    }
+
+    fn compile(
+        &self,
+        cards: &[(&Entry, &DatasetCard)],
+        options: &Options,
+    ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
+        let columns = Columns::of(cards.iter().map(|(_, card)| *card));
+        Ok(self.ask_with_remarks(&columns.schema(), options)?)
+    }
+}
+
+impl Subject for AnalysisQuestion<'_> {
+    fn table(&self) -> &str {
+        self.request.dataset()
+    }
+
+    fn columns(&self) -> Vec<String> {
+        self.named_columns()
+    }
+
+    /// The analysis has its own options.
+    fn compile(
+        &self,
+        cards: &[(&Entry, &DatasetCard)],
+        _: &Options,
+    ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
+        let (known, schema, mut notes) = schemas(self, cards)?;
+        let (query, remarks) = Self::compile(self, &known, &schema)?;
+        notes.extend(remarks);
+        Ok((query, notes))
+    }
+}
+
+/// Returns what the cards in the catalogue say about an analysis' dataset, and notes about columns that it cannot use.
+///
+/// # Errors
+/// If no agency has a card of the dataset, or the analysis names an unknown column.
+pub fn analysis_schema(
+    question: &AnalysisQuestion<'_>,
+    catalogue: &[Entry],
+) -> anyhow::Result<(Schema, Vec<String>)> {
+    let table = question.request.dataset();
+    let mut entries: Vec<&Entry> = catalogue
+        .iter()
+        .filter(|entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table))
+        .collect();
+    anyhow::ensure!(!entries.is_empty(), unknown(table, catalogue));
+    entries.sort_by_key(|entry| entry.report.agency.as_str());
+    let cards: Vec<_> =
+        entries.into_iter().filter_map(|entry| Some((entry, entry.card.as_ref()?))).collect();
+    anyhow::ensure!(
+        !cards.is_empty(),
+        "no agency has published a card of {table}, so its columns are unknown"
+    );
+    schemas(question, &cards).map(|(_, schema, notes)| (schema, notes))
+}
+
+/// Returns the columns for the condition and for the request. A request for all columns gets those that every card has, so
+/// that no agency is left out for a column that nobody has asked for.
+fn schemas(
+    question: &AnalysisQuestion<'_>,
+    cards: &[(&Entry, &DatasetCard)],
+) -> anyhow::Result<(tributary_sql::Schema, Schema, Vec<String>)> {
+    let columns = Columns::of(cards.iter().map(|(_, card)| *card));
+    let known = columns.schema();
+    let is_usable = |name: &str| {
+        !question.takes_all_columns()
+            || cards.iter().all(|(_, card)| columns.lacks(card, name).is_none())
+    };
+    let (usable, lacking): (Vec<_>, Vec<_>) =
+        known.columns().iter().cloned().partition(|(name, _)| is_usable(name));
+    let agencies = cards
+        .iter()
+        .map(|(entry, _)| (entry.report.agency.to_string(), entry.report.declared_records));
+    let (schema, mut notes) =
+        question.schema(&tributary_sql::Schema::new(usable), agencies.collect())?;
+    if !lacking.is_empty() {
+        let names: Vec<String> = lacking.into_iter().map(|(name, _)| name).collect();
+        notes.push(format!(
+            "left out, because the agencies' cards do not all have them alike: {}",
+            names.join(", ")
+        ));
+    }
+    Ok((known, schema, notes))
+}

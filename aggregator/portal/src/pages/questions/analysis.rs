@@ -1,0 +1,63 @@
+//! The result of a statistical analysis on its page, and as files: tables, the plot, CSV and JSON.
+
+use maud::{Markup, html};
+use tributary_sql::show;
+use tributary_statistics::{Finished, Outcome};
+
+use crate::content::answers::Given;
+
+/// The files of a result: their names, and the words of their links.
+const FILES: [(&str, &str); 3] =
+    [("result.csv", "CSV"), ("result.json", "JSON"), (PLOT, "Plot (SVG)")];
+
+const PLOT: &str = "plot.svg";
+
+/// Whether a result can have a file of this name.
+pub fn is_file(name: &str) -> bool {
+    FILES.iter().any(|(file, _)| *file == name)
+}
+
+/// Returns a file's media type and text, or `None` if this result has no such file.
+pub fn file(given: &Given, outcome: &Outcome, name: &str) -> Option<(&'static str, String)> {
+    let mut report = outcome.report().ok()?;
+    report.warnings.extend(given.warnings.iter().cloned());
+    match name {
+        "result.csv" => Some(("text/csv; charset=utf-8", show::csv_rows(&report.csv))),
+        "result.json" => {
+            let (agencies, job) =
+                (outcome.context.agencies.clone(), Some(given.answered.job.clone()));
+            let finished =
+                Finished { report, agencies, cost: given.cost, job, footer: String::new() };
+            Some(("application/json", format!("{:#}\n", finished.to_json())))
+        }
+        PLOT => report.figure.map(|figure| ("image/svg+xml", figure.svg)),
+        _ => None,
+    }
+}
+
+/// Returns the plot with the tables, and the links to the files.
+pub fn result(job: &str, outcome: &Outcome) -> (Markup, Markup) {
+    let report = match outcome.report() {
+        Ok(report) => report,
+        Err(error) => {
+            return (
+                html! { p.problem { "The sums have no result: " (format!("{error:#}")) } },
+                html! {},
+            );
+        }
+    };
+    let figures = html! {
+        @for warning in &report.warnings { p.problem { (warning) } }
+        // The plot is our own SVG, in which the researcher's and the cards' texts are escaped.
+        @if let Some(figure) = &report.figure { figure { (maud::PreEscaped(&figure.svg)) } }
+        @for section in &report.sections { (section) }
+    };
+    let files = FILES.iter().filter(|(name, _)| *name != PLOT || report.figure.is_some());
+    let links = html! {
+        p.actions {
+            span { "Download:" }
+            @for (name, words) in files { a href={ "/answers/" (job) "/" (name) } { (words) } }
+        }
+    };
+    (figures, links)
+}

@@ -1,0 +1,213 @@
+//! Plants extreme records in every round of each statistical analysis, and measures how far they move an agency's vector.
+//!
+//! Each analysis is compiled from its command line and run through the node's own code, from the bytes of a table to the
+//! noisy vector. Later rounds start from the sums that earlier ones have really published.
+
+use clap::Parser;
+use tributary_data::query::read_analysis_table;
+use tributary_data::source::{CsvForm, CsvTable};
+use tributary_dp::SecretRng;
+use tributary_federation::error::SimulationError;
+use tributary_job::analyses::Table;
+use tributary_job::{JobSpec, Plan};
+use tributary_sql::{DELTA, Kind};
+use tributary_statistics::{
+    AnalysisQuestion, Options, RegressArgs, Request, SurvivalArgs, SynthesizeArgs, Table1Args,
+};
+
+use super::{LEAST, Pooled};
+use crate::mechanism::Seed;
+use crate::moments::Moments;
+use crate::records::norm;
+use crate::report::{Check, Report, Verdict};
+
+const AGENCIES: u16 = 5;
+const ROWS: u32 = 600;
+
+/// The first seed stream of these checks; the other checks have lower numbers.
+const STREAM: u32 = 2000;
+
+/// Rows that count of one person, where persons are the unit. A planted person has one more.
+const RECORDS_PER_PERSON: usize = 3;
+
+/// Cells of planted rows for `x,g,y,visits,time,w`: at the bounds, far beyond them, with a rare, an unlisted and no value.
+const EXTREME_ROWS: [&str; 6] = [
+    "100,c,1,50,0.001,5",
+    "-100,c,0,0,100,5",
+    "1e30,b,1,1e30,1e30,1e30",
+    "-1e30,a,0,50,1e-30,5",
+    "100,z,1,50,100,5",
+    ",,1,,50,5",
+];
+
+#[derive(Parser)]
+struct CommandLine<R: clap::Args> {
+    #[command(flatten)]
+    request: R,
+    #[command(flatten)]
+    options: Options,
+}
+
+/// Adds the checks `planted.analysis.NAME` to a report.
+///
+/// # Errors
+/// If an audit is not possible at all; a check that fails is in the report.
+pub fn add_planted_analyses(
+    report: &mut Report,
+    progress: &mut dyn FnMut(&str, u64, u64),
+) -> Result<(), SimulationError> {
+    let mut jobs = Vec::new();
+    for has_persons in [false, true] {
+        let regress = |arguments: &[&str]| compile::<RegressArgs>(arguments, has_persons);
+        let analyses = [
+            ("linear", regress(&["visits ~ x * g", "--weight", "w"])?),
+            ("logistic", regress(&["y ~ x + g", "--family", "logistic", "--agency-effects"])?),
+            ("poisson", regress(&["visits ~ x + g", "--family", "poisson", "--exposure", "time"])?),
+            ("cox", regress(&["Surv(time, y) ~ x + g"])?),
+            ("survival", compile::<SurvivalArgs>(&["Surv(time, y) ~ g"], has_persons)?),
+            ("table1", compile::<Table1Args>(&["--by", "y", "--columns", "x,g"], has_persons)?),
+            (
+                "synthesize",
+                compile::<SynthesizeArgs>(
+                    &["--out", "unused", "--columns", "x,g,y", "--target", "y"],
+                    has_persons,
+                )?,
+            ),
+        ];
+        let unit = if has_persons { ".person" } else { "" };
+        jobs.extend(analyses.map(|(name, spec)| (format!("planted.analysis.{name}{unit}"), spec)));
+    }
+    let (mut checks, mut noise) = (Vec::new(), Pooled::default());
+    for (index, (name, spec)) in jobs.iter().enumerate() {
+        progress("planted rows in analyses", index as u64, jobs.len() as u64);
+        let rows_per_unit = if spec.person_column().is_some() { RECORDS_PER_PERSON + 1 } else { 1 };
+        let seed =
+            Seed { audit: report.seed, check: STREAM + index as u32, world: 0, round: 0, node: 0 };
+        let largest = largest_move(spec, rows_per_unit, seed, &mut noise)?;
+        let what = "largest L2 distance that one unit makes in any round, over the sensitivity";
+        checks.push(Check::within(name, largest, Some(LEAST), Some(1.0), what));
+    }
+    checks.push(Check { name: "planted.analysis.noise".to_owned(), ..noise.check() });
+    report.passed &= checks.iter().all(|check| check.verdict != Verdict::Fail);
+    report.checks.extend(checks);
+    Ok(())
+}
+
+/// Compiles a command's arguments into the job that real agencies would get.
+fn compile<R: clap::Args + Request>(
+    arguments: &[&str],
+    has_persons: bool,
+) -> Result<JobSpec, SimulationError> {
+    let records = RECORDS_PER_PERSON.to_string();
+    let persons =
+        ["--person", "id", "--records-per-person", &records].into_iter().filter(|_| has_persons);
+    let words = ["audit"].iter().chain(arguments).chain(&["table"]).copied().chain(persons);
+    let line = CommandLine::<R>::try_parse_from(words).map_err(SimulationError::settings)?;
+    let number = |min, max| Kind::Number { min, max, values: None };
+    let columns = [
+        ("x", number(-100.0, 100.0)),
+        ("g", Kind::texts(Some(["a", "b", "c"].map(str::to_owned).into()))),
+        ("y", Kind::Number { min: 0.0, max: 1.0, values: Some(vec![0.0, 1.0]) }),
+        ("visits", number(0.0, 50.0)),
+        ("time", number(0.0, 100.0)),
+        ("w", number(0.0, 5.0)),
+    ];
+    let columns = tributary_sql::Schema::new(columns.map(|(name, kind)| (name.to_owned(), kind)));
+    let names: Vec<String> = (0..AGENCIES).map(|agency| format!("agency{agency}")).collect();
+    let question =
+        AnalysisQuestion::new(&line.request, &line.options).map_err(SimulationError::settings)?;
+    let sizes = names.iter().map(|name| (name.clone(), u64::from(ROWS))).collect();
+    let (schema, _) = question.schema(&columns, sizes).map_err(SimulationError::settings)?;
+    let (query, _) = question.compile(&columns, &schema).map_err(SimulationError::settings)?;
+    JobSpec::question(query, "table", &names, DELTA).map_err(SimulationError::settings)
+}
+
+/// Runs all rounds, and returns the largest distance over the sensitivity that so many copies of an extreme row make.
+fn largest_move(
+    spec: &JobSpec,
+    copies: usize,
+    seed: Seed,
+    noise: &mut Pooled,
+) -> Result<f64, SimulationError> {
+    let declared = [u64::from(ROWS); AGENCIES as usize];
+    let plan = Plan::expected(spec, &declared, false).map_err(SimulationError::settings)?;
+    let release = plan
+        .main()
+        .release()
+        .ok_or_else(|| SimulationError::settings("the analysis has no noise"))?;
+    let sampler = release.sampler().map_err(SimulationError::settings)?;
+    let usual = read(spec, "")?;
+    let planted =
+        EXTREME_ROWS.iter().map(|row| read(spec, &format!("planted,{row}\n").repeat(copies)));
+    let planted = planted.collect::<Result<Vec<_>, _>>()?;
+    let (mut state, mut largest) = (plan.initial_state(&spec.training), 0.0_f64);
+    for round in 0..plan.rounds {
+        let vector = |table: &Table, node| {
+            let seed = Seed { round: u64::from(round), node, ..seed }.key();
+            let lanes = tributary_engine::engine::audit::analysis_vector(
+                (spec, &plan),
+                &state,
+                table,
+                Some(&sampler),
+                seed,
+            );
+            lanes.map(|lanes| plan.main().from_lanes(&lanes)).map_err(SimulationError::settings)
+        };
+        let before = vector(&usual, 0)?;
+        for table in &planted {
+            // The seed is the same, so the noise cancels.
+            let moved: Vec<f64> =
+                vector(table, 0)?.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
+            largest = largest.max(norm(&moved) / release.sensitivity);
+        }
+        // The other agencies have the same rows and their own noise.
+        let (mut sum, mut moments) = (before, Moments::default());
+        for node in 1..u32::from(AGENCIES) {
+            let other = vector(&usual, node)?;
+            moments.add(&other);
+            sum.iter_mut().zip(other).for_each(|(total, value)| *total += value);
+        }
+        noise.add(&moments, release.sigma_local);
+        state.kept_sums.get_or_insert_default().push(sum);
+        state.completed += 1;
+    }
+    Ok(largest)
+}
+
+/// Reads a table of ordinary rows, in the middle of which these lines stand.
+fn read(spec: &JobSpec, planted: &str) -> Result<Table, SimulationError> {
+    let line = |row: u32| {
+        let (x, group) =
+            (f64::from(row * 37 % 101) / 10.0, if row.is_multiple_of(3) { "b" } else { "a" });
+        format!(
+            "p{},{x},{group},{},{},{},1\n",
+            row / 2,
+            u8::from(row * 7 % 11 < 4),
+            row % 5,
+            1 + row * 13 % 60
+        )
+    };
+    let half = |rows: std::ops::Range<u32>| rows.map(line).collect::<String>();
+    let text =
+        format!("id,x,g,y,visits,time,w\n{}{planted}{}", half(0..ROWS / 2), half(ROWS / 2..ROWS));
+    let query =
+        spec.query.as_ref().ok_or_else(|| SimulationError::settings("the job asks nothing"))?;
+    let mut rng = SecretRng::danger_deterministic([0; 32]);
+    let table = CsvTable::written(text.as_bytes(), CsvForm::default(), None);
+    let read = table.and_then(|mut table| read_analysis_table(&mut table, query, &mut rng));
+    read.map(|(table, _)| table).map_err(|error| SimulationError::Data(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_that_counts_twice_is_caught() {
+        let spec = compile::<RegressArgs>(&["visits ~ x + g"], false).unwrap();
+        let seed = Seed { audit: 1, check: STREAM, world: 0, round: 0, node: 0 };
+        let moved = |copies| largest_move(&spec, copies, seed, &mut Pooled::default()).unwrap();
+        assert!((LEAST..=1.0).contains(&moved(1)), "{}", moved(1));
+        assert!(moved(2) > 1.0, "{}", moved(2));
+    }
+}

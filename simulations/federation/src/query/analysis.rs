@@ -1,0 +1,228 @@
+//! Runs a statistical analysis on local files, as virtual agencies.
+//!
+//! Rows are read, clipped, rounded and noised as at real agencies. Masks are left out, because they cancel in the sum.
+
+use std::path::PathBuf;
+
+use tributary_data::query::survey::Most;
+use tributary_data::source::column_key;
+use tributary_dp::{DiscreteGaussian, SecretRng};
+use tributary_job::analyses::{PublishedSum, Sensitivity, Table, sum_units};
+use tributary_job::query::{MAX_VALUES, QuerySpec};
+use tributary_job::{OperationPlan, Plan};
+use tributary_sql::Cost;
+use tributary_statistics::{AnalysisQuestion, Finished, Outcome, Schema, unknown_column};
+
+use super::files::{Tables, each};
+use super::notes::left_out;
+use super::release::simulated_job;
+use super::table::{AgencyTable, FileSettings};
+use super::{accounting, agency_rng};
+use crate::error::SimulationError;
+use crate::parallel;
+
+/// Distinct values that are kept of a column. Of numbers, enough to see whether most columns hold whole ones.
+const DISTINCT_VALUES: Most = Most { numbers: 1 << 15, texts: MAX_VALUES };
+
+/// A folder with a subfolder for each agency, and how to read it.
+#[derive(Debug, Clone, clap::Args)]
+pub struct LocalFiles {
+    /// The folder with a subfolder for each agency: DATADIR/AGENCY/TABLE.csv.
+    #[arg(long, value_name = "DATADIR")]
+    pub data: Option<PathBuf>,
+    /// The seed of the noise: the same seed gives the same result [default: a new one each time].
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+    /// What the files do not show of their own format.
+    #[command(flatten)]
+    pub files: FileSettings,
+}
+
+impl LocalFiles {
+    /// Runs or plans the analysis. `notes` receives what the reader should know about the files, also if it fails.
+    ///
+    /// # Errors
+    /// If the tables cannot be read, the request does not fit them, or the sums have no result.
+    pub fn analyse(
+        &self,
+        question: &AnalysisQuestion<'_>,
+        notes: &mut Vec<String>,
+    ) -> Result<Finished, SimulationError> {
+        if let Some(report) = question.request.answer_without_data().map_err(with_causes)? {
+            return Ok(Finished::without_rounds(report, Vec::new()));
+        }
+        self.files.check()?;
+        let no_data = || {
+            SimulationError::settings("name the folder with the agencies' tables: --data DATADIR")
+        };
+        let mut tables = Tables::find(
+            self.data.as_ref().ok_or_else(no_data)?,
+            question.request.dataset(),
+            &self.files,
+        )?;
+        notes.extend(tables.notes());
+        let columns = needed_columns(question, &tables, notes)?;
+        tables.check(columns.iter().chain(&question.options.person))?;
+        let survey = tables.survey(&columns, DISTINCT_VALUES, &self.files)?;
+        notes.extend(tables.agencies.iter().flat_map(|table| table.remarks.clone()));
+        notes.extend(survey.remarks);
+
+        let agencies: Vec<String> =
+            tables.agencies.iter().map(|table| table.agency.clone()).collect();
+        let known = tributary_sql::Schema::new(survey.columns);
+        let sizes = agencies.iter().cloned().zip(survey.rows.iter().copied()).collect();
+        let (schema, unusable) = question.schema(&known, sizes).map_err(with_causes)?;
+        let schema = Schema { is_local: true, seed: self.seed, ..schema };
+        notes.extend(unusable);
+        if let Some(report) =
+            question.request.answer_without_rounds(&schema).map_err(with_causes)?
+        {
+            return Ok(Finished::without_rounds(report, agencies));
+        }
+        let (mut query, remarks) = question.compile(&known, &schema).map_err(with_causes)?;
+        notes.extend(remarks);
+        let plan = question
+            .options
+            .epsilon()
+            .map(|epsilon| calibrate(&mut query, &survey.rows, epsilon))
+            .transpose()?;
+        if question.options.plan {
+            return Finished::from_plan(question, &schema, &query, plan.as_ref())
+                .map_err(with_causes);
+        }
+
+        let read =
+            each(&tables.agencies, |table| table.read_analysis(&query, &mut self.rng(table, 0)?))?;
+        let (rows, counted): (Vec<Table>, Vec<_>) = read.into_iter().unzip();
+        notes.extend(left_out(&query, &tables, &counted));
+        let rows = rows.into_iter().enumerate().map(|(agency, table)| table.at_agency(agency));
+        let members: Vec<_> = tables.agencies.iter().zip(rows).collect();
+        let outcome = self.run_rounds(&query, &members, plan.as_ref().map(Plan::main))?;
+        let report = question.request.finish(&schema, &outcome).map_err(with_causes)?;
+        let cost = plan.as_ref().map(Cost::from_plan).transpose().map_err(accounting)?.flatten();
+        let privacy = match cost {
+            Some(cost) => format!("Cost to each real agency: {cost}."),
+            None => "No noise was added, so nothing is protected.".to_owned(),
+        };
+        let rows = tributary_value::number::thousands(survey.rows.iter().sum::<u64>());
+        let footer = format!("{} simulated agencies, {rows} rows. {privacy}", agencies.len());
+        Ok(Finished { report, agencies, cost, job: None, footer })
+    }
+
+    /// Computes the sum of every round, with the noise of `operation` if there is one.
+    fn run_rounds(
+        &self,
+        query: &QuerySpec,
+        members: &[(&AgencyTable, Table)],
+        operation: Option<&OperationPlan>,
+    ) -> Result<Outcome, SimulationError> {
+        let agencies: Vec<String> = members.iter().map(|(table, _)| table.agency.clone()).collect();
+        let shape = query.analysis_shape(&agencies).map_err(SimulationError::settings)?;
+        let ((analysis, context), shape) = query
+            .analysis_at(&agencies)
+            .zip(shape)
+            .ok_or_else(|| SimulationError::settings("the question is no analysis"))?;
+        let sampler = operation.and_then(OperationPlan::release).map(|release| release.sampler());
+        let noise: Option<(&OperationPlan, DiscreteGaussian)> =
+            operation.zip(sampler.transpose().map_err(accounting)?);
+        let sensitivity = if noise.is_some() { Sensitivity::One } else { Sensitivity::Unbounded };
+        let mut sums: Vec<PublishedSum> = Vec::new();
+        for round in 1..=shape.rounds {
+            let own_sum = |(_, rows): &(&AgencyTable, Table)| {
+                sum_units(
+                    analysis.method().round(&context, &sums).as_ref(),
+                    rows,
+                    shape.length,
+                    sensitivity,
+                )
+            };
+            let own_sums = parallel::map(parallel::cores(), members, own_sum, |_| ());
+            sums.push(match &noise {
+                Some((operation, sampler)) => {
+                    let mut total = vec![0; shape.length];
+                    for ((table, _), own) in members.iter().zip(own_sums) {
+                        let mut rng = self.rng(table, round)?;
+                        let mut integers = operation.encode_analysis_sum(&own, &mut rng);
+                        sampler.add_noise(&mut integers, &mut rng);
+                        add_to(&mut total, integers);
+                    }
+                    operation.decode_analysis_sum(&total, members.len())
+                }
+                None => {
+                    let mut values = vec![0.0; shape.length];
+                    own_sums.into_iter().for_each(|own| add_to(&mut values, own));
+                    PublishedSum { values, noise: 0.0 }
+                }
+            });
+        }
+        Ok(Outcome { analysis: analysis.clone(), context, sums })
+    }
+
+    /// Returns an agency's randomness for reading (step 0) or for a round.
+    fn rng(&self, table: &AgencyTable, step: u32) -> Result<SecretRng, SimulationError> {
+        agency_rng(self.seed, &format!("{}/{step}", table.agency))
+    }
+}
+
+/// Returns the columns to survey: those that are named, and for a request that takes all, those that every table has.
+fn needed_columns(
+    question: &AnalysisQuestion<'_>,
+    tables: &Tables,
+    notes: &mut Vec<String>,
+) -> Result<Vec<String>, SimulationError> {
+    let headers: Vec<Vec<String>> = tables.agencies.iter().map(AgencyTable::names).collect();
+    let contains =
+        |names: &[String], name: &str| names.iter().any(|own| column_key(own) == column_key(name));
+    let mut columns = question.named_columns();
+    // Files without a header, such as JSON lines, cannot tell which columns they have.
+    let Some(first) = headers.first().filter(|_| headers.iter().all(|names| !names.is_empty()))
+    else {
+        if question.takes_all_columns() {
+            return Err(SimulationError::settings(
+                "these files have no header: name the columns to use",
+            ));
+        }
+        return Ok(columns);
+    };
+    let mut named = columns.iter().chain(&question.options.person);
+    if let Some(name) = named.find(|name| !headers.iter().any(|names| contains(names, name))) {
+        return Err(with_causes(unknown_column(
+            question.request.dataset(),
+            name,
+            first.iter().map(String::as_str),
+        )));
+    }
+    if question.takes_all_columns() {
+        let person = question.options.person.as_slice();
+        let candidates =
+            first.iter().filter(|name| !name.is_empty() && !contains(person, name)).cloned();
+        let (shared, lacking): (Vec<_>, Vec<_>) =
+            candidates.partition(|name| headers.iter().all(|names| contains(names, name)));
+        if !lacking.is_empty() {
+            notes.push(format!(
+                "left out, because not every agency has them: {}",
+                lacking.join(", ")
+            ));
+        }
+        columns.retain(|name| !contains(&shared, name));
+        columns.splice(0..0, shared);
+    }
+    Ok(columns)
+}
+
+/// Sets the question's noise for this epsilon, and returns the plan that real agencies with so many rows would have.
+fn calibrate(query: &mut QuerySpec, rows: &[u64], epsilon: f64) -> Result<Plan, SimulationError> {
+    let (job, declared) = simulated_job(query, rows.len(), rows)?;
+    query.noise_multiplier =
+        job.noise_for_epsilon(&declared, epsilon).map_err(SimulationError::settings)?;
+    let (job, declared) = simulated_job(query, rows.len(), rows)?;
+    Plan::expected(&job, &declared, false).map_err(SimulationError::settings)
+}
+
+fn add_to<T: std::ops::AddAssign>(total: &mut [T], values: Vec<T>) {
+    total.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
+}
+
+fn with_causes(error: impl std::fmt::Display) -> SimulationError {
+    SimulationError::Settings(format!("{error:#}"))
+}

@@ -1,0 +1,18 @@
+//! The arguments of `regress`, `survival`, `table1` and `synthesize`.
+
+use tributary_federation::query::LocalFiles;
+use tributary_statistics::Options;
+
+/// The arguments of an analysis on local files.
+#[derive(Debug, clap::Args)]
+pub struct LocalAnalysis<R: clap::Args> {
+    /// The command's own options.
+    #[command(flatten)]
+    pub request: R,
+    /// The options of all analyses.
+    #[command(flatten)]
+    pub options: Options,
+    /// The tables.
+    #[command(flatten)]
+    pub files: LocalFiles,
+}

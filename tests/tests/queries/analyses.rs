@@ -1,0 +1,115 @@
+//! Statistical analyses at real agencies: every round is charged, the result equals that of local files, `verify`
+//! recomputes it, and exact results and agency terms need each agency's consent.
+
+#![allow(clippy::unwrap_used)]
+
+use std::process::Command;
+
+use serde_json::Value;
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::{call, expect_words};
+use tributary_tests::federation::RECORDS;
+use tributary_tests::table::table;
+use tributary_tests::{Federation, Node, SOON, eventually};
+
+use super::asking::{CARD, job_of};
+
+const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
+const FORMULA: &str = "x1 ~ kind";
+
+/// Publishes a card and allows questions. `keys` are further lines of the policy.
+fn prepare(node: &Node, keys: &str) {
+    let file = node.dir().join("card.toml");
+    std::fs::write(&file, CARD.replace("min = -2, max = 2", "min = -8, max = 8")).unwrap();
+    node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
+    node.edit("policy.toml", |policy| {
+        let is_replaced =
+            |line: &&str| ["operations = ", "modes = "].iter().any(|key| line.starts_with(key));
+        let kept: Vec<&str> = policy.lines().filter(|line| !is_replaced(line)).collect();
+        format!(
+            "operations = [\"query\"]\nmodes = [\"record\", \"none\"]\n{keys}\n{}\n",
+            kept.join("\n")
+        )
+    });
+}
+
+fn figures(result: &str) -> Vec<(f64, f64)> {
+    let result: Value = serde_json::from_str(result).unwrap();
+    let figure =
+        |term: &Value| (term["estimate"].as_f64().unwrap(), term["std_error"].as_f64().unwrap());
+    result["terms"].as_array().unwrap().iter().map(figure).collect()
+}
+
+#[test]
+fn a_regression_is_charged_verified_and_agrees_with_local_files() {
+    let mut federation = Federation::enrolled(&AGENCIES);
+    federation.nodes.iter().for_each(|node| prepare(node, ""));
+    federation.serve_nodes();
+    let regress = |more: &[&str]| {
+        federation.aggregator.call(&[&["regress", FORMULA, "toy"][..], more].concat())
+    };
+    eventually("every agency can be asked", SOON, || {
+        let plan = regress(&["--plan"]);
+        if plan.code == Some(0) && !plan.stderr.contains("without") {
+            Ok(())
+        } else {
+            Err(plan.stderr)
+        }
+    });
+
+    // Mistakes that the cards show, and analyses without consent, cost nothing.
+    federation
+        .aggregator
+        .call(&["regress", "x1 ~ kinds", "toy"])
+        .refused(&["no column kinds", "kind"]);
+    regress(&["--epsilon", "none"]).refused(&["exact_analyses"]);
+    regress(&["--agency-effects"]).refused(&["agency_effects"]);
+    assert!(federation.nodes.iter().all(|node| node.charges().is_empty()));
+
+    let first = regress(&["--epsilon", "2", "--format", "json"]);
+    let job = job_of(&first.stderr);
+    let result = first.ok();
+    let epsilon = serde_json::from_str::<Value>(&result).unwrap()["epsilon"].as_f64().unwrap();
+    assert!((1.95..=2.0).contains(&epsilon), "{epsilon}");
+
+    let simulate = || Command::new(binaries::path(Program::Simulate));
+    let verified = call(simulate().args(["verify", "--run"]).arg(federation.export(&job))).ok();
+    expect_words("verify", &verified, &["kind=green", "Everything that was checked holds."]);
+    for node in &federation.nodes {
+        node.settled_budget("toy");
+        let rounds = node.charges().len();
+        assert!(
+            rounds > 1 && verified.contains(&format!("{rounds} of {rounds} certified")),
+            "{rounds}: {verified}"
+        );
+    }
+
+    // The same request and the job's identifier both give the stored result.
+    assert_eq!(regress(&["--epsilon", "2", "--format", "json"]).ok(), result);
+    assert_eq!(
+        federation.aggregator.call(&["regress", "--job", &job, "--format", "json"]).ok(),
+        result
+    );
+
+    let data = federation.root().join("local");
+    for (seed, agency) in (0..).zip(AGENCIES) {
+        std::fs::create_dir_all(data.join(agency)).unwrap();
+        std::fs::write(data.join(agency).join("toy.csv"), table(seed, RECORDS)).unwrap();
+    }
+    // Local files list categories alphabetically, so the reference level is named.
+    let local = [
+        "regress",
+        "x1 ~ C(kind, ref='red')",
+        "toy",
+        "--epsilon",
+        "none",
+        "--format",
+        "json",
+        "--data",
+    ];
+    let exact = figures(&call(simulate().args(local).arg(&data)).ok());
+    let noisy = figures(&result);
+    for ((estimate, error), (truth, _)) in noisy.iter().zip([exact[0], exact[2], exact[1]]) {
+        assert!((estimate - truth).abs() < 6.0 * error, "{noisy:?} against {exact:?}");
+    }
+}
