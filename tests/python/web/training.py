@@ -142,7 +142,6 @@ def checks_the_federation(scene: Scene) -> None:
         "researcher/ada",
         "The certificate of the authority is valid",
     )
-    scene.picture("portal-operations", bob, bob.part("Agencies"))
     scene.aggregator("node", "revoke", "aa")
     bob.waits_for("4 of 4")
     assert "revoked" in bob.part("Agencies").inner_text()
