@@ -151,11 +151,10 @@ fn faults_of_both_encodings_are_caught_in_the_compact_one_too() {
 fn empty_report() -> Report {
     static BASE: LazyLock<Report> =
         LazyLock::new(|| run_releases(&subject(), &mut NodePipeline, LITTLE, 1).unwrap());
-    let mut report = Report { checks: Vec::new(), passed: true, ..BASE.clone() };
-    report
+    Report { checks: Vec::new(), passed: true, ..BASE.clone() }
 }
 
-/// A report that has nothing else.
+/// A report with only the planted rows of questions and evaluations.
 fn planted(pipeline: &mut dyn FilePipeline) -> Report {
     let mut report = empty_report();
     add_planted(&mut report, pipeline, LITTLE, &mut |_, _, _| {}).unwrap();

@@ -45,7 +45,7 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
                 button type="submit" { "Ask a question under this study" }
             }
         }
-        @if asks && study.study.operations.contains(&Operation::Training) {
+        @if asks && study.study.operations.contains(&Operation::MAIN) {
             @let fields = [("dataset", study.study.dataset.as_str()), ("study", &study.hash)];
             (training::button(&visitor, &fields, "Train a model under this study"))
         }

@@ -129,7 +129,7 @@ fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[
             return status.hash == named;
         }
         let project = choices.value("project");
-        status.study.operations.contains(&Operation::Training)
+        status.study.operations.contains(&Operation::MAIN)
             && !status.approved().is_empty()
             && (project.is_empty()
                 || status.study.project.as_deref().is_none_or(|own| own == project))
