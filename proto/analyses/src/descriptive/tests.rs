@@ -100,13 +100,14 @@ fn no_unit_needs_clipping_and_the_worst_has_norm_one() {
 fn invalid_settings_are_refused() {
     let with_intervals = |intervals| Survival { intervals, ..survival() };
     let reversed = Characteristic::Number { column: "time".into(), min: 1.0, max: 1.0 };
-    let cases: [(&dyn Method, &str); 9] = [
+    let cases: [(&dyn Method, &str); 10] = [
         (&with_intervals(Intervals::Regular { width: 1.0, count: u32::MAX }), "choose 1 to 200"),
         (&with_intervals(Intervals::Regular { width: NAN, count: 1 }), "ascending"),
         (&with_intervals(Intervals::Ends(vec![2.0, 1.0])), "ascending"),
         (&Survival { time: "arm".into(), ..survival() }, "holds texts"),
         (&Survival { weight: Some("other".into()), ..survival() }, "not among its columns"),
-        (&Survival { groups: vec![factor("arm", &[]); 70], ..survival() }, "the limit is 60"),
+        (&Survival { groups: vec![factor("arm", &[]); 6], ..survival() }, "the limit is 60"),
+        (&Survival { groups: vec![factor("arm", &[]); 70], ..survival() }, "at most 6 columns"),
         (&Survival { groups: vec![factor("event", &[])], ..survival() }, "levels"),
         (&Summary { characteristics: Vec::new(), ..summary() }, "choose 1 to 200"),
         (&Summary { characteristics: vec![reversed], ..summary() }, "lower bound"),
