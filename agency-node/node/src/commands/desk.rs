@@ -13,7 +13,7 @@ use crate::stop;
 
 /// Open the data steward's web pages: requests, cards, the budget and the record.
 ///
-/// Runs beside the daemon until Ctrl-C. Without --service only browsers of this machine reach the pages, and only whoever has the link that
+/// Runs beside the daemon until Ctrl-C. Without --service only browsers of this machine reach the pages, and only a user with the link that
 /// is printed. From another machine: `ssh -L PORT:127.0.0.1:PORT`, with the same port on both sides.
 #[derive(Debug, clap::Args)]
 pub struct Desk {

@@ -221,7 +221,7 @@ enum KeyKind {
     Passkey,
 }
 
-/// Takes back what a steward has approved with one kind of key that is not over, for good: else it would count again as soon as somebody registers
+/// Takes back what a steward has approved with one kind of key that is not over, for good: else it would count again as soon as the operator registers
 /// the same key. Says how much that was.
 async fn void_approvals(
     context: &CommandContext,

@@ -1,4 +1,4 @@
-//! What agencies mean that refuse a job which trains, for whoever reads how it stands: they send codes, and perhaps a steward's message. Who asks a
+//! What agencies mean that refuse a job which trains, for readers of its status: they send codes, and perhaps a steward's message. Who asks a
 //! question hears the same from [`tributary_control_plane::query`].
 
 use tributary_control_plane::query::OUTSIDE_PROJECT;

@@ -181,7 +181,7 @@ impl RelyingParty {
         Ok((subject, made_at.saturating_add(id_token::SKEW)))
     }
 
-    /// Writes into the log why somebody stays out, unless that comes too often. `subject` is who it is at the provider.
+    /// Logs why a sign-in was refused, with a rate limit. `subject` is who it is at the provider.
     pub fn log(&self, refusal: &Refusal, subject: Option<&str>) {
         if let Some(left_out) = self.logged.next(refusal, Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
