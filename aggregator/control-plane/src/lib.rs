@@ -8,17 +8,16 @@ pub mod audit;
 pub mod catalogue;
 pub mod config;
 pub mod data_dir;
-pub mod drafting;
 pub mod error;
 #[cfg(test)]
 mod fixtures;
-pub mod forecast;
 pub mod identity;
 pub mod jobs;
 pub mod membership;
 pub mod models;
 pub mod notices;
 pub mod notifications;
+pub mod planning;
 pub mod project_file;
 pub mod projects;
 pub mod query;

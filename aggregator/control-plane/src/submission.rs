@@ -13,11 +13,11 @@ use tributary_value::calendar::utc_day;
 
 use crate::audit::{Act, Actor};
 use crate::error::{OperationError, invalid};
-use crate::forecast::{self, Allowance, Spending};
 use crate::jobs::job_names::job;
 use crate::jobs::resource_estimate::ResourceEstimate;
 use crate::jobs::{older_software, open_settings};
 use crate::models::predecessor;
+use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use tributary_control_plane::catalogue::Entry;
-use tributary_control_plane::forecast::Spending;
+use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_job::catalogue::Study;
 use tributary_wire::control::{

@@ -1,7 +1,7 @@
 //! `aggregator job new`: its options, and the calls that give [`drafting`] the cards, the project and the study.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use tributary_control_plane::drafting::{self, Scope, Tuning, Wish};
+use tributary_control_plane::planning::drafting::{self, Scope, Tuning, Wish};
 use tributary_control_plane::project_file::NONE;
 use tributary_control_plane::studies::StudyStatus;
 use tributary_job::draft::{FAMILIES, Kind, Promise};

@@ -27,7 +27,6 @@ use crate::api::caller::Caller;
 use crate::audit::{Act, Actor};
 use crate::data_dir::{DataDir, running};
 use crate::error::OperationError;
-use crate::forecast::Spending;
 use crate::identity::authorities::Authorities;
 use crate::identity::trust::Trust;
 use crate::identity::{admission, agencies, links};
@@ -35,6 +34,7 @@ use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, arrange, cancellation, job_names};
 use crate::models::fairness;
 use crate::models::transfer::file_sender::FileSender;
+use crate::planning::forecast::Spending;
 use crate::view::View;
 use crate::{catalogue, notifications, projects, studies, submission};
 

@@ -241,7 +241,7 @@ impl Inquiry {
         }
         let there = self.there();
         let (Ok(spec), Ok(plan)) = (self.job(&there), self.plan(&there)) else { return false };
-        let refusing = crate::forecast::refusing(&spec, &plan, &self.published);
+        let refusing = crate::planning::forecast::refusing(&spec, &plan, &self.published);
         for (agency, why) in &refusing {
             self.leave_out(std::slice::from_ref(agency), &format!("it would refuse: {why}"));
         }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use tributary_control_plane::catalogue::Entry;
-use tributary_control_plane::drafting::{self, Scope, Wish};
 use tributary_control_plane::error::OperationError;
-use tributary_control_plane::forecast::Spending;
+use tributary_control_plane::planning::drafting::{self, Scope, Wish};
+use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::project_file::NONE;
 use tributary_control_plane::projects;
 use tributary_job::catalogue::ColumnCard;

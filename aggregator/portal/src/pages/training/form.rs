@@ -8,7 +8,7 @@ use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
 use tributary_control_plane::catalogue::{self, Entry};
-use tributary_control_plane::drafting;
+use tributary_control_plane::planning::drafting;
 use tributary_control_plane::studies::StudyStatus;
 use tributary_job::Operation;
 use tributary_job::catalogue::ColumnCard;

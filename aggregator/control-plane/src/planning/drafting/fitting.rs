@@ -10,7 +10,7 @@ use tributary_job::spec::{FeatureSpec, STAND_IN_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan};
 
 use super::{Scope, Wish, of_dataset};
-use crate::forecast::{self, Allowance, Finding};
+use crate::planning::forecast::{self, Allowance, Finding};
 use crate::studies::catalogue_text::grouped;
 
 /// The share of a limit on several jobs that one draft plans for. Agencies count a job at their own delta, and a little

@@ -20,7 +20,7 @@ use tributary_settings::nearest::nearest;
 use self::fitting::{Attempt, Fitting};
 use self::joined::{Joined, feature, joined, learned, other_kind};
 use crate::catalogue::Entry;
-use crate::forecast::Spending;
+use crate::planning::forecast::Spending;
 use crate::projects::ProjectStatus;
 use crate::studies::{StudyStatus, refusal_at};
 

@@ -221,7 +221,7 @@ fn accepted(wish: &Wish, scope: &Scope<'_>) -> (JobSpec, String) {
     let declared = vec![20_000; spec.agencies.len()];
     let spec = spec.settled(&declared);
     let plan = tributary_job::Plan::expected(&spec, &declared, false).unwrap();
-    assert_eq!(crate::forecast::findings(&spec, &plan, scope.entries, &[]), [], "{text}");
+    assert_eq!(crate::planning::forecast::findings(&spec, &plan, scope.entries, &[]), [], "{text}");
     (spec, notes.join("\n"))
 }
 
