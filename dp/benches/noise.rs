@@ -1,5 +1,5 @@
-//! Time per sample of the discrete Gaussian (a time in µs over 100 is ns a sample), and the time to
-//! build a table. Beside opendp: `dp/oracle/benches`.
+//! Benchmarks discrete Gaussian sampling and table construction. The reported time in µs divided by 100 is the time per
+//! sample in ns. `dp/oracle/benches` has the comparison with opendp.
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};

@@ -1,5 +1,5 @@
-//! Nanoseconds per coordinate of the quantiser: to integers, which noise is added to, and straight to
-//! lanes. A throughput of 1 Gelem/s is 1 ns a coordinate; a time in ms is ns a coordinate.
+//! Benchmarks quantisation to integers, to which noise is added, and directly to lanes. A throughput of 1 Gelem/s is 1
+//! ns per coordinate, and the reported time in ms equals ns per coordinate.
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use std::time::Duration;

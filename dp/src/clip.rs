@@ -1,8 +1,8 @@
-//! Clipping one unit's contribution: an upper bound of its norm, the factor, the clipped sum, and
-//! what rounding in that sum can add to one unit's influence.
+//! Clips a privacy unit's contribution: the norm bound, the clip factor, the clipped sum, and a bound on how much
+//! rounding in that sum can increase one unit's influence.
 //!
-//! It knows vectors only, not how a gradient came about. A norm that is too small would break the
-//! guarantee, so every rounding here goes the safe way.
+//! This module works on plain vectors. Underestimating a norm would break the guarantee, so all rounding is
+//! conservative.
 
 use pulp::Arch;
 
@@ -14,13 +14,13 @@ pub(crate) const MAX_TERMS: u64 = 1 << 26;
 /// Unit roundoff of f64.
 const UNIT: f64 = f64::EPSILON / 2.0;
 
-/// Squares are added up as they are where their sum is within these bounds: none was infinite, and what squares below the
-/// smallest normal number lose is far below the slack.
+/// Range in which a sum of squares needs no rescaling: no square overflowed, and the loss from subnormal squares is far
+/// below the slack.
 const PLAIN: std::ops::Range<f64> = 1e-200..1e200;
 
 /// An upper bound of the L2 norm. NaN if a coordinate is NaN, infinite if one is infinite.
 pub fn norm_upper(values: &[f64]) -> f64 {
-    // Square and n additions per term, in whatever order, then a root and a product.
+    // The slack covers one squaring and n additions per term, in any order, then a square root and a product.
     let slack = (values.len() as f64 + 16.0) * 2.0 * f64::EPSILON;
     let plain = Arch::new().dispatch(
         #[inline(always)]
@@ -36,11 +36,11 @@ pub fn norm_upper(values: &[f64]) -> f64 {
     }
     // Dividing by the largest coordinate keeps squares from overflowing and from vanishing.
     let sum: f64 = values.iter().map(|v| (v / largest) * (v / largest)).sum();
-    // A division a term besides, for which the slack has room.
+    // The slack also covers the additional division per term.
     (sum.sqrt() * largest * (1.0 + slack)).next_up()
 }
 
-/// The sum of squares in sixteen chains of additions, as registers have them.
+/// Computes the sum of squares with sixteen accumulators, which map to vector registers.
 #[inline(always)]
 fn squared_sum(values: &[f64]) -> f64 {
     let mut sums = [0.0_f64; 16];
@@ -89,8 +89,8 @@ pub fn add_clipped(contribution: &[f64], clip: f64, sum: &mut [f64]) -> Result<(
     Ok(())
 }
 
-/// Clips a contribution to L2 norm `clip` where it lies, as [`add_clipped`] would add it to zeros. Returns
-/// [`norm_upper`] of what it was; without a finite one it becomes exact zeros.
+/// Clips a contribution in place to L2 norm `clip`, with the same result as [`add_clipped`] on a zero sum. Returns the
+/// original [`norm_upper`]. If that is not finite, the contribution becomes exactly zero.
 pub fn clip_in_place(contribution: &mut [f64], clip: f64) -> f64 {
     let norm = norm_upper(contribution);
     match clip_factor(norm, clip) {

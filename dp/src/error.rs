@@ -1,6 +1,6 @@
-//! Why this crate refuses. Messages name public parameters only, never a value computed from data.
+//! The errors of this crate. Messages contain only public parameters, never a value computed from data.
 
-/// A refusal: which parameter, what it was, what to do.
+/// An invalid or infeasible privacy computation. Messages give the parameter, its value and the remedy.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum DpError {
     /// A parameter is outside its domain.
@@ -10,16 +10,16 @@ pub enum DpError {
         name: &'static str,
         /// Its value, as text.
         value: String,
-        /// The domain.
+        /// The condition that the value must meet.
         requirement: &'static str,
     },
-    /// Colluders may be all but none of the survivors: no noise is guaranteed.
+    /// All survivors may be colluders, so no honest noise is guaranteed.
     #[error(
         "no honest noise is left: min_survivors {min_survivors} minus colluders {colluders} is below \
          1; raise min_survivors or lower colluders"
     )]
     NoHonestNoise {
-        /// Smallest survivor set that nodes open.
+        /// Minimum number of survivors for which nodes unmask a sum.
         min_survivors: u16,
         /// Colluding nodes assumed (at least one).
         colluders: u16,
@@ -63,10 +63,10 @@ pub enum DpError {
         /// Epsilon at which the terms were evaluated.
         epsilon: f64,
     },
-    /// A vector or a curve has another length than its parameters say.
+    /// The length of a vector or curve does not match its parameters.
     #[error("{what} has {actual} entries, expected {expected}")]
     Length {
-        /// Which vector.
+        /// Name of the vector or curve.
         what: &'static str,
         /// Entries found.
         actual: usize,
@@ -76,7 +76,7 @@ pub enum DpError {
     /// The operating system gave no randomness; nothing may be released without it.
     #[error("the operating system's random generator failed: {0}; release nothing and retry")]
     Randomness(String),
-    /// A derived value differs from what its parameters give.
+    /// A stated value differs from the one derived from its parameters.
     #[error("{field} is stated as {stated} but its parameters give {derived}: do not trust it")]
     Mismatch {
         /// Name of the field.
@@ -102,7 +102,7 @@ impl DpError {
     }
 }
 
-/// Refuses unless `value` is finite and in `[low, high]`.
+/// Checks that `value` is finite and in `[low, high]`.
 pub(crate) fn in_range(
     name: &'static str,
     value: f64,

@@ -1,11 +1,9 @@
-//! Signed integers as the unsigned lanes that secure aggregation adds, and back.
+//! Converts between signed integers and the unsigned lanes that secure aggregation adds.
 //!
-//! It knows no mask, no scale and no release. A sum is opened modulo 2^b, with b the release's
-//! `lane_bits`; vectors are held as u16 where b is at most 16 and as u32 otherwise. A lane may carry
-//! more than b bits: additions modulo 2^16 or 2^32 followed by a reduction modulo 2^b give the same
-//! as additions modulo 2^b, so only the packing for the wire and the functions that read a sum here
-//! know b. What wraps is a wrong number and no leak: reduction is applied to values that already
-//! carry their noise.
+//! A sum is unmasked modulo 2^b, where b is the release's `lane_bits`. Vectors are stored as u16 if b is at most 16,
+//! and as u32 otherwise. A lane may carry more than b bits: addition modulo 2^16 or 2^32 followed by reduction modulo
+//! 2^b equals addition modulo 2^b. Only wire packing and the decoding functions here therefore depend on b. Wraparound
+//! gives a wrong number but leaks nothing, because the reduction is applied after the noise is added.
 
 /// Two's complement modulo 2^32; shape `[d]` in, `[d]` out.
 pub fn to_lanes(values: &[i64]) -> Vec<u32> {
@@ -17,16 +15,15 @@ pub fn to_narrow_lanes(values: &[i64]) -> Vec<u16> {
     values.iter().map(|v| *v as u16).collect()
 }
 
-/// The lowest `bits` bits of every lane as a signed number in `[-2^(bits-1), 2^(bits-1))`: the sum of
-/// the signed values if that lies there. Higher bits are ignored. Shape `[d]` in, `[d]` out; `bits`
-/// is in 1..=32, and what is outside counts as the nearer end.
+/// Decodes the lowest `bits` bits of every lane as a signed number in `[-2^(bits-1), 2^(bits-1))`, which equals the sum
+/// of the signed values if that sum is in the range. Higher bits are ignored. Shape `[d]` in, `[d]` out. `bits` is
+/// clamped to 1..=32.
 pub fn from_lanes(lanes: &[u32], bits: u8) -> Vec<i64> {
     let unused = 32 - u32::from(bits.clamp(1, 32));
     lanes.iter().map(|l| i64::from((*l << unused) as i32 >> unused)).collect()
 }
 
-/// As [`from_lanes`], of 16-bit lanes; `bits` is in 1..=16, and what is outside counts as the nearer
-/// end.
+/// Like [`from_lanes`], for 16-bit lanes. `bits` is clamped to 1..=16.
 pub fn from_narrow_lanes(lanes: &[u16], bits: u8) -> Vec<i64> {
     let unused = 16 - u32::from(bits.clamp(1, 16));
     lanes.iter().map(|l| i64::from((*l << unused) as i16 >> unused)).collect()

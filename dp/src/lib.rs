@@ -1,16 +1,14 @@
 //! Differential privacy of one job: clipping, quantisation, discrete noise, the accountant and the
 //! privacy statement.
 //!
-//! Everything here is a pure function of public parameters, of the vector it is given and of a
-//! random generator that it is given. It knows no network, clock, file, model, cohort member or
-//! masking protocol. Adjacency is add/remove of one unit throughout; every guarantee is stated per
-//! adversary (see [`Adversary`]).
+//! Everything here is a pure function of public parameters, of the vector it is given and of a random generator that it
+//! is given. The crate is independent of networking, clocks, files, models, cohort members and masking. Adjacency is
+//! add/remove of one unit throughout; every guarantee is stated per adversary (see [`Adversary`]).
 //!
-//! The order of use at a node: [`poisson_sample`] picks the units, [`add_clipped`] sums their clipped
-//! contributions, [`quantise`] turns the sum into integers, [`DiscreteGaussian`] adds this node's
-//! noise share and [`to_lanes`] or [`to_narrow_lanes`] hands the result to secure aggregation, as the
-//! release's `lane_bits` say. What it costs is [`JobPrivacy`]'s business, and what is published about
-//! it [`PrivacyStatement`]'s.
+//! The order of use at a node: [`poisson_sample`] picks the units, [`add_clipped`] sums their clipped contributions,
+//! [`quantise`] turns the sum into integers, [`DiscreteGaussian`] adds this node's noise share and [`to_lanes`] or
+//! [`to_narrow_lanes`] hands the result to secure aggregation, depending on the release's `lane_bits`. [`JobPrivacy`]
+//! computes the privacy cost, and [`PrivacyStatement`] is the published guarantee.
 
 pub mod account;
 pub mod accountant;

@@ -1,18 +1,18 @@
-//! Poisson sampling of units: each one independently, with one probability.
+//! Poisson sampling: each privacy unit is included independently with the same probability.
 //!
-//! The accountant's amplification holds for exactly this law, for no shuffling and no fixed batch
-//! size. The size of a sample is secret: never publish it and never divide by it.
+//! The accountant's privacy amplification holds for exactly this distribution, not for shuffling or a fixed batch size.
+//! The sample size is secret: never publish it and never divide by it.
 
 use rand_core::{CryptoRng, RngCore};
 
 use crate::error::{DpError, in_range};
 
-/// Units up to which a whole word is drawn for each.
+/// Maximum number of units for which a full 64-bit word is drawn per unit.
 const WORDS: usize = 1 << 20;
 
-/// Indices, ascending, of the units of a fresh sample out of `n`: each index independently with
-/// probability `floor(q 2^64) / 2^64`, hence at most `q`. One 64-bit word is drawn per unit; of more than
-/// a million units a byte each, and its other seven where that one does not decide.
+/// Draws a fresh sample from `n` units and returns its indices in ascending order. Each index is included independently
+/// with probability `floor(q 2^64) / 2^64`, hence at most `q`. One 64-bit word is drawn per unit. Above 2^20 units, one
+/// byte is drawn per unit, and the other seven only on a tie.
 ///
 /// # Errors
 /// If `q` is outside [0, 1] or `n` exceeds 2^32.
@@ -39,8 +39,8 @@ pub fn poisson_sample<R: RngCore + CryptoRng + ?Sized>(
     Ok((0..=last).filter(|_| rng.next_u64() < threshold).collect())
 }
 
-/// The same law with an eighth of the random bits: whether a 64-bit number is below `threshold` is mostly said by its
-/// highest byte.
+/// Samples the same distribution with about an eighth of the random bits. The highest byte usually decides whether a
+/// 64-bit number is below `threshold`.
 fn by_bytes<R: RngCore + CryptoRng + ?Sized>(last: u32, threshold: u64, rng: &mut R) -> Vec<u32> {
     const REST: u64 = u64::MAX >> 8;
     let (high, low) = ((threshold >> 56) as u8, threshold & REST);
@@ -83,12 +83,12 @@ mod tests {
             let (mean, size) = (f64::from(n) * q, sample.len() as f64);
             assert!((size - mean).abs() < 6.0 * (mean * (1.0 - q)).sqrt(), "{q}: {size}");
         }
-        // Every highest byte is 0, and the seven others decide.
+        // The most significant byte is always 0, so the other seven decide.
         let all = |word, threshold| by_bytes(9999, threshold, &mut Constant(word)).len();
         assert_eq!([all(41, 42), all(42, 42), all(0, 0), all(7, 1 << 56)], [10_000, 0, 0, 10_000]);
     }
 
-    /// Always the same word.
+    /// A generator that always returns the same word.
     struct Constant(u64);
 
     impl RngCore for Constant {

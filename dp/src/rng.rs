@@ -28,7 +28,7 @@ impl SecretRng {
         Ok(Self { inner: Box::new(ChaCha20Rng::from_seed(*seed)) })
     }
 
-    /// A generator with a known seed. Its noise protects nobody: for tests and simulations only.
+    /// Creates a generator with a known seed. Its noise gives no privacy, so use it only in tests and simulations.
     pub fn danger_deterministic(seed: [u8; 32]) -> Self {
         Self { inner: Box::new(ChaCha20Rng::from_seed(seed)) }
     }

@@ -1,22 +1,23 @@
-//! The rotation of compact encoding: random signs and a Walsh-Hadamard transform, which spread a
-//! vector evenly over its coordinates and keep its length.
+//! The randomised Hadamard rotation of compact encoding. Random signs and a Walsh-Hadamard transform spread a vector
+//! evenly over its coordinates and preserve its L2 norm.
 //!
-//! Public and derived from a key: every party turns the same way, and the published sum is turned back.
-//! It knows no data, noise or job. Only `+ - *` and one square root in a fixed order: the same bits
-//! everywhere.
+//! The rotation is derived from a key that is not secret, so all parties apply the same one and it can be inverted on
+//! the published sum. It uses only `+ - *` and one square root in a fixed order, so results are bit-identical on all
+//! platforms.
 
 use aes::Aes256;
 use ctr::Ctr128BE;
 use ctr::cipher::{KeyIvInit as _, StreamCipher as _};
 
-/// Largest block, 2^20 coordinates: eight megabytes, and the last levels still fit a cache.
+/// Base-2 logarithm of the maximum block size. 2^20 coordinates take eight megabytes, so the last stages still fit in a
+/// cache.
 const MAX_LOG_BLOCK: u32 = 20;
 
 /// A rotation of vectors of one length.
 ///
-/// The vector is cut into blocks of 2^k coordinates, k the largest that fits (at most 20). Where a rest
-/// is left, a last block lies over the end of the vector and is turned after the others, so nothing is
-/// padded. Each block is `H S / sqrt(2^k)`, S signs of its own (Ailon and Chazelle 2009, "The fast
+/// The vector is cut into blocks of 2^k coordinates, k the largest that fits (at most 20). If there is a remainder, an
+/// overlapping final block covers the end of the vector and is rotated after the others, so nothing is padded. Each
+/// block is `H S / sqrt(2^k)`, where S holds the block's own random signs (Ailon and Chazelle 2009, "The fast
 /// Johnson-Lindenstrauss transform"): an orthogonal matrix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rotation {
@@ -25,12 +26,12 @@ pub struct Rotation {
 }
 
 impl Rotation {
-    /// For vectors of `len` coordinates; the signs follow from the key, which is public.
+    /// Creates a rotation for vectors of `len` coordinates. The signs are derived from `key`, which is public.
     pub fn new(len: usize, key: [u8; 32]) -> Self {
         Self { len, key }
     }
 
-    /// Coordinates of a block.
+    /// Returns the number of coordinates per block.
     pub fn block(dimension: usize) -> usize {
         match dimension.checked_ilog2() {
             None => 0,
@@ -38,7 +39,7 @@ impl Rotation {
         }
     }
 
-    /// Turns the first `len` coordinates of a vector; others are left alone.
+    /// Rotates the first `len` coordinates of a vector and leaves the others unchanged.
     pub fn forward(&self, vector: &mut [f64]) {
         for (index, start) in self.starts().enumerate() {
             let Some(block) = vector.get_mut(start..start + Self::block(self.len)) else { return };
@@ -57,7 +58,7 @@ impl Rotation {
         }
     }
 
-    /// Where blocks start, in the order in which they are turned.
+    /// Returns the blocks' offsets in the order in which they are rotated.
     fn starts(&self) -> impl Iterator<Item = usize> + use<> {
         let block = Self::block(self.len).max(1);
         let whole = self.len / block;
@@ -65,8 +66,7 @@ impl Rotation {
         (0..whole).map(move |i| i * block).chain(rest)
     }
 
-    /// Multiplies by the signs of a block: bits of AES-256-CTR under the key, a counter range to a
-    /// block.
+    /// Applies a block's random signs, which are AES-256-CTR keystream bits. Each block has its own counter range.
     fn flip(&self, index: usize, block: &mut [f64]) {
         let mut start = [0; 16];
         start[..8].copy_from_slice(&(index as u64).to_be_bytes());
@@ -85,10 +85,10 @@ impl Rotation {
     }
 }
 
-/// Width below which levels are taken together, so that a block goes through the caches once.
+/// Tile size. All narrower butterfly stages run on one tile at a time, so that they take one pass through the caches.
 const TILE: usize = 1 << 12;
 
-/// The Walsh-Hadamard transform over the square root of the length (a power of two), in place.
+/// Applies the Walsh-Hadamard transform in place, divided by the square root of the length (a power of two).
 fn hadamard(block: &mut [f64]) {
     let n = block.len();
     for tile in block.chunks_mut(TILE) {
@@ -101,7 +101,7 @@ fn hadamard(block: &mut [f64]) {
     block.iter_mut().for_each(|v| *v *= factor);
 }
 
-/// The levels from width `first` on.
+/// Applies the butterfly stages from half-width `first` upwards.
 fn levels(values: &mut [f64], first: usize) {
     let mut half = first;
     while half < values.len() {
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(a, b);
     }
 
-    /// A vector in one coordinate, the worst for a clamp, becomes as flat as chance allows.
+    /// A vector concentrated in one coordinate, the worst case for clamping, is spread as evenly as randomness allows.
     #[test]
     fn one_coordinate_is_spread() {
         for len in [1 << 10, 1500, 3 << 10] {

@@ -1,6 +1,6 @@
 //! Every row of the reference table (dp-accounting 0.6): the Renyi bound at integer orders, the
 //! estimate by privacy-loss distributions, and for each row that neither covers the reason. The table
-//! is not part of the repository; without it the tests say so and the embedded values must do.
+//! is not part of the repository; without it the tests print a note and check only the embedded values.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::path::Path;
@@ -17,7 +17,7 @@ struct Row {
     mechanism: String,
     params: Value,
     delta: f64,
-    /// Default orders, fractions among them.
+    /// Epsilon at the default orders, which include fractional ones.
     rdp: Option<f64>,
     /// Integer orders.
     rdp_int: Option<f64>,
@@ -213,7 +213,7 @@ fn check_bound(row: &Row, value: f64) {
         "distributed_discrete_gaussian" if id == "D6" || id == "D7" => {
             assert!(error > 0.0, "{id}: {value} is below {expected}");
         }
-        // The table has fractional orders only: whole ones give no less, and little more.
+        // The table has only fractional orders. Integer orders give an equal or slightly larger epsilon.
         "tree_aggregation" => {
             assert!((0.0..0.01).contains(&error), "{id}: {value} against {expected}");
         }

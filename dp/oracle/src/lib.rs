@@ -1,6 +1,6 @@
-//! opendp behind the few functions that Tributary is compared with.
+//! Wrappers for the opendp functions with which Tributary is compared.
 //!
-//! Nothing of the system may depend on this crate. It knows no release, node or round.
+//! No production code may depend on this crate.
 
 use dashu::rational::RBig;
 use opendp::combinators::make_zCDP_to_approxDP;
@@ -15,7 +15,7 @@ use opendp::traits::samplers::sample_discrete_gaussian;
 /// `n` samples of opendp's discrete Gaussian with parameter `sigma`, taken exactly.
 ///
 /// # Errors
-/// If `sigma` is not a finite number, or what opendp reports.
+/// If `sigma` is not a finite number, or if opendp fails.
 pub fn samples(sigma: f64, n: usize) -> Fallible<Vec<i64>> {
     let scale = RBig::try_from(sigma).map_err(|_| refused("sigma is not finite"))?;
     (0..n)
@@ -37,7 +37,7 @@ pub type Gaussian = Measurement<
 /// opendp's measurement that adds discrete Gaussian noise to a vector, as its users call it.
 ///
 /// # Errors
-/// What opendp reports.
+/// If opendp fails.
 pub fn measurement(sigma: f64) -> Fallible<Gaussian> {
     let domain = VectorDomain::new(AtomDomain::<i64>::default());
     make_gaussian(domain, L2Distance::default(), sigma, None)
@@ -47,7 +47,7 @@ pub fn measurement(sigma: f64) -> Fallible<Gaussian> {
 /// zCDP with rho = 1 / (2 sigma^2).
 ///
 /// # Errors
-/// What opendp reports.
+/// If opendp fails.
 pub fn epsilon(sigma: f64, delta: f64) -> Fallible<f64> {
     let domain = AtomDomain::<i64>::default();
     let metric = AbsoluteDistance::<f64>::default();

@@ -1,6 +1,6 @@
 //! `dp-bench [--quick] [--measurement]`: nanoseconds per sample on one core, one JSON object a line.
 //!
-//! It measures; what the figures are compared with and where they go is its caller's business.
+//! The caller compares and stores the results.
 
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -10,16 +10,16 @@ use serde_json::json;
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_dp_oracle::{measurement, samples};
 
-/// Parameters of the discrete Gaussian, also opendp's.
+/// The sigmas at which both samplers are measured.
 const SIGMAS: [f64; 6] = [3.0, 10.0, 100.0, 1000.0, 1e4, 1e5];
 
-/// How much is measured.
+/// The size of a benchmark run.
 struct Effort {
-    /// Samples of ours at a time: a vector of a model's size.
+    /// Samples per repetition from Tributary's sampler: a model-sized vector.
     ours: usize,
-    /// Samples of opendp's at a time.
+    /// Samples per repetition from opendp's sampler.
     theirs: usize,
-    /// Timed repeats after a first one that does not count.
+    /// Number of timed repetitions after one warm-up.
     repeats: usize,
 }
 

@@ -1,5 +1,5 @@
-//! zCDP to (epsilon, delta): opendp takes the best of all real orders, ours the best of the integer
-//! orders that the accountant keeps.
+//! Compares the conversion from zCDP to (epsilon, delta). opendp optimises over all real orders, and Tributary over its
+//! fixed integer orders.
 
 use tributary_dp::{epsilon, subsampled_gaussian};
 

@@ -1,5 +1,5 @@
-//! Ours and opendp's samples come from one law. opendp cannot be seeded, so the bounds are far out: a
-//! right pair exceeds them once in 10^9 runs.
+//! Tests that Tributary's and opendp's samples have the same distribution. opendp cannot be seeded, so the bounds are
+//! wide: correct samplers exceed them once in 10^9 runs.
 
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_dp_oracle::{measurement, samples};
@@ -56,13 +56,13 @@ fn ten_percent_of_sigma_show() {
 
 #[test]
 fn a_small_release_is_the_same_either_way() {
-    // Counts, as a statistics round has them, with opendp's whole measurement.
+    // Counts like those of a statistics round, passed through opendp's complete measurement.
     let counts: Vec<i64> = (0..N as i64).map(|i| i % 7).collect();
     let release = measurement(20.0).unwrap();
     let theirs = release.invoke(&counts).unwrap();
     let noise: Vec<i64> = theirs.iter().zip(&counts).map(|(r, c)| r - c).collect();
     assert!(distance(&ours(20.0, 8), &noise, 20.0) < 9.0);
-    // And it says about it what we say: rho = d^2 / (2 sigma^2).
+    // Both libraries report the same privacy cost: rho = d^2 / (2 sigma^2).
     let rho = release.map(&3.0).unwrap();
     let ours = tributary_dp::subsampled_gaussian(1.0, 20.0 / 3.0).unwrap();
     assert!((ours.at(2).unwrap() / (2.0 * rho) - 1.0).abs() < 1e-12);

@@ -1,14 +1,17 @@
-//! What an account over many jobs can hold, and which part of it a release takes: the one place for that. Agencies'
-//! budget books count by these terms, and so does whoever says beforehand what a job or a question costs.
+//! The limits of a privacy budget (an account) that spans many jobs, and the share that a release consumes. Budget
+//! ledgers and the cost estimates for jobs and queries both use these terms.
 //!
-//! An account counts in two ways: by Gaussian differential privacy ([`GaussianLimit`]), which charges jobs with
-//! sampling rates from 0.1 on about one percent more than they need and others more, and by Renyi divergence at one order, which is better for very many small ones. A job
-//! fits if either count has room; from the first one on that only the second holds, the first is used up for good. That
-//! is a filter, too: let A be that the first count holds everything. An event E is `E and A`, which gains at most the
-//! first count's part of delta, or `E and not A`, where all is within the second, which gains at most that one's.
-//! Accounts of earlier versions count in the second way only, for good.
+//! An account uses two accounting methods. The first is Gaussian differential privacy ([`GaussianLimit`]), which
+//! overcharges jobs with sampling rates of at least 0.1 by about one percent, and other jobs by more. The second is
+//! Renyi divergence at one order, which is tighter for very many small jobs. A job fits if either method has room. Once
+//! a job fits only the second, the first is permanently exhausted.
 //!
-//! Knows no book: who spends what, and on which data, is kept by whoever has the account.
+//! The combination is also a privacy filter. Let A be the event that all spending stays within the first method's
+//! limit. Any event E splits into `E and A`, which gains at most the first method's part of delta, and `E and not A`,
+//! where all spending is within the second limit and which gains at most the second method's part. Accounts created by
+//! earlier versions always use only the second method.
+//!
+//! This module is independent of the ledger: the caller records who spends what on which data.
 
 mod renyi;
 mod spent;
@@ -20,37 +23,37 @@ use crate::mechanism::Release;
 pub use renyi::{SMALLEST_KEPT, conversion, order_for};
 pub use spent::{Spent, UNPRICED, round_up};
 
-/// Least delta of an account: below it, hardly a job's masking and cryptographic terms fit.
+/// Minimum delta of an account. Below it, a job's masking and cryptographic terms barely fit.
 pub const MIN_DELTA: f64 = 1e-9;
 
-/// Share of delta that Renyi divergence is converted with where it is the second count.
+/// Share of the spendable delta used to convert Renyi divergence when the account also uses Gaussian accounting.
 const SECOND: f64 = 0.05;
 
-/// How much the order of additions may move a sum of amounts; more than the last bits of any
-/// account that people will ever fill.
+/// Relative tolerance for the effect of summation order. It exceeds the rounding error of any realistic account.
 const SLACK: f64 = 1e-12;
 
-/// By how much a job that runs may pass a limit in Renyi divergence: as much as the first version let it reserve.
+/// Relative amount by which a running job may exceed a Renyi limit. The first version allowed reservations to exceed it
+/// by this much.
 const OVERRUN: f64 = 2e-8;
 
-/// Terms of an account.
+/// The limits and accounting parameters of a privacy budget.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct AccountTerms {
-    /// Most epsilon over all jobs.
+    /// Maximum total epsilon of all jobs.
     pub epsilon: f64,
-    /// Delta of that epsilon.
+    /// The delta at which `epsilon` holds.
     pub delta: f64,
-    /// Renyi order at which it adds up.
+    /// The Renyi order at which costs are summed.
     pub order: u32,
-    /// The most that it holds there.
+    /// Maximum total Renyi divergence at `order`.
     pub rdp: f64,
-    /// The most that it holds in Gaussian differential privacy. Accounts of before it have none.
+    /// The limit in Gaussian differential privacy. `None` for accounts that predate this method.
     pub gaussian: Option<GaussianLimit>,
-    /// Share of delta that neither count spends: it holds what jobs deduct from delta besides their noise.
+    /// Share of delta that neither method spends. It covers the jobs' deductions from delta other than those for noise.
     pub kept: f64,
 }
 
-/// One of the two ways to count.
+/// One of the two accounting methods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Count {
     /// By Gaussian differential privacy.
@@ -60,8 +63,9 @@ pub enum Count {
 }
 
 impl AccountTerms {
-    /// For an epsilon and delta; `None` if delta is below [`MIN_DELTA`] or not below 1, no order leaves anything to spend,
-    /// or epsilon is so large that the terms besides the noise of a hundred jobs use half of delta up (above about 25).
+    /// Creates the terms for an epsilon and delta. Returns `None` if delta is below [`MIN_DELTA`] or not below 1, if no
+    /// order leaves anything to spend, or if epsilon is so large (above about 25) that the non-noise terms of a hundred
+    /// jobs use up half of delta.
     pub fn new(epsilon: f64, delta: f64) -> Option<Self> {
         let kept = kept_share(epsilon, delta)?;
         let order = order_for(epsilon, renyi::spendable(delta, kept))?;
@@ -70,8 +74,8 @@ impl AccountTerms {
         Some(Self { rdp: terms.rdp_of(epsilon), ..terms })
     }
 
-    /// The same account with a lower limit, which promises more of all that was and will be released. `None` if it
-    /// is not lower, or leaves nothing to spend as the account counts.
+    /// Returns the terms with a lower epsilon, which strengthens the guarantee for all past and future releases.
+    /// Returns `None` if `epsilon` is not lower or leaves nothing to spend.
     #[must_use]
     pub fn tightened(&self, epsilon: f64) -> Option<Self> {
         if epsilon.is_nan() || epsilon >= self.epsilon {
@@ -86,8 +90,9 @@ impl AccountTerms {
         Some(Self { epsilon, rdp, gaussian, ..*self })
     }
 
-    /// Terms for the sum of what two accounts have spent, which promise no less than either: amounts of both are
-    /// bounds in them as they are. The order is the smaller one, since Renyi divergence grows with the order.
+    /// Returns terms for the combined spending of two accounts. Their guarantee is at least as strong as either
+    /// account's, and both accounts' amounts remain valid bounds without conversion. The smaller order is used, since
+    /// Renyi divergence grows with the order.
     #[must_use]
     pub fn joined(&self, other: &Self) -> Self {
         let (epsilon, delta) = (self.epsilon.min(other.epsilon), self.delta.min(other.delta));
@@ -105,12 +110,12 @@ impl AccountTerms {
         Self { rdp, gaussian: gaussian.map(lower), ..joint }
     }
 
-    /// Whether an account that has spent something may go on with these terms: they promise no less than its own, and
-    /// its amounts are bounds in them.
+    /// Whether these terms may replace those of an `account` that has already spent budget: the guarantee is at least
+    /// as strong, and the spent amounts remain valid bounds.
     pub fn continues(&self, account: &Self) -> bool {
         let gaussian = match (&self.gaussian, &account.gaussian) {
             (Some(limit), Some(old)) => limit.bounds(old) && limit.mu_squared <= old.mu_squared,
-            // The second count would get all of delta, and so more than there was.
+            // Renyi accounting would get all of the spendable delta, which is more than it had.
             (None, Some(_)) => false,
             (_, None) => true,
         };
@@ -119,8 +124,9 @@ impl AccountTerms {
         promise && gaussian && rdp && self.order <= account.order
     }
 
-    /// What so many releases of one kind cost: Renyi divergence of each, and the price in Gaussian differential privacy
-    /// if both account and release have one. `None` if the order is unknown.
+    /// Returns the cost of `releases` releases of one kind: the Renyi divergence of each, and the price in Gaussian
+    /// differential privacy if both the account and the release support it. Returns `None` if the curve lacks the
+    /// account's order.
     pub fn price(
         &self,
         curve: &RdpCurve,
@@ -132,10 +138,10 @@ impl AccountTerms {
         Some((curve.at(self.order)?, price))
     }
 
-    /// The part of the whole limit that one release takes.
+    /// Returns the share of the whole budget that one release consumes.
     ///
     /// # Errors
-    /// If the fields of the release were changed to nonsense.
+    /// If the release's fields have been changed to invalid values.
     pub fn share_of(&self, release: &Release) -> Result<f64, DpError> {
         let price = self.price(&release.rdp()?, Some(&release.continuous()?), 1);
         Ok(price.map_or(f64::INFINITY, |(rdp, price)| {
@@ -144,10 +150,11 @@ impl AccountTerms {
         }))
     }
 
-    /// The part of what is left that more would take, by the count that says less: above 1 if it does not fit.
+    /// Returns the share of the budget remaining after `now` that `more` would consume, by the tighter method. A value
+    /// above 1 does not fit.
     pub fn part(&self, now: &Spent, more: &Spent) -> f64 {
         let part = |now: f64, more: f64, most: f64| {
-            // As `room` compares, and a little less.
+            // Slightly stricter than the comparison in `method_with_room`.
             let rest = most * (1.0 - 1e-9) - now;
             if rest > 0.0 { more / rest } else { f64::INFINITY }
         };
@@ -156,7 +163,7 @@ impl AccountTerms {
         self.gaussian.map_or(f64::INFINITY, gaussian).min(renyi)
     }
 
-    /// Which count has room for more, the first one that does.
+    /// Returns the first accounting method under which `more` fits in addition to `now`.
     pub fn room(&self, now: &Spent, more: &Spent) -> Option<Count> {
         let fits = |now: f64, more: f64, most: f64| (now + more) * (1.0 + SLACK) <= most;
         let gaussian = |limit: GaussianLimit| fits(now.gaussian, more.gaussian, limit.mu_squared);
@@ -166,7 +173,7 @@ impl AccountTerms {
         }
     }
 
-    /// Whether what was charged is within the limit by a count.
+    /// Whether `charged` is within the limit of `method`.
     pub fn covers(&self, charged: &Spent, count: Count) -> bool {
         match (count, &self.gaussian) {
             (Count::Gaussian, Some(limit)) => charged.gaussian <= limit.mu_squared,
@@ -175,7 +182,7 @@ impl AccountTerms {
         }
     }
 
-    /// Epsilon of an amount, by the count that says less; 0 for nothing spent.
+    /// Converts a spent amount to epsilon by the tighter method. Returns 0 if nothing is spent.
     pub fn epsilon_at(&self, spent: &Spent) -> f64 {
         let renyi = match spent.rdp > 0.0 {
             true => (spent.rdp + conversion(self.order, self.renyi_delta())).next_up(),
@@ -187,41 +194,43 @@ impl AccountTerms {
         }
     }
 
-    /// Epsilon that the smallest release comes to: at one Renyi order delta has a price of its own, which is paid at
-    /// once. In Gaussian differential privacy nothing is.
+    /// Returns the epsilon of an arbitrarily small release. At a fixed Renyi order, conversion for delta has a constant
+    /// cost that the first release incurs. Gaussian differential privacy has no such cost.
     pub fn least_epsilon(&self) -> f64 {
         self.epsilon_at(&Spent { rdp: f64::MIN_POSITIVE, gaussian: f64::MIN_POSITIVE })
     }
 
-    /// Share of the kept part of delta that jobs' terms besides the noise take; above 1 they do not fit. `additive` are
-    /// probabilities of failure, `distance` is that between real and ideal laws.
+    /// Returns the share of the reserved delta that jobs' non-noise terms consume. A value above 1 does not fit.
+    /// `additive` is the sum of failure probabilities, and `distance` the distance between the real and ideal
+    /// distributions.
     ///
-    /// Where ideal noise and masks are replaced by real ones at a distance `D` in all, an
-    /// (epsilon, delta') guarantee becomes (epsilon, delta' + (1 + e^epsilon) D). Taken at the
-    /// limit, so that it holds whatever is spent below it.
+    /// Replacing ideal noise and masks by real ones at total distance `D` turns an (epsilon, delta') guarantee into
+    /// (epsilon, delta' + (1 + e^epsilon) D). This is evaluated at the account's epsilon limit, so it holds for any
+    /// spending below it.
     pub fn delta_share(&self, additive: f64, distance: f64) -> f64 {
         renyi::delta_share(self.epsilon, self.delta * self.kept, additive, distance)
     }
 
-    /// The part of delta that the first count spends.
+    /// Returns the part of delta used by Gaussian accounting.
     fn gaussian_delta(&self) -> f64 {
         renyi::spendable(self.delta, self.kept) * (1.0 - SECOND)
     }
 
-    /// The part of delta that the second count spends, which is all of it where there is no first.
+    /// Returns the part of delta used by Renyi accounting, which is all of the spendable delta if there is no Gaussian
+    /// limit.
     fn renyi_delta(&self) -> f64 {
         let part = if self.gaussian.is_some() { SECOND } else { 1.0 };
         renyi::spendable(self.delta, self.kept) * part
     }
 
-    /// An epsilon as Renyi divergence at the account's order; 0 where nothing is left.
+    /// Converts an epsilon to Renyi divergence at the account's order. Returns 0 if conversion leaves nothing.
     fn rdp_of(&self, epsilon: f64) -> f64 {
         (epsilon - conversion(self.order, self.renyi_delta())).next_down().max(0.0)
     }
 }
 
-/// What a new account counts by first: see [`AccountTerms::new`]. The noise of jobs with a target epsilon follows from it,
-/// so that a change here is one of what all parties of a job compute alike.
+/// Returns the Gaussian limit of a new account; see [`AccountTerms::new`]. The noise of jobs with a target epsilon
+/// depends on it, so any change here affects a value on which all parties of a job must agree.
 pub(crate) fn first_count(epsilon: f64, delta: f64) -> Option<GaussianLimit> {
     let kept = kept_share(epsilon, delta)?;
     GaussianLimit::new(epsilon, renyi::spendable(delta, kept) * (1.0 - SECOND))

@@ -1,30 +1,31 @@
-//! One Renyi order as a limit, and the part of delta that is kept for what is not noise.
+//! Budget limits at a single Renyi order, and the part of delta reserved for non-noise terms.
 //!
-//! Spending at an order that was fixed beforehand stays a valid filter when later jobs are chosen with earlier results in
-//! view (Feldman and Zrnic 2021).
+//! Accounting at an order fixed in advance remains a valid privacy filter when later jobs are chosen adaptively
+//! (Feldman and Zrnic 2021).
 
 use crate::accountant::functions::exp;
 use crate::accountant::orders;
 use crate::budget::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
 
-/// Shares of delta that conversion may be denied, the smallest first that holds the terms of
-/// [`PLENTY`] jobs. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
+/// Candidate shares of delta to withhold from conversion. The smallest that covers the terms of [`PLENTY`] jobs is
+/// used. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
 const KEPT: [f64; 4] = [1e-3, 1e-2, 1e-1, 0.5];
 
-/// The smallest share of delta that conversion is denied.
+/// The minimum share of delta withheld from conversion.
 pub const SMALLEST_KEPT: f64 = KEPT[0];
 
-/// Jobs whose terms an account should hold.
+/// Number of jobs whose non-noise terms the reserved delta must cover.
 const PLENTY: f64 = 100.0;
 
-/// Share of the kept part of delta that terms besides the noise take; above 1 they do not fit. `additive` are
-/// probabilities of failure, `distance` is that between real and ideal laws, which is paid `1 + e^epsilon` times.
+/// Returns the share of the reserved delta that non-noise terms consume. A value above 1 does not fit. `additive` is
+/// the sum of failure probabilities. `distance`, between the real and ideal distributions, is multiplied by
+/// `1 + e^epsilon`.
 pub(super) fn delta_share(epsilon: f64, kept: f64, additive: f64, distance: f64) -> f64 {
     let used = (1.0 + exp(epsilon)) * distance + additive;
     used * (1.0 + 1e-12) / kept.next_down()
 }
 
-/// The smallest share that holds plenty of jobs.
+/// Returns the smallest candidate share that covers `SUPPORTED_JOBS` jobs.
 pub(super) fn kept_share(epsilon: f64, delta: f64) -> Option<f64> {
     let (additive, distance) = (PLENTY * MASKING_FAILURE, PLENTY * CRYPTO_ADVANTAGE);
     KEPT.into_iter().find(|kept| delta_share(epsilon, delta * kept, additive, distance) <= 1.0)
@@ -35,15 +36,15 @@ pub(super) fn spendable(delta: f64, kept: f64) -> f64 {
     (delta * (1.0 - kept)).next_down()
 }
 
-/// What converting from Renyi order `a` to (epsilon, delta) adds: `ln((a-1)/a) - (ln delta + ln
+/// Returns the term that converting from Renyi order `a` to (epsilon, delta) adds: `ln((a-1)/a) - (ln delta + ln
 /// a)/(a-1)` (Canonne, Kamath, Steinke 2020, Proposition 12).
 pub fn conversion(order: u32, delta: f64) -> f64 {
     let a = f64::from(order);
     ((a - 1.0) / a).ln() - (delta.ln() + a.ln()) / (a - 1.0)
 }
 
-/// The order at which a Gaussian mechanism has most to spend: Renyi divergence grows like `a`, so
-/// the one with the largest `(epsilon - conversion) / a`.
+/// Returns the order that leaves the most budget for a Gaussian mechanism. Its Renyi divergence is proportional to `a`,
+/// so this order maximises `(epsilon - conversion) / a`.
 pub fn order_for(epsilon: f64, delta: f64) -> Option<u32> {
     if !(epsilon.is_finite() && delta > 0.0 && delta < 1.0) {
         return None;

@@ -1,34 +1,32 @@
-//! An amount of an account, in both ways in which accounts count.
-//!
-//! Plain sums that are never rounded down. Knows no limit and no job.
+//! An amount of privacy budget under both accounting methods. Sums are never rounded down.
 
-/// What no limit holds: releases without a price in Gaussian differential privacy.
+/// The cost of releases that have no price in Gaussian differential privacy. It exceeds every limit.
 pub const UNPRICED: f64 = 1e9;
 
-/// What releases have cost or may cost.
+/// The actual or maximum cost of some releases.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Spent {
     /// Renyi divergence at the account's order.
     pub rdp: f64,
-    /// `mu^2` of Gaussian differential privacy. It says nothing in accounts that do not count it.
+    /// `mu^2` of Gaussian differential privacy. It is meaningless in accounts without a Gaussian limit.
     pub gaussian: f64,
 }
 
 impl Spent {
-    /// Both together.
+    /// Returns the sum, rounded upwards.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self { rdp: add(self.rdp, other.rdp), gaussian: add(self.gaussian, other.gaussian) }
     }
 
-    /// The larger of each.
+    /// Returns the componentwise maximum.
     #[must_use]
     pub fn max(self, other: Self) -> Self {
         Self { rdp: self.rdp.max(other.rdp), gaussian: self.gaussian.max(other.gaussian) }
     }
 
-    /// What this has that an earlier amount of the same account had not, from above; nothing where only the last bits
-    /// differ, which depend on the order of additions.
+    /// Returns an upper bound on the increase since an earlier amount of the same account. A difference in only the
+    /// last bits, which depend on summation order, counts as zero.
     #[must_use]
     pub fn since(self, earlier: Self) -> Self {
         let more = |now: f64, then: f64| {
@@ -39,7 +37,7 @@ impl Spent {
     }
 }
 
-/// The next number above a rounded sum of costs; nothing stays nothing.
+/// Returns the next floating-point number above a rounded sum of costs. Zero stays zero.
 pub fn round_up(value: f64) -> f64 {
     if value == 0.0 { 0.0 } else { value.next_up() }
 }

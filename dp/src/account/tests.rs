@@ -1,4 +1,4 @@
-//! Terms of accounts: what they hold, by either count, alone and joined.
+//! Tests of account limits under both accounting methods, for single and joined accounts.
 
 use super::*;
 use crate::mechanism::{NoiseScope, ReleaseParameters};
@@ -8,7 +8,7 @@ fn terms(epsilon: f64) -> AccountTerms {
     AccountTerms::new(epsilon, 1e-6).unwrap()
 }
 
-/// As accounts were opened before they counted in Gaussian differential privacy.
+/// Returns the terms of an account that predates Gaussian accounting.
 fn renyi(epsilon: f64) -> AccountTerms {
     let new = terms(epsilon);
     let rdp = epsilon - conversion(new.order, 1e-6 * (1.0 - new.kept));
@@ -52,7 +52,7 @@ fn terms_that_hold_nothing_are_none() {
 
 #[test]
 fn a_lower_limit_leaves_room_for_the_other_terms() {
-    // As accounts were opened once: nine jobs took the kept half of delta.
+    // Under the original account terms, nine jobs used up the reserved half of delta.
     let order = order_for(30.0, 5e-6).unwrap();
     let rdp = 30.0 - conversion(order, 5e-6);
     let old = AccountTerms { epsilon: 30.0, delta: 1e-5, order, rdp, gaussian: None, kept: 0.5 };
@@ -80,7 +80,7 @@ fn an_account_has_room_while_either_count_has() {
     assert!((part(Spent::default(), of(0.9, 0.1)) - 0.1).abs() < 1e-6);
     assert!((part(of(0.5, 2.0), of(0.1, 0.1)) - 0.2).abs() < 1e-6);
     assert!(part(of(1.0, 1.0), of(0.1, 0.1)) > 1.0);
-    // Nothing is paid for the first release alone, as there is at one Renyi order.
+    // The first release has no fixed overhead, unlike accounting at a single Renyi order.
     assert!(terms.least_epsilon() < 1e-9 && renyi(4.0).least_epsilon() > 1.0);
     let lower = terms.tightened(1.0).unwrap();
     assert!(lower.gaussian.unwrap().mu_squared < 0.1 * gaussian && lower.rdp == 0.0);
@@ -96,25 +96,25 @@ fn joint_terms_hold_no_more_than_either_and_bound_the_amounts_of_both() {
         assert!(joint.continues(one) && joint.continues(two), "{one:?} {two:?}");
         assert_eq!(joint.epsilon, one.epsilon.min(two.epsilon));
         assert_eq!(joint.gaussian.is_none(), one.gaussian.is_none() && two.gaussian.is_none());
-        // What one of them has spent says no less there.
+        // Spending from either account gives at least the same epsilon under the joint terms.
         for account in [one, two] {
             let mu_squared = account.gaussian.map_or(UNPRICED, |limit| limit.mu_squared);
             let half = Spent { rdp: account.rdp / 2.0, gaussian: mu_squared / 2.0 };
             assert!(joint.epsilon_at(&half) >= account.epsilon_at(&half) * (1.0 - 1e-9));
         }
     }
-    // Nearby limits lose next to nothing.
+    // Joining similar limits loses almost no budget.
     let [joint, lower] = [terms(4.0).joined(&terms(3.0)), terms(3.0)].map(|t| t.gaussian.unwrap());
     assert!(joint.mu_squared > 0.99 * lower.mu_squared);
     assert_eq!(terms(4.0).joined(&terms(4.0)), terms(4.0));
     assert_eq!(renyi(4.0).joined(&renyi(4.0)).order, terms(4.0).order);
-    // Terms that an account cannot go on with.
+    // Terms that cannot replace an account's current terms.
     let (four, old) = (terms(4.0), renyi(4.0));
     assert!(!terms(5.0).continues(&four) && !old.continues(&four) && !terms(3.0).continues(&four));
     assert!(!AccountTerms { rdp: 2.0 * old.rdp, ..old }.continues(&old));
 }
 
-/// A question is one exact release of everybody.
+/// A query is a single release without subsampling, whose cost is exact.
 #[test]
 fn a_question_takes_what_its_noise_says() {
     let share = |noise_multiplier: f64| {

@@ -1,4 +1,4 @@
-//! From a Renyi curve to (epsilon, delta).
+//! Converts a Renyi curve to an (epsilon, delta) guarantee.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,9 +11,9 @@ use crate::error::{DpError, in_range};
 pub struct Epsilon {
     /// Epsilon (nats), rounded upwards.
     pub epsilon: f64,
-    /// Delta it holds for.
+    /// The delta at which `epsilon` holds.
     pub delta: f64,
-    /// Renyi order at which the minimum was found; 0 where loss distributions say it.
+    /// The Renyi order that gave the minimum, or 0 if epsilon comes from privacy-loss distributions.
     pub order: u32,
 }
 

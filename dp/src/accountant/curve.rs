@@ -25,7 +25,7 @@ impl RdpCurve {
         Self(self.0.map(|v| up(v * f64::from(k))))
     }
 
-    /// The larger of both at each order.
+    /// Returns the maximum of both curves at each order.
     #[must_use]
     pub fn larger(&self, other: &Self) -> Self {
         let mut larger = self.clone();
@@ -107,7 +107,7 @@ impl TryFrom<Vec<f64>> for RdpCurve {
     }
 }
 
-/// Next number up, kept finite.
+/// Returns the next larger finite number. Zero stays zero.
 fn up(v: f64) -> f64 {
     if v == 0.0 { 0.0 } else { v.next_up().min(f64::MAX) }
 }

@@ -1,12 +1,13 @@
-//! Exponentials and logarithms of `+ - * /` alone, in a fixed order: the same bits on every processor.
+//! Exponentials and logarithms that use only `+ - * /` in a fixed order, and are therefore bit-identical on every
+//! processor.
 //!
-//! Mathematical libraries differ in the last bit from one machine to the next. What all parties of a job must agree on
-//! bit by bit, such as its noise, may not follow from such a bit; so loss distributions are computed with these. They
-//! are good to a few units in the last place.
+//! Math libraries differ in the last bit between machines. Values on which all parties must agree exactly, such as a
+//! job's noise, must not depend on that, so loss distributions use these functions. They are accurate to a few units in
+//! the last place.
 
 use std::f64::consts::{LN_2, LOG2_E, SQRT_2};
 
-/// `ln 2` in two parts; the first has so many zeros at its end that multiples up to 2^20 are exact.
+/// `ln 2` split into two parts. The first has enough trailing zero bits that its multiples up to 2^20 are exact.
 const LN_2_HIGH: f64 = 6.931_471_803_691_238e-1;
 const LN_2_LOW: f64 = 1.908_214_929_270_587_7e-10;
 
@@ -27,7 +28,7 @@ const FACTORIALS: [f64; 13] = [
     1.0 / 2.0,
 ];
 
-/// Bits of a number that are not its exponent.
+/// Mask of the mantissa bits of an `f64`.
 const FRACTION: u64 = (1 << 52) - 1;
 
 /// `e^x`.
@@ -39,16 +40,16 @@ pub(crate) fn exp(x: f64) -> f64 {
     if x < -745.2 {
         return 0.0;
     }
-    // Rounded down by hand: on the oldest x86-64 `floor` is a call.
+    // Round down manually, because `floor` is a function call on baseline x86-64.
     let above = x * LOG2_E + 0.5;
     let power = above as i32 - i32::from(f64::from(above as i32) > above);
     let rest = (x - f64::from(power) * LN_2_HIGH) - f64::from(power) * LN_2_LOW;
-    // In two steps: either end of the range is beyond what one power of two reaches.
+    // Scale in two steps, because a single power of two cannot reach either end of the range.
     let half = power >> 1;
     (1.0 + series(rest)) * power_of_two(half) * power_of_two(power - half)
 }
 
-/// `e^x - 1`, also where that is tiny.
+/// Computes `e^x - 1`, accurately even near zero.
 pub(crate) fn exp_m1(x: f64) -> f64 {
     if x.abs() < LN_2 / 2.0 { series(x) } else { exp(x) - 1.0 }
 }
@@ -62,7 +63,7 @@ pub(crate) fn ln(x: f64) -> f64 {
             _ => f64::NAN,
         };
     }
-    // The smallest numbers have no exponent of their own.
+    // Scale subnormal numbers into the normal range.
     let (x, scaled) = if x < f64::MIN_POSITIVE { (x * TWO_54, 54.0) } else { (x, 0.0) };
     let (mut exponent, mut part) = ((x.to_bits() >> 52) as f64 - 1023.0 - scaled, fraction(x));
     if part > SQRT_2 {
@@ -71,7 +72,7 @@ pub(crate) fn ln(x: f64) -> f64 {
     exponent * LN_2_HIGH + (area((part - 1.0) / (part + 1.0)) + exponent * LN_2_LOW)
 }
 
-/// `ln(1 + x)`, also where that is tiny.
+/// Computes `ln(1 + x)`, accurately even near zero.
 pub(crate) fn ln_1p(x: f64) -> f64 {
     if (-0.29..0.41).contains(&x) { area(x / (2.0 + x)) } else { ln(1.0 + x) }
 }
@@ -100,7 +101,7 @@ fn power_of_two(n: i32) -> f64 {
     f64::from_bits(((n + 1023) as u64) << 52)
 }
 
-/// A positive number over the largest power of two below it: in [1, 2).
+/// Returns the significand of a positive number, in [1, 2).
 fn fraction(x: f64) -> f64 {
     f64::from_bits((x.to_bits() & FRACTION) | 1.0_f64.to_bits())
 }
@@ -152,7 +153,7 @@ mod tests {
         );
     }
 
-    /// Bits that every processor must find; a change here is a change of what all parties of a job compute alike.
+    /// Pins the exact bits on every processor. A change here affects values on which all parties of a job must agree.
     #[test]
     fn bits_are_these() {
         let all = [exp(1.0), exp(-0.3), exp_m1(1e-3), ln(10.0), ln_1p(0.25), ln_1p(-0.9)];
@@ -168,7 +169,7 @@ mod tests {
         13835739416338191638,
     ];
 
-    /// What decides about the noise of a job uses no library's functions.
+    /// Code that determines a job's noise must not call the platform's math library.
     #[test]
     fn nothing_that_parties_agree_on_goes_by_a_library() {
         for text in [

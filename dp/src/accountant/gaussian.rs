@@ -9,21 +9,21 @@ use super::curve::RdpCurve;
 use super::log_binomial::{LN_BINOMIAL_ERROR, ln_binomial};
 use crate::error::{DpError, in_range};
 
-/// Smallest noise multiplier accepted; below it no number means anything.
+/// Minimum noise multiplier. Below it, the results are meaningless.
 pub const MIN_NOISE_MULTIPLIER: f64 = 0.01;
 /// Largest noise multiplier accepted.
 pub const MAX_NOISE_MULTIPLIER: f64 = 1e9;
 
-/// Relative error granted to every product and function in a term's logarithm.
+/// Relative error allowed for every product and function in a term's logarithm.
 const TERM_RELATIVE: f64 = 8.0 * f64::EPSILON;
-/// Absolute error granted to a term's logarithm and to the sum of at most 1023 terms.
+/// Absolute error allowed for a term's logarithm and for the sum of at most 1023 terms.
 const TERM_ABSOLUTE: f64 = LN_BINOMIAL_ERROR + 1e-12;
 
-/// Curves that were asked for before, by the bits of rate and noise. A job's plan asks for dozens, and every agency of a
-/// simulation derives the same plan.
+/// Cached curves, keyed by the bits of the sampling rate and noise multiplier. A plan needs dozens, and every agency in
+/// a simulation derives the same plan.
 static KNOWN: Mutex<BTreeMap<(u64, u64), RdpCurve>> = Mutex::new(BTreeMap::new());
 
-/// Most curves that are kept, of 1.5 kB each.
+/// Maximum number of cached curves, of 1.5 kB each.
 const MOST_KNOWN: usize = 1024;
 
 /// Curve of one release with Poisson sampling rate `q` in (0, 1] and the given noise multiplier `z`.
@@ -81,9 +81,9 @@ fn sampled(q: f64, variance: f64) -> RdpCurve {
     })
 }
 
-/// What a sum of several independent discrete Gaussians may lose against one discrete Gaussian of the
+/// Bounds the extra privacy loss of a sum of independent discrete Gaussians compared with one discrete Gaussian of the
 /// summed variance: `(2a+1)/(a-1) * tau * d` per release, where e^tau bounds the ratio of the two
-/// laws in one coordinate (Kairouz, Liu, Steinke, "The distributed discrete Gaussian mechanism",
+/// distributions in one coordinate (Kairouz, Liu, Steinke, "The distributed discrete Gaussian mechanism",
 /// 2021, section 4) and `d` is the dimension. Rounded upwards.
 pub fn discrete_correction(tau: f64, dimension: usize) -> RdpCurve {
     if tau == 0.0 {

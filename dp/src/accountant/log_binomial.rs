@@ -11,7 +11,7 @@ const SIZE: usize = 1025;
 /// takes three such sums and two subtractions.
 pub(crate) const LN_BINOMIAL_ERROR: f64 = 8e-12;
 
-/// ln of `n` over `k`, for `k <= n <= 1024`; minus infinity outside.
+/// Returns the logarithm of `n` choose `k` for `k <= n <= 1024`, and minus infinity otherwise.
 pub(crate) fn ln_binomial(n: u32, k: u32) -> f64 {
     let table = ln_factorials();
     let of = |i: u32| table.get(i as usize).copied();

@@ -1,9 +1,9 @@
-//! Renyi accountant: curves at fixed integer orders, their composition, conversion to (epsilon,
-//! delta), calibration of a noise multiplier and its inverses; and by privacy-loss distributions what jobs
-//! cost an account ([`GaussianLimit`]), and a numerical estimate of epsilon.
+//! Privacy accounting. The Renyi accountant provides curves at fixed integer orders, composition, conversion to
+//! (epsilon, delta), and noise calibration with its inverses. Privacy-loss distributions provide the price of a job for
+//! an account ([`GaussianLimit`]) and a numerical estimate of epsilon.
 //!
-//! It knows formulas only: no clip norm, scale, cohort or node. Every Renyi result and every price is an
-//! upper bound: rounding errors of f64 are bounded and added. What [`pld_epsilon`] gives is an estimate.
+//! This module is independent of clip norms, scales, cohorts and nodes. Every Renyi result and every price is an upper
+//! bound, because f64 rounding errors are bounded and added. The result of [`pld_epsilon`] is only an estimate.
 
 mod calibrate;
 mod convert;

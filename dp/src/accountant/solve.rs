@@ -1,6 +1,6 @@
-//! The budget equation solved for what is unknown: epsilon, the number of steps, or the sampling rate
-//! (for the noise multiplier see [`calibrate`](super::calibrate)). Every answer is on the safe side:
-//! epsilon from above, steps and sampling rate from below.
+//! Solves the budget equation for epsilon, the number of steps or the sampling rate. For the noise multiplier, see
+//! [`calibrate`](super::calibrate). Results are conservative: epsilon is rounded upwards, and the steps and sampling
+//! rate downwards.
 
 use super::convert::{Epsilon, epsilon};
 use super::curve::RdpCurve;
@@ -9,7 +9,7 @@ use crate::error::{DpError, in_range};
 
 /// Relative width at which a bisection stops.
 const WIDTH: f64 = 1e-7;
-/// Smallest sampling rate that is looked at.
+/// Lower end of the search for a sampling rate.
 const LEAST_RATE: f64 = 1e-9;
 
 /// Epsilon, rounded upwards, of `fixed` plus `steps` releases at sampling rate `q` and noise
@@ -30,8 +30,8 @@ pub fn epsilon_for_noise(
     epsilon(&(fixed + &step.times(steps)), delta)
 }
 
-/// The most steps that cost at most `target_epsilon` together with `fixed`; 0 if not even one does.
-/// A step that costs next to nothing is counted up to `u32::MAX` times.
+/// Returns the maximum number of steps that cost at most `target_epsilon` together with `fixed`, or 0 if not even one
+/// fits. The result is capped at `u32::MAX`.
 ///
 /// # Errors
 /// If a parameter is outside its domain.
@@ -90,7 +90,7 @@ pub fn max_sampling_rate(
     if floor > target_epsilon {
         return Err(DpError::Unreachable { target: target_epsilon, delta, floor });
     }
-    // Geometric: rates span nine decades.
+    // Bisect geometrically, because rates span nine orders of magnitude.
     let (mut low, mut high) = (LEAST_RATE, 1.0_f64);
     while high > low * (1.0 + WIDTH) {
         let middle = (low * high).sqrt();

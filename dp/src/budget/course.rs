@@ -1,15 +1,15 @@
-//! What a job has disclosed while its releases go by: computed once for each kind, and added up as often as asked.
+//! The cumulative epsilon of a job in progress. Each kind's cost is computed once and then summed on demand.
 
 use super::{Accountant, JobPrivacy, Part};
 use crate::accountant::{GaussianLimit, Price, RdpCurve, epsilon};
 use crate::error::DpError;
 
-/// Epsilon of a job after some of its releases, at what it leaves of delta for its noise.
+/// Computes a job's epsilon after some of its releases, at the delta that remains for its noise.
 #[derive(Debug, Clone)]
 pub struct Course {
     delta: f64,
     kinds: Vec<Kind>,
-    /// Epsilon of all of them, and the terms of prices, where epsilon follows from loss distributions.
+    /// With the loss-distribution accountant: the whole job's epsilon, and the limit under which releases are priced.
     whole: Option<(f64, GaussianLimit)>,
 }
 
@@ -29,7 +29,7 @@ enum Cost {
 }
 
 impl JobPrivacy {
-    /// Its course at this delta.
+    /// Precomputes the costs needed for the cumulative epsilon at `delta`.
     ///
     /// # Errors
     /// From the accountant.
@@ -55,7 +55,7 @@ impl JobPrivacy {
 }
 
 impl Course {
-    /// Epsilon, rounded upwards, after so many releases of each kind.
+    /// Returns epsilon, rounded upwards, after `count(kind)` releases of each kind.
     ///
     /// # Errors
     /// From the accountant.
@@ -78,7 +78,7 @@ impl Course {
         match &self.whole {
             None => Ok(epsilon(&curve, self.delta)?.epsilon),
             Some((whole, _)) if all => Ok(*whole),
-            // What was paid by the way bounds what was released; the whole job does, too.
+            // Both the amount paid so far and the whole job's epsilon are valid bounds.
             Some((whole, limit)) => Ok(limit.epsilon(paid, self.delta).min(*whole)),
         }
     }

@@ -1,4 +1,4 @@
-//! The numerical estimate of a job's epsilon, beside its bound. Never charged.
+//! A numerical estimate of a job's epsilon, reported alongside the bound and never charged.
 
 use super::{Adversary, JobPrivacy, Part, Planned};
 use crate::accountant::{LossMechanism, pld_epsilon};
@@ -9,8 +9,8 @@ impl JobPrivacy {
     /// Epsilon of the whole job against an adversary by privacy-loss distributions: an ESTIMATE, a
     /// few per cent below [`JobPrivacy::guarantee`], and no substitute for it.
     ///
-    /// Delta is what the guarantee has left for the noise. Shares of discrete noise are accounted as
-    /// one continuous Gaussian plus `2 tau d` a release, the most that the ratio of the two laws can
+    /// It uses the delta that remains after the guarantee's deductions. Shares of discrete noise are accounted as
+    /// one continuous Gaussian plus `2 tau d` per release, the most that the ratio of the two distributions can
     /// add to a loss.
     ///
     /// # Errors
@@ -20,11 +20,11 @@ impl JobPrivacy {
         let delta = bound.delta_terms.remaining;
         let of_unit = |unit| self.estimate_for(unit, adversary, delta);
         let estimates = self.units().map(of_unit).collect::<Result<Vec<f64>, _>>()?;
-        // By loss distributions the bound is as close to the truth, and an estimate may be a little above.
+        // A bound from loss distributions is about as tight as the estimate, which may slightly exceed it.
         Ok(estimates.into_iter().fold(0.0, f64::max).min(bound.epsilon.epsilon))
     }
 
-    /// That of the releases that tell of a unit.
+    /// Returns the estimate for the releases that use a unit in the part `unit`.
     fn estimate_for(&self, unit: Part, adversary: Adversary, delta: f64) -> Result<f64, DpError> {
         let (mut uses, mut discrete) = (Vec::new(), 0.0);
         let telling = self.releases().filter(|planned| planned.part.tells_of(unit));

@@ -11,7 +11,7 @@ use crate::error::DpError;
 use crate::mechanism::Release;
 
 impl JobPrivacy {
-    /// A job with releases of one kind.
+    /// Creates a job with releases of one kind.
     pub fn of(kind: &str, release: Release, count: u32, delta: f64) -> Self {
         let main = Planned { kind: kind.to_owned(), release, count, part: Part::default() };
         Self { others: Vec::new(), main, delta, accountant: Accountant::default() }
@@ -27,7 +27,7 @@ impl JobPrivacy {
         self.releases().find(|planned| planned.kind == kind)
     }
 
-    /// The same job with other numbers of releases. A kind besides the main one that has none is left out.
+    /// Returns the job with different release counts. Auxiliary kinds with a count of zero are dropped.
     #[must_use]
     pub fn with_counts(&self, count: impl Fn(&str) -> u32) -> Self {
         let counted =
@@ -59,13 +59,13 @@ impl JobPrivacy {
         Ok(totals.iter().fold(RdpCurve::zero(), |larger, (_, total)| larger.larger(total)))
     }
 
-    /// The parts to one of which a unit belongs; one of them where all releases are about all units.
+    /// Returns the parts to which a unit can belong. One part suffices if every release uses all units.
     pub(super) fn units(&self) -> impl Iterator<Item = Part> + use<> {
         let apart = self.releases().any(|planned| !planned.part.is_all());
         Part::APART.into_iter().take(if apart { Part::APART.len() } else { 1 })
     }
 
-    /// The number in the book: epsilon against the aggregator with the tolerated colluders.
+    /// Returns the epsilon that the budget ledger records: against the aggregator with the tolerated colluders.
     ///
     /// # Errors
     /// As [`JobPrivacy::rdp`], or [`DpError::DeltaExhausted`].
@@ -76,7 +76,7 @@ impl JobPrivacy {
     /// The guarantee against an adversary.
     ///
     /// Replacing ideal noise and ideal masks by real ones costs `(1 + e^epsilon)` times the distance
-    /// between the laws, where epsilon is the result itself: the terms are taken at a slightly larger
+    /// between the distributions, where epsilon is the result itself: the terms are taken at a slightly larger
     /// epsilon, and the result is accepted only if it is not above that.
     ///
     /// # Errors
@@ -101,7 +101,7 @@ impl JobPrivacy {
             let factor = 1.0 + exp(at_epsilon);
             let (sampler, cryptography) = (factor * distance, factor * advantage);
             let used = (rounding + sampler + masking + cryptography) * (1.0 + 1e-12);
-            // Half of delta is the most that deductions may take; beyond, epsilon only explodes.
+            // Deductions may take at most half of delta. Beyond that, epsilon diverges.
             if used.is_nan() || used > self.delta / 2.0 {
                 return Err(DpError::DeltaExhausted { delta: self.delta, epsilon: at_epsilon });
             }
@@ -117,7 +117,7 @@ impl JobPrivacy {
         }
     }
 
-    /// Epsilon of the noise alone, in the book's case: nothing is deducted from delta.
+    /// Returns the epsilon of the noise alone against the tolerated colluders, without deductions from delta.
     pub(super) fn noise_epsilon(&self, delta: f64) -> Result<Epsilon, DpError> {
         Noise::of(self, Adversary::Colluders)?.epsilon(delta)
     }

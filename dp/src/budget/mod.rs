@@ -1,6 +1,6 @@
 //! The privacy of a whole job: its releases composed, per adversary, with every deduction from delta.
 //!
-//! It depends on public parameters only: not on who survived, what was sampled or what was released.
+//! The result depends only on public parameters, not on the survivors, the samples or the released values.
 
 mod course;
 mod estimate;
@@ -19,36 +19,36 @@ pub use noise::Accountant;
 pub use part::Part;
 
 /// Probability, per job, that the masking graph or its quorums fail against the corrupt nodes that
-/// are tolerated (the complete graph never fails; the sparse one is solved for less than this). Such
+/// are tolerated (the complete graph never fails; the sparse one is sized for a lower probability). Such
 /// an event does not depend on the data and costs its probability once.
 pub const MASKING_FAILURE: f64 = 1.0 / (1_u64 << 40) as f64;
 
-/// Distinguishing advantage granted against AES-256, SHA-2, HKDF, X25519, ML-KEM-768 and Ed25519
-/// together, per job. It is paid (1 + e^epsilon) times, like every distance between laws.
+/// Distinguishing advantage assumed against AES-256, SHA-2, HKDF, X25519, ML-KEM-768 and Ed25519
+/// together, per job. It is paid (1 + e^epsilon) times, like every distance between distributions.
 pub const CRYPTO_ADVANTAGE: f64 = MASKING_FAILURE / (1_u64 << 24) as f64;
 
-/// Who looks. Every guarantee is stated against each of them.
+/// The adversary models. Every guarantee is stated against each of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Adversary {
-    /// The public sees the sums, over the fewest survivors that nodes open.
+    /// The public, which sees the sums, with the minimum number of survivors for which nodes unmask a sum.
     Observer,
-    /// The same if every node survives every round: what statements of format 1 say about the public.
+    /// The public, assuming that every node survives every round. Statements of format 1 use this model.
     Public,
-    /// The aggregator alone, with the smallest survivor set that nodes open.
+    /// The aggregator alone, with the minimum number of survivors.
     Aggregator,
-    /// The aggregator with the tolerated colluders among the survivors: what the book charges.
+    /// The aggregator with the tolerated colluders among the survivors. The budget ledger charges this case.
     Colluders,
-    /// The aggregator and every other node: only the victim's own noise share protects.
+    /// The aggregator and every other node. Only the victim's own noise share gives protection.
     EverybodyElse,
 }
 
 impl Adversary {
-    /// All four, strongest guarantee first.
+    /// The four adversaries of current statements, strongest guarantee first.
     pub const ALL: [Self; 4] =
         [Self::Observer, Self::Aggregator, Self::Colluders, Self::EverybodyElse];
 
-    /// The same in words, wherever an epsilon is told.
+    /// Returns the description that is displayed with an epsilon.
     #[must_use]
     pub fn in_words(self) -> &'static str {
         match self {
@@ -60,7 +60,7 @@ impl Adversary {
         }
     }
 
-    /// Those of a statement of this format.
+    /// Returns the adversaries that a statement of this format lists.
     pub(crate) fn of_format(format: u32) -> [Self; 4] {
         match format {
             1 => [Self::Public, Self::Aggregator, Self::Colluders, Self::EverybodyElse],
@@ -78,9 +78,8 @@ impl Adversary {
         }
     }
 
-    /// Whether the guarantee rests on secure aggregation: not where the sum is all that is seen, not
-    /// where everybody else has given up their masks, and not where the book counts on the unit's own
-    /// node alone.
+    /// Whether the guarantee relies on secure aggregation. It does not if the adversary sees only the sum, if all other
+    /// nodes have revealed their masks, or if the ledger counts only the noise of the unit's own node.
     pub fn relies_on_masking(self, noise: NoiseScope) -> bool {
         match self {
             Self::Aggregator => noise != NoiseScope::Central,
@@ -93,34 +92,34 @@ impl Adversary {
 /// Releases of one kind that a job plans.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Planned {
-    /// The caller's word for the kind. Nothing here follows from it; statements repeat it.
+    /// The caller's label for this kind of release. It appears in statements and affects no computation.
     pub kind: String,
-    /// One of them.
+    /// The mechanism of each release.
     pub release: Release,
-    /// How many may be charged: rounds and retries.
+    /// Maximum number of charged releases, including retries.
     pub count: u32,
-    /// Which units they are about.
+    /// The privacy units that these releases use.
     pub part: Part,
 }
 
-/// Releases of a job, each kind once.
+/// All planned releases of a job, grouped by kind.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobPrivacy {
-    /// Those whose noise is given.
+    /// The auxiliary releases, whose noise is fixed.
     pub others: Vec<Planned>,
-    /// What the job is for. Its noise follows from the target epsilon, where there is one.
+    /// The job's main releases. Their noise is calibrated to the target epsilon, if there is one.
     pub main: Planned,
     /// Target delta of the whole job.
     pub delta: f64,
-    /// How epsilon follows from them.
+    /// The accountant that computes epsilon.
     pub accountant: Accountant,
 }
 
-/// What is deducted from delta before the conversion; the parts sum to at most delta.
+/// The deductions from delta before conversion to epsilon. The parts sum to at most delta.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeltaTerms {
-    /// Failure probability of a probabilistic sensitivity bound, once a release: 0 in wide encoding.
+    /// Failure probability of a probabilistic sensitivity bound, counted once per release: 0 in wide encoding.
     pub rounding: f64,
     /// `(1 + e^epsilon) * sum over releases of h * d * TV` of the sampler.
     pub sampler: f64,
@@ -130,7 +129,7 @@ pub struct DeltaTerms {
     pub cryptography: f64,
     /// Epsilon at which the factor `1 + e^epsilon` was taken; not below the guarantee's epsilon.
     pub at_epsilon: f64,
-    /// What is left for the conversion: delta'.
+    /// The remaining delta', which is used for the conversion.
     pub remaining: f64,
 }
 

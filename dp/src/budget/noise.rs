@@ -1,6 +1,4 @@
-//! What a job's releases disclose in spite of their noise, by either accountant.
-//!
-//! Knows nothing of what a guarantee deducts from delta besides.
+//! Computes the epsilon of a job's noisy releases with either accountant, without the deductions from delta.
 
 use std::cell::OnceCell;
 
@@ -10,18 +8,18 @@ use crate::accountant::{
 };
 use crate::error::DpError;
 
-/// How epsilon follows from the releases of a job.
+/// The method that computes epsilon from a job's releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Accountant {
-    /// From their Renyi divergence, at the order that says least.
+    /// Renyi divergence, at the order that gives the smallest epsilon.
     #[default]
     Renyi,
-    /// From the distribution of their privacy loss. The same releases have an epsilon that is about a tenth lower.
+    /// Privacy-loss distributions, which give an epsilon about a tenth lower for the same releases.
     Losses,
 }
 
 impl Accountant {
-    /// Both.
+    /// All accountants.
     const ALL: [Self; 2] = [Self::Renyi, Self::Losses];
 
     /// Name and version, as statements publish them. A version changes whenever a published number could change.
@@ -32,7 +30,7 @@ impl Accountant {
         }
     }
 
-    /// The one that publishes this name.
+    /// Finds an accountant by its published name.
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|accountant| accountant.name() == name)
     }
@@ -42,7 +40,7 @@ impl Accountant {
 pub(super) struct Noise<'a> {
     job: &'a JobPrivacy,
     adversary: Adversary,
-    /// Of the releases that tell of a unit, for each part that it may be in.
+    /// For each part to which a unit can belong, the loss of the releases that use it.
     losses: Option<Vec<WholeLoss>>,
     curve: OnceCell<RdpCurve>,
 }
@@ -67,7 +65,8 @@ impl<'a> Noise<'a> {
         Ok(Self { job, adversary, losses, curve: OnceCell::new() })
     }
 
-    /// The least epsilon at this delta. Losses that no grid holds are left to Renyi divergence.
+    /// Returns the smallest epsilon at `delta`. Falls back to Renyi divergence if the losses are too large for any
+    /// grid.
     pub(super) fn epsilon(&self, delta: f64) -> Result<Epsilon, DpError> {
         let larger = |most: f64, losses: &WholeLoss| Some(losses.epsilon(delta)?.max(most));
         let losses = self.losses.as_ref();

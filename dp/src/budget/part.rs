@@ -1,53 +1,55 @@
-//! Units that are held out for evaluation, and those that are trained on.
+//! Parallel composition over the training units and the units held out for evaluation.
 //!
-//! A unit is in one of both parts, by what is in it, so a job costs what tells most and not the sum.
+//! Each unit's content assigns it to exactly one part, so a job costs the maximum over the parts instead of their sum.
 //!
-//! Let two tables differ by one unit. It is in one part of the larger table; the other part is the same in both, and so is
-//! the law of every release about that one, whatever was published before it: its privacy loss is 0. The loss of the whole
-//! job is therefore that of the releases which tell of the unit's own part, each chosen after all before it: what bounds
-//! their adaptive composition bounds the job for this unit, and the larger of both bounds does for every unit. (For
-//! releases that are fixed in advance: McSherry, "Privacy integrated queries", 2009, theorem 4.)
+//! Let two tables differ by one unit, which is in one part of the larger table. The other part is the same in both
+//! tables, and so is the distribution of every release on that part, whatever was published before it: its privacy loss
+//! is 0. The loss of the whole job is therefore that of the releases that use the unit's own part, each chosen
+//! adaptively. A bound on their adaptive composition bounds the job for this unit, and the larger of the two bounds
+//! holds for every unit. (For releases that are fixed in advance: McSherry, "Privacy integrated queries", 2009, theorem
+//! 4.)
 //!
-//! It takes one table from the first of these releases to the last. Who plans a job sees to that, or says [`Part::All`].
+//! The argument requires the same table from the first of these releases to the last. The code that plans a job must
+//! ensure this, or use [`Part::All`].
 
 use serde::{Deserialize, Serialize};
 
-/// Which units the releases of a kind are about.
+/// The subset of privacy units that a kind of release uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Part {
-    /// All of them.
+    /// All units.
     #[default]
     All,
-    /// Those that a model is trained on.
+    /// The training units.
     Trained,
-    /// Those that are held out.
+    /// The units held out for evaluation.
     HeldOut,
 }
 
 impl Part {
-    /// The parts of which each unit is in one.
+    /// The disjoint parts. Each unit is in exactly one.
     pub const APART: [Self; 2] = [Self::Trained, Self::HeldOut];
 
-    /// Whether releases about this part can tell of a unit that is in `unit`, one of [`Self::APART`].
+    /// Whether releases on this part can depend on a unit in the part `unit`, which is one of [`Self::APART`].
     #[must_use]
     pub fn tells_of(self, unit: Self) -> bool {
         self == Self::All || self == unit
     }
 
-    /// Whether a unit may be in releases about this part and about the other one.
+    /// Whether a unit can be in releases on both parts.
     #[must_use]
     pub fn meets(self, other: Self) -> bool {
         Self::APART.into_iter().any(|unit| self.tells_of(unit) && other.tells_of(unit))
     }
 
-    /// Whether it is everybody: what is left out of files.
+    /// Whether this part contains all units. Serialisation omits this default.
     #[must_use]
     pub fn is_all(&self) -> bool {
         *self == Self::All
     }
 
-    /// The larger sum of costs over the two parts; `add` says how costs add up.
+    /// Returns the larger of the two disjoint parts' total costs. `add` combines two costs.
     pub fn larger_sum(costs: &[(Self, f64)], add: impl Fn(f64, f64) -> f64) -> f64 {
         let sum = |unit: Self| {
             let own = costs.iter().filter(|(part, _)| part.tells_of(unit));

@@ -1,4 +1,4 @@
-//! The noise of a job that has a target epsilon.
+//! Calibrates a job's noise to a target epsilon.
 
 use super::{Accountant, JobPrivacy, Part, Planned};
 use crate::account;
@@ -7,24 +7,25 @@ use crate::accountant::{GaussianLimit, RdpCurve, SampledNoise, calibrate, epsilo
 use crate::error::{DpError, in_range};
 use crate::mechanism::{Release, ReleaseParameters};
 
-/// Steps in which noise multipliers are written into plans, for 1.
+/// Plans store noise multipliers as multiples of the reciprocal of this number.
 const STEPS: f64 = 1000.0;
-/// Least and most noise that is looked for, in those steps.
+/// The search range for the noise multiplier, in those multiples.
 const LEAST: u64 = 10;
 const MOST: u64 = 1_000_000_000;
 
-/// How much a sum of prices may depend on the order of additions; more than budget books allow for it.
+/// Relative tolerance for the effect of summation order on a sum of prices. It exceeds the budget ledgers' own
+/// tolerance.
 const SLACK: f64 = 4e-12;
 
 impl JobPrivacy {
-    /// A job whose main releases have the smallest noise that meets a target epsilon, everything included. The noise
-    /// multiplier is rounded up to a multiple of 1/1000, so that it can be written into a plan; the one in `main` (kind,
-    /// parameters, number, the units that they are about) is ignored.
+    /// Builds a job whose main releases have the smallest noise that meets a target epsilon, including all other
+    /// releases and deductions. The noise multiplier is rounded up to a multiple of 1/1000, so that it can be written
+    /// into a plan. `main` gives the kind, parameters, count and part; its noise multiplier is ignored.
     ///
-    /// By [`Accountant::Losses`] a new account of that epsilon and delta has room for the whole job, so that no agency
-    /// with such a budget refuses it. That takes about 1 % more noise than the target alone at sampling rates from 0.1 on,
-    /// and more for small rates and few releases: 5 % for 22 releases at 0.01, and 8 % or more at 0.001. All parties of a job find
-    /// the same bits: nothing of a mathematical library has a part in it, unless no account holds such a job.
+    /// With [`Accountant::Losses`], the whole job also fits into a new account of that epsilon and delta, so that no
+    /// agency with such a budget refuses it. This takes about 1 % more noise than the target alone at sampling rates of
+    /// at least 0.1, and more for small rates and few releases: 5 % for 22 releases at 0.01, and 8 % or more at 0.001.
+    /// All parties compute bit-identical results, because no math library is involved unless the job fits no account.
     ///
     /// # Errors
     /// If a parameter is outside its domain, if the target cannot be met, or if the noise does not fit
@@ -44,7 +45,7 @@ impl JobPrivacy {
         };
         let more = More { rate: parameters.sampling_rate, count, part };
         let found = account.as_ref().map(|limit| more.least_noise(limit, &others));
-        // What no account holds has the noise that follows from Renyi divergence.
+        // If the job fits no account, calibrate with Renyi divergence instead.
         let (account, steps) = match found.transpose()?.flatten() {
             Some(steps) => (account, steps as f64),
             None => (None, (more.by_renyi(target_epsilon, delta, &others)? * STEPS).ceil()),
@@ -83,7 +84,7 @@ fn price(limit: &GaussianLimit, planned: &Planned) -> Result<(Part, f64), DpErro
     Ok((planned.part, price.of(planned.count)))
 }
 
-/// The releases whose noise is looked for.
+/// The releases whose noise is being calibrated.
 struct More {
     rate: f64,
     count: u32,
@@ -91,8 +92,8 @@ struct More {
 }
 
 impl More {
-    /// The least noise multiplier, in steps, with which an account has room for them beside the others; `None` if no noise
-    /// is enough.
+    /// Returns the smallest noise multiplier, in thousandths, at which these releases and `others` fit into an account.
+    /// Returns `None` if no noise suffices.
     fn least_noise(
         &self,
         limit: &GaussianLimit,
@@ -102,7 +103,7 @@ impl More {
         let others =
             others.iter().map(|other| price(limit, other)).collect::<Result<Vec<_>, _>>()?;
         let all = Part::larger_sum(&others, |a, b| a + b);
-        // Of the others those count that tell of the same units.
+        // Only other releases that use the same units reduce the available budget.
         let beside: Vec<_> = others.into_iter().filter(|(other, _)| part.meets(*other)).collect();
         let beside = Part::larger_sum(&beside, |a, b| a + b);
         let left = |spent: f64| limit.mu_squared - spent * (1.0 + SLACK);
@@ -115,7 +116,7 @@ impl More {
             let noise = SampledNoise { sampling_rate: rate, noise_multiplier };
             Ok(limit.price(&noise, count)?.of(count) * (1.0 + SLACK) <= rest)
         };
-        // About: the loss of a sample has the variance q^2 (exp(1/z^2) - 1).
+        // Initial estimate: the loss of a subsampled release has approximately the variance q^2 (exp(1/z^2) - 1).
         let variance = rest / (f64::from(count) * rate * rate);
         let about = (STEPS / ln_1p(variance).sqrt()).clamp(LEAST as f64, MOST as f64) as u64;
         let (mut low, mut high) = (about, about);
@@ -147,7 +148,7 @@ impl More {
         Ok(Some(high))
     }
 
-    /// The least noise multiplier by the Renyi curves of the whole job.
+    /// Returns the smallest noise multiplier according to the Renyi curves of the whole job.
     fn by_renyi(&self, target: f64, delta: f64, others: &[Planned]) -> Result<f64, DpError> {
         let curve = |tells: &dyn Fn(Part) -> bool| {
             let mut curve = RdpCurve::zero();

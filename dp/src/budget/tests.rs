@@ -28,7 +28,7 @@ pub(crate) fn example(n: u16, t: u16, c: u16) -> JobPrivacy {
     JobPrivacy::of("training", release, 300, 1e-6)
 }
 
-/// The same job with releases besides: 30 coordinates of everybody, so many times.
+/// Adds `count` auxiliary releases of 30 coordinates on all units.
 fn with(job: &JobPrivacy, kind: &str, noise_multiplier: f64, count: u32) -> JobPrivacy {
     let parameters = ReleaseParameters {
         sampling_rate: 1.0,
@@ -88,7 +88,7 @@ fn statistics_and_retries_are_charged() {
         |statistics| both.with_counts(|kind| if kind == "training" { 300 } else { statistics });
     assert!(of(3).epsilon().unwrap().epsilon > once);
     assert_eq!(both.release("statistics").map(|planned| planned.count), Some(1));
-    // Releases that nobody makes are none.
+    // A kind of release with a count of zero is omitted.
     assert_eq!((of(1), of(0)), (both, job));
 }
 
@@ -136,7 +136,7 @@ fn with_noise(noise: NoiseScope) -> JobPrivacy {
     JobPrivacy::of("training", release, 300, 1e-6)
 }
 
-/// Whoever adds the whole noise needs nobody: the book's number holds against everybody else.
+/// With local noise, the ledger's epsilon holds against all other parties.
 #[test]
 fn local_noise_trusts_nobody() {
     let (local, distributed) = (with_noise(NoiseScope::Local), with_noise(NoiseScope::Distributed));
@@ -154,7 +154,7 @@ fn local_noise_trusts_nobody() {
     assert!(!Adversary::Colluders.relies_on_masking(NoiseScope::Local));
 }
 
-/// The yardstick: all shares count, and the sum carries exactly the central noise.
+/// In the central baseline, all shares count and the sum carries exactly the central noise.
 #[test]
 fn central_noise_counts_every_share() {
     let central = with_noise(NoiseScope::Central).main.release;
@@ -168,7 +168,7 @@ fn central_noise_counts_every_share() {
     assert!((z / central.parameters.noise_multiplier - 1.0).abs() < 1e-9);
 }
 
-/// A kind besides costs like any other, everywhere: bound, estimate, calibration.
+/// An auxiliary release is counted in the bound, the estimate and the calibration.
 #[test]
 fn an_evaluation_is_paid_for() {
     let job = example(20, 17, 2);
@@ -186,7 +186,7 @@ fn an_evaluation_is_paid_for() {
     assert!(z(&evaluated) > z(&alone) && epsilon(&evaluated) <= 2.0);
 }
 
-/// The same job takes less noise, keeps its promise, and fits into a budget of its own epsilon.
+/// The same job needs less noise, meets its target, and fits into a budget equal to its epsilon.
 #[test]
 fn a_target_takes_a_tenth_less_noise_by_loss_distributions() {
     use crate::account::{AccountTerms, Count, Spent};
@@ -213,7 +213,7 @@ fn a_target_takes_a_tenth_less_noise_by_loss_distributions() {
         let epsilon = new.epsilon().unwrap();
         assert!(epsilon.epsilon <= target && epsilon.epsilon > 0.85 * target, "{epsilon:?}");
         assert_eq!((epsilon.order, new.accountant), (0, Accountant::Losses));
-        // Another accountant's number for the same releases is an estimate from above.
+        // The numerical accountant gives an upper estimate for the same releases.
         let estimate = new.pld_estimate(Adversary::Colluders).unwrap();
         assert!((epsilon.epsilon / estimate - 1.0).abs() < 0.01, "{epsilon:?} {estimate}");
         let account = AccountTerms::new(target, delta).unwrap();
@@ -227,7 +227,7 @@ fn a_target_takes_a_tenth_less_noise_by_loss_distributions() {
     }
 }
 
-/// Epsilons that no account has, and noise that no grid holds, are left to the Renyi curve.
+/// Targets beyond any account and losses beyond any grid fall back to the Renyi curve.
 #[test]
 fn a_target_beyond_every_account_is_met_all_the_same() {
     let shape = example(20, 17, 2).main.release.parameters;
@@ -245,7 +245,7 @@ fn a_target_beyond_every_account_is_met_all_the_same() {
     assert!(matches!(refused, Err(DpError::Unreachable { floor, .. }) if floor > 4.0));
 }
 
-/// What is told of held-out units and of the others is paid for by each alone.
+/// Held-out units and training units each pay only for their own releases.
 #[test]
 fn a_job_costs_the_dearer_part() {
     let job = example(20, 17, 2);
@@ -272,7 +272,7 @@ fn a_job_costs_the_dearer_part() {
                 _ => 300,
             }));
         assert!((apart(3) / without - 1.0).abs() < 1e-3 && without < 0.95 * together);
-        // Many evaluations are dearer than training, and then they decide.
+        // With many evaluations, their cost exceeds that of training and determines epsilon.
         assert!(apart(90) > 1.5 * without && apart(90) < epsilon(with(90, Part::All, Part::All)));
     }
     let shape = &job.main.release.parameters;

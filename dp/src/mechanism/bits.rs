@@ -1,14 +1,14 @@
-//! How many bits a lane of secure aggregation needs for the sum of one release.
+//! Computes the lane width that secure aggregation needs for the sum of one release.
 
-/// Fewer save nothing worth having.
+/// Narrower lanes would give no worthwhile saving.
 const MIN_LANE_BITS: u32 = 8;
 
 /// Lanes are held in at most 32 bits; a clamp is derived so that the sum fits.
 const MAX_LANE_BITS: u32 = 32;
 
-/// The smallest b in 8..=32 with `n L + tail < 2^(b-1)`: then a sum over n nodes, each within plus or
-/// minus L before noise that adds up to at most `tail`, lies in [-2^(b-1), 2^(b-1)) and opens modulo
-/// 2^b as itself. `b = ceil(log2(2 (n L + kappa sigma sqrt(n))))`, one more at a power of two.
+/// The smallest b in 8..=32 with `n L + tail < 2^(b-1)`: then a sum over n nodes, each within plus or minus L before
+/// noise that adds up to at most `tail`, lies in [-2^(b-1), 2^(b-1)) and is recovered exactly from its value modulo
+/// 2^b. `b = ceil(log2(2 (n L + kappa sigma sqrt(n))))`, one more at a power of two.
 ///
 /// The bound is rounded up once and its bit length taken, so that every party gets the same number
 /// without a logarithm.

@@ -5,28 +5,27 @@
 //! encoding rounds coarsely and bounds what rounding adds in all coordinates together, which fails
 //! with a probability [`BETA`] that is deducted from delta; and it spreads every contribution evenly
 //! by a [`Rotation`](crate::Rotation) first, so that the clamp need not hold a sum that lies in one
-//! coordinate. Privacy needs no property of the rotation but that it keeps lengths.
+//! coordinate. Privacy needs no property of the rotation except that it preserves the L2 norm.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{DpError, in_range};
 
-/// Chance, per release, that rounding adds more than the sensitivity allows for.
+/// Probability, per release, that rounding adds more than the sensitivity allows for.
 pub(super) const BETA: f64 = 1e-15;
 
-/// `ln(1 / BETA)` from above.
+/// An upper bound on `ln(1 / BETA)`.
 const LN_INVERSE_BETA: f64 = 34.538_78;
 
-/// What the bits of the rounding's randomness that coordinates share can move a rounding's mean: see
-/// [`quantise`](crate::quantise), whose coordinates are independent given the shared bits, with means
-/// off by less than 2^-16.
+/// Bound on the shift in a rounding's mean caused by the random bits that coordinates share. In
+/// [`quantise`](crate::quantise), coordinates are independent given the shared bits, with means off by less than 2^-16.
 const SHARED_BIAS: f64 = 1.0 / 65_536.0 + 1.0 / (1_u64 << 40) as f64;
 
-/// What the rotation's own rounding adds to a unit's influence, relative to the clip norm. Each of at
-/// most two transforms takes at most 20 levels of additions and one scaling, each exact up to u = 2^-53
-/// relative to the vector's length; the error is at most `2 * 24 u` of the length of either of two
-/// neighbouring sums, which is at most 2^26 clip norms: 96 * 2^26 u = 7.2e-7.
+/// Bound on how much floating-point error in the rotation adds to a unit's influence, relative to the clip norm. Each
+/// of at most two transforms takes at most 20 levels of additions and one scaling, each exact up to u = 2^-53 relative
+/// to the vector's length; the error is at most `2 * 24 u` of the length of either of two neighbouring sums, which is
+/// at most 2^26 clip norms: 96 * 2^26 u = 7.2e-7.
 pub(crate) const ROTATION_ERROR: f64 = 1e-6;
 
 /// Compact encoding of a release.
@@ -39,7 +38,7 @@ pub struct Compact {
 }
 
 impl Compact {
-    /// Checks the domain.
+    /// Validates the resolution.
     ///
     /// # Errors
     /// If the resolution is outside 0.25 to 100.
@@ -48,10 +47,10 @@ impl Compact {
     }
 }
 
-/// Bound, broken with probability at most [`BETA`], of the L2 distance between two vectors of `d`
+/// Returns a bound, exceeded with probability at most [`BETA`], on the L2 distance between two vectors of `d`
 /// coordinates that are rounded with the same randomness and were at most `before` apart:
-/// `D^2 = M^2 + d/4 + sqrt(2 ln(1/beta)) (M + sqrt(d)/2)` (the bound on which Kairouz, Liu,
-/// Steinke 2021 condition their rounding, used here without the condition), with `M = before + sqrt(d) 2^-16` for the shared bits.
+/// `D^2 = M^2 + d/4 + sqrt(2 ln(1/beta)) (M + sqrt(d)/2)` (the bound on which Kairouz, Liu, Steinke 2021 condition
+/// their rounding, used here without the condition), with `M = before + sqrt(d) 2^-16` for the shared bits.
 ///
 /// With the same randomness the difference of two roundings is, coordinate by coordinate, the
 /// stochastic rounding of the difference, with randomness that is uniform whatever the data is.
@@ -62,9 +61,9 @@ pub(super) fn rounded_distance(before: f64, d: f64) -> f64 {
     (mean * mean + d / 4.0 + tail).sqrt() * (1.0 + 16.0 * f64::EPSILON)
 }
 
-/// Upper bound, but for a chance below 1e-13, of a Poisson sample's size where `mean` is expected, and of any sum of
-/// weights up to 1 that are drawn independently: Bernstein's inequality at `t = 8 sqrt(mean) + 24`, where
-/// `t^2 / (2 mean + 2t/3)` is at least 32. Serves the clamp alone.
+/// Returns an upper bound, exceeded with probability below 1e-13, on the size of a Poisson sample with expectation
+/// `mean`, and on any such sum of independent weights of at most 1. It is Bernstein's inequality at
+/// `t = 8 sqrt(mean) + 24`, where `t^2 / (2 mean + 2t/3)` is at least 32. It is used only to size the clamp.
 pub fn sampled_at_most(mean: f64) -> f64 {
     (mean + 8.0 * mean.sqrt() + 24.0).ceil()
 }
@@ -80,8 +79,8 @@ mod tests {
         assert!(LN_INVERSE_BETA > -(BETA.ln()) && LN_INVERSE_BETA < -(BETA.ln()) + 1e-5);
     }
 
-    /// The law of the distance of two roundings with the same randomness: it stays below the bound,
-    /// which is not far above, and the square's mean is what the lemma starts from.
+    /// The distance between two roundings with the same randomness stays below the bound, the bound is nearly tight,
+    /// and the mean squared distance matches the lemma's premise.
     #[test]
     fn real_roundings_stay_below_it() {
         for (d, size) in [(256_usize, 20.0_f64), (4096, 64.0), (4096, 400.0)] {

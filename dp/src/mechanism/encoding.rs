@@ -1,5 +1,5 @@
-//! What a round does to an agency's sum, with noise or without: one type, in which the two cannot be mistaken for each
-//! other. With noise every number is read from the [`Release`], so none can differ from what was accounted for.
+//! The mechanism that a round applies to an agency's sum, with or without noise. One enum keeps the two cases distinct.
+//! With noise, every number is read from the [`Release`], so it cannot differ from the accounted value.
 
 use serde::{Serialize, Serializer};
 
@@ -9,16 +9,16 @@ use super::{LANE_LIMIT, RESOLUTION};
 use crate::clip::MAX_TERMS;
 use crate::error::{DpError, in_range};
 
-/// Room in the clamp for the rounding of a trainer's sum, relatively: far above that of any sum of
-/// 2^26 clipped contributions. No guarantee rests on it.
+/// Relative headroom in the clamp for rounding in a trainer's sum, far above that of any sum of 2^26 clipped
+/// contributions. No guarantee depends on it.
 const SUM_ROUNDING: f64 = 1.0 / 1024.0;
 
 /// How the sum of one kind of round is protected.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Mechanism {
-    /// By noise, with a guarantee.
+    /// Noise is added, with a differential privacy guarantee.
     Private(Release),
-    /// Mode `none`: it hides a node's vector within one sum and nothing more.
+    /// Mode `none`: secure aggregation hides a node's vector within one sum, and there is no other protection.
     Plain(Encoding),
 }
 
@@ -48,7 +48,7 @@ impl Mechanism {
         }
     }
 
-    /// What happens before the noise, or without.
+    /// Returns the integer encoding, which precedes any noise.
     pub fn encoding(&self) -> Encoding {
         match *self {
             Self::Private(Release {
@@ -62,7 +62,7 @@ impl Mechanism {
     }
 }
 
-/// The encoding's fields beside `release`: the masks of every round are bound to a hash of this form.
+/// Serialises the encoding's fields alongside `release`. The masks of every round are bound to a hash of this form.
 impl Serialize for Mechanism {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
@@ -76,10 +76,12 @@ impl Serialize for Mechanism {
 }
 
 impl Encoding {
-    /// Without noise: from the sampling rate and L2 clip norm of units, the vector's coordinates, the nodes that are asked, and the most units
-    /// in a node's batch (1 to 2^26), with the scale of a private release. With `finest` it has the finest scale at which
-    /// the sum of all units fits into 32 bits: for sums whose differences count, and for counts, which a clamp would
-    /// falsify. The clamp is what a batch can reach, or the largest with `n * clamp < 2^31` if that is smaller.
+    /// Derives an encoding without noise. `cohort` is the number of invited nodes, and `units` the maximum number of
+    /// units in a node's batch (1 to 2^26).
+    ///
+    /// The scale is that of a private release. With `finest`, it is instead the finest scale at which the sum of all
+    /// units fits into 32 bits. That suits sums whose differences matter, and counts, which clamping would falsify. The
+    /// clamp is the largest value that a batch can reach, or the largest with `n * clamp < 2^31` if that is smaller.
     ///
     /// # Errors
     /// If a parameter is outside its domain.

@@ -1,5 +1,5 @@
 //! The mechanism of one release: scale, sensitivity, noise and clamp, all derived from public
-//! parameters. It knows no data, no round and no budget.
+//! parameters. This module is independent of data, rounds and budgets.
 
 mod bits;
 mod compact;
@@ -29,7 +29,7 @@ pub(crate) const LANE_LIMIT: f64 = 2_147_483_647.0;
 /// Smallest useful clamp: sixteen times the root-mean-square coordinate of one clipped unit.
 pub(crate) const MIN_CLAMP: i64 = 1600;
 
-/// Refuses at the first `(field, stated, derived)` whose numbers differ.
+/// Returns an error for the first `(field, stated, derived)` whose numbers differ.
 fn compare(fields: &[(&str, f64, f64)]) -> Result<(), DpError> {
     match fields.iter().find(|(_, stated, derived)| stated != derived) {
         None => Ok(()),

@@ -9,17 +9,17 @@ use crate::error::{DpError, in_range};
 use super::compact::{Compact, ROTATION_ERROR};
 use super::exact;
 
-/// Whose noise a guarantee counts on.
+/// The noise shares on which a guarantee relies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NoiseScope {
     /// The honest survivors' shares together carry the noise (modes `record`, `person`, `silo`).
     #[default]
     Distributed,
-    /// Every node adds the whole noise itself and trusts nobody (mode `record-local`).
+    /// Every node adds the whole noise itself and trusts no other party (mode `record-local`).
     Local,
-    /// Nobody drops out and nobody colludes, as if a trusted aggregator added the noise once (mode
-    /// `central`: the yardstick of simulations, never offered to an agency).
+    /// No dropouts and no collusion, as if a trusted aggregator added the noise once. This is mode `central`, a
+    /// baseline for simulations that is never offered to an agency.
     Central,
 }
 
@@ -41,9 +41,10 @@ pub struct ReleaseParameters {
     pub noise_multiplier: f64,
     /// Poisson sampling rate q in (0, 1].
     pub sampling_rate: f64,
-    /// Cohort n: nodes that are asked.
+    /// Cohort size n: the number of invited nodes.
     pub cohort: u16,
-    /// The survivors t that `sigma_local` is calibrated for. Nodes open no sum over fewer vectors with that noise share.
+    /// The survivors t that `sigma_local` is calibrated for. Nodes unmask no sum over fewer vectors with that noise
+    /// share.
     pub min_survivors: u16,
     /// If set, an attempt may be calibrated for fewer survivors, down to this number (u_min), with a larger noise share
     /// and at the same cost: see [`Release::for_survivors`](super::Release::for_survivors).
@@ -54,10 +55,10 @@ pub struct ReleaseParameters {
     /// Bound eta on what rounding in a node's sum adds to one unit's influence, relative to the clip
     /// norm. The bound of a plain f64 sum over `max_units_per_node` is taken if it is larger.
     pub float_error: f64,
-    /// Units in a node's batch that clamp and lanes are made for. A batch with more may be clamped,
-    /// which privacy does not notice; `float_error` has to cover it.
+    /// Number of units in a node's batch for which the clamp and lanes are sized. A larger batch may be clamped, which
+    /// does not affect privacy, but `float_error` must cover it.
     pub max_units_per_node: u64,
-    /// Whose noise the guarantee counts on.
+    /// The noise shares on which the guarantee relies.
     #[serde(default, skip_serializing_if = "NoiseScope::is_default")]
     pub noise: NoiseScope,
     /// Adaptive clipping: the last coordinate counts the units within the clip norm, with a noise of
@@ -65,20 +66,20 @@ pub struct ReleaseParameters {
     /// [`Release::count_scale`](super::Release).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_noise: Option<f64>,
-    /// Compact encoding; wide without it. The caller turns the vector (without the count) by a
-    /// [`Rotation`](crate::Rotation) before it is rounded, and the sum back.
+    /// Selects compact instead of wide encoding. The caller applies a [`Rotation`](crate::Rotation) to the vector
+    /// (without the count) before rounding, and its inverse to the sum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compact: Option<Compact>,
-    /// Exact encoding: units add whole numbers, `clip_norm` bounds what one adds where a count adds 1, and
-    /// `max_units_per_node` counts rows. Everybody counts: the sampling rate is 1.
+    /// Selects exact encoding, in which units contribute integers. `clip_norm` bounds one unit's contribution on a
+    /// scale where a count adds 1, and `max_units_per_node` counts rows. The sampling rate must be 1.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exact: bool,
-    /// Whether each coordinate is one node's own, to which all others add 0. What a node adds there may fill a lane, and
-    /// need not leave room for as much from every other one. In wide encoding alone.
+    /// Whether each coordinate belongs to a single node, with all others adding 0. That node's value may then fill the
+    /// lane without leaving room for the others. Wide encoding only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub apart: bool,
-    /// What every node's coordinate has room for, in real units: the scale is as coarse as that takes, and without it
-    /// as fine as ever. In wide encoding alone.
+    /// The magnitude, in real units, that every node's coordinate must hold without clamping. The scale is coarsened as
+    /// far as this requires; if unset, the default scale applies. Wide encoding only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<f64>,
 }
@@ -89,8 +90,8 @@ impl ReleaseParameters {
         self.colluders.max(1)
     }
 
-    /// h: noise shares that are always there. Distributed noise has t - c, the honest of the smallest
-    /// survivor set; local noise 1, the unit's own node; central noise n.
+    /// Returns h, the number of guaranteed noise shares: t - c for distributed noise (the honest members of the
+    /// smallest survivor set), 1 for local noise (the unit's own node), and n for central noise.
     ///
     /// # Errors
     /// [`DpError::NoHonestNoise`] if that is below 1.
@@ -107,11 +108,10 @@ impl ReleaseParameters {
         }
     }
 
-    /// Share r of the count's influence in the gradient's: a unit moves the count by at most r times
-    /// what it moves the rest of the vector. With the sum's noise z D per coordinate the count has the
-    /// standard deviation `z sqrt(1 + r^2) / (2 r)` units, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`, which
-    /// is the split of Andrew et al. 2021, "Differentially private learning with adaptive clipping",
-    /// theorem 1. 0 without adaptive clipping.
+    /// Returns the ratio r of the count's sensitivity to the gradient's: a unit moves the count by at most r times its
+    /// bound for the rest of the vector. With the sum's noise z D per coordinate the count has the standard deviation
+    /// `z sqrt(1 + r^2) / (2 r)` units, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`, which is the split of Andrew et al.
+    /// 2021, "Differentially private learning with adaptive clipping", theorem 1. 0 without adaptive clipping.
     ///
     /// # Errors
     /// If the count would take more than half of the privacy: `sigma_b < z / sqrt(2)`.
@@ -127,13 +127,14 @@ impl ReleaseParameters {
         Ok((z * z / rest).sqrt())
     }
 
-    /// max(float_error, bound of a plain f64 sum), and the rotation's rounding in compact encoding.
+    /// Returns the maximum of `float_error` and the bound for a plain f64 sum, plus the rotation's rounding error in
+    /// compact encoding.
     ///
-    /// The second bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty. Wide
-    /// encoding is derived for 2^20 units at most, whatever a table has. Compact encoding needs the whole number for
-    /// its clamp, and pays for it although nodes sum in groups, which `float_error` bounds by itself. To leave the
-    /// plain sum out would be another release for every party, and of no use: samples of such tables fill nearly all
-    /// 32 bits of a lane, so there is nothing that wide encoding does not do as well.
+    /// The second bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million. Wide
+    /// encoding is derived for at most 2^20 units, regardless of the table's size. Compact encoding needs the full
+    /// count for its clamp and pays this bound, although nodes sum in groups, which `float_error` already covers.
+    /// Dropping the plain-sum bound would change the release for every party without benefit: samples of such tables
+    /// fill nearly all 32 bits of a lane, so wide encoding does equally well.
     ///
     /// # Errors
     /// If `max_units_per_node` is outside its domain.
@@ -142,7 +143,7 @@ impl ReleaseParameters {
         Ok(self.float_error.max(summation_error(self.max_units_per_node)?) + rotation)
     }
 
-    /// Checks every domain.
+    /// Validates the range of every parameter.
     ///
     /// # Errors
     /// The first parameter that is outside its domain.

@@ -1,9 +1,10 @@
 //! Noise shares for attempts that are calibrated for fewer survivors than the release.
 //!
 //! With t survivors and c colluders the guarantee counts on `h = t - c` shares. A release is derived for the largest t,
-//! which has the smallest share. An attempt for a smaller t scales the share by `sqrt(h / h_t)`, so its `h_t` honest shares
-//! have at least the same variance and the accountant's number against the colluders holds. The other adversaries
-//! do not know t shares, or one: both `t / (t - c)` and `1 / (t - c)` grow as t falls, so the release is their worst case, too.
+//! which has the smallest share. An attempt for a smaller t scales the share by `sqrt(h / h_t)`, so its `h_t` honest
+//! shares have at least the same variance and the accountant's number against the colluders holds. For the other
+//! adversaries, either t shares or one share is unknown. Both `t / (t - c)` and `1 / (t - c)` grow as t falls, so the
+//! release is their worst case, too.
 
 use super::parameters::{NoiseScope, ReleaseParameters};
 use super::release::{Release, SLACK};
@@ -22,7 +23,7 @@ impl ReleaseParameters {
         Self { min_survivors: self.cohort, fallback_survivors: Some(self.min_survivors), ..self }
     }
 
-    /// The fewest survivors that any attempt may be calibrated for.
+    /// Returns the minimum number of survivors for which an attempt may be calibrated.
     #[must_use]
     pub fn fewest_survivors(&self) -> u16 {
         self.fallback_survivors.unwrap_or(self.min_survivors)
@@ -53,9 +54,9 @@ impl ReleaseParameters {
 }
 
 impl Release {
-    /// The release as an attempt carries it out whose sum is opened only over at least `survivors` vectors. The number is
-    /// limited to the range from [`ReleaseParameters::fewest_survivors`] to `min_survivors`, and the result names it as its
-    /// own `min_survivors`. Scale and lanes stay the same.
+    /// Returns the release for an attempt whose sum is unmasked only with at least `survivors` vectors. That number is
+    /// clamped to the range from [`ReleaseParameters::fewest_survivors`] to `min_survivors`, and becomes the result's
+    /// `min_survivors`. The scale and lanes are unchanged.
     #[must_use]
     pub fn for_survivors(&self, survivors: u16) -> Self {
         let parameters = &self.parameters;

@@ -1,4 +1,4 @@
-//! How far a sum of discrete Gaussians is from one discrete Gaussian.
+//! Bounds the difference between a sum of discrete Gaussians and a single discrete Gaussian.
 
 use std::f64::consts::PI;
 

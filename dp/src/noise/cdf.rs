@@ -11,14 +11,14 @@ use super::layout::reach;
 type Float = FBig<HalfEven, 2>;
 
 /// Fractional bits of the weights. A weight of the Gaussian is the product of at most 2^19 factors,
-/// each truncated, so it is off by less than 2^-216: nothing against the 2^-128 of a threshold.
+/// each truncated, so it is off by less than 2^-216: negligible compared with the 2^-128 of a threshold.
 const FRACTION: usize = 256;
 
 /// Precision of floating-point numbers, in bits.
 const PRECISION: usize = 320;
 
 /// `P(X <= -k)` in units of 2^-128, rounded down, for k = K, K-1, ..., 1 (ascending probability);
-/// K is the last k for which that is not 0. By symmetry this determines the law. `weights` are
+/// K is the last k for which that is not 0. By symmetry this determines the distribution. `weights` are
 /// `P(X = k) / P(X = 0)` in units of 2^-256 for k = 1, 2, ...
 pub(super) fn lower_tail(weights: &[UBig]) -> Vec<u128> {
     let sum: UBig = weights.iter().sum();
@@ -51,12 +51,12 @@ pub(super) fn gaussian_weights(sigma: f64) -> Vec<UBig> {
     weights
 }
 
-/// A number at full precision; exact for a finite one. Callers have checked that it is.
+/// Converts a finite number exactly to full precision. Callers have checked that it is finite.
 fn float(v: f64) -> Float {
     with_precision(Float::try_from(v).unwrap_or(Float::ONE))
 }
 
-/// The same number, computed with at full precision from here on.
+/// Sets a number's working precision for subsequent operations.
 fn with_precision(v: Float) -> Float {
     v.with_precision(PRECISION).value()
 }

@@ -1,4 +1,4 @@
-//! Which table realises a requested sigma, and how well.
+//! Chooses the sampling table for a requested sigma, and bounds its error.
 
 use crate::error::{DpError, in_range};
 
@@ -51,7 +51,8 @@ pub(super) fn reach(table_sigma: f64) -> u32 {
 /// 2^-128.
 const ULP_128: f64 = 1.0 / (18_446_744_073_709_551_616.0 * 18_446_744_073_709_551_616.0);
 
-/// Half the sum over all entries of 2^-128 each, twice that at 0, and the tails, generously.
+/// A conservative bound on a table's total variation: half the sum of the errors, which are 2^-128 per entry, twice
+/// that at 0, and the tails.
 fn table_variation(table_sigma: f64) -> f64 {
     (2.0 * f64::from(reach(table_sigma)) + 8.0) * ULP_128
 }

@@ -1,13 +1,13 @@
 //! The discrete Gaussian sampler: exact up to a stated total variation distance.
 //!
-//! It knows the parameter of a law and a generator, no release and no vector's meaning. Most samples
+//! It depends only on sigma and a random generator. Most samples
 //! cost one table lookup without a branch, but values of the tails cost a search, so that the running
 //! time depends a little on what was drawn: draw noise before a round opens ([`PreparedNoise`]), not
 //! while a peer can time it.
 //!
-//! A table reads the 32-bit words of the generator lazily: 128 bits decide, 32 are enough unless they
-//! equal those of a threshold. What a generator gives for a seed is therefore the same samples in every
-//! run, but how many words a vector takes depends on the seed.
+//! A table reads the 32-bit words of the generator lazily: 128 bits decide, 32 are enough unless they equal those of a
+//! threshold. A given seed therefore yields the same samples in every run, but the number of words that a vector
+//! consumes depends on the seed.
 
 mod cdf;
 mod layout;
@@ -37,8 +37,8 @@ pub struct DiscreteGaussian {
     sum: Arc<TableSum>,
 }
 
-/// Tables that are in use, by the bits of sigma. The nodes of a simulation, and a node that reads a job again, need the same
-/// ones, and each takes some milliseconds.
+/// Cache of the tables in use, keyed by the bits of sigma. Building one takes milliseconds, and the nodes of a
+/// simulation, or a node that reloads a job, need the same ones.
 static IN_USE: Mutex<BTreeMap<u64, Weak<TableSum>>> = Mutex::new(BTreeMap::new());
 
 impl DiscreteGaussian {
@@ -62,7 +62,7 @@ impl DiscreteGaussian {
         Ok(Self { layout, sum })
     }
 
-    /// Parameter realised, rounded down; never below what was asked for.
+    /// Returns the realised sigma, rounded down. It is never below the requested value.
     pub fn sigma(&self) -> f64 {
         self.layout.sigma
     }
@@ -100,10 +100,10 @@ impl DiscreteGaussian {
 /// One table: its thresholds are exact cumulative probabilities rounded down to multiples of 2^-128,
 /// so every probability is off by at most 2^-128 and what lies beyond the table is below 2^-128.
 ///
-/// Two levels: for x1, x2 from N_Z(0, s^2) the law of `x1 + k x2` is, completing the square,
+/// Two levels: for x1, x2 from N_Z(0, s^2) the distribution of `x1 + k x2` is, completing the square,
 /// `exp(-x^2 / (2 (1+k^2) s^2)) * sum_y exp(-(y - c_x)^2 / (2v))` up to a constant, with
 /// `v = s^2 / (1+k^2)`. By Poisson summation the sum over y is constant in x up to a factor in
-/// `1 +- e`, `e = 2 sum_m exp(-2 pi^2 m^2 v)`. So the law is, pointwise within `(1+e)/(1-e)`, the
+/// `1 +- e`, `e = 2 sum_m exp(-2 pi^2 m^2 v)`. So the distribution is, pointwise within `(1+e)/(1-e)`, the
 /// discrete Gaussian with `sigma^2 = (1+k^2) s^2`. The rule `1 + k^2 <= sigma / 2.13` gives
 /// `v >= 2.13^2`, e < 2.6e-39 and a total variation of at most `e / (1-e) < 2^-128`, plus that of two
 /// tables.

@@ -1,7 +1,7 @@
 //! Noise drawn before it is needed: one vector, for one attempt of one round.
 //!
 //! Drawing takes a time that depends a little on what is drawn, so it is done while no peer waits.
-//! It knows neither the attempt nor the law; whoever draws keeps the vector with the attempt's kind.
+//! The vector records neither its attempt nor its distribution, so the caller must store it with the kind of attempt.
 
 use std::fmt;
 
@@ -26,13 +26,13 @@ impl PreparedNoise {
         len: usize,
         rng: &mut R,
     ) -> Self {
-        // Of its final size from the beginning: growing would leave copies behind.
+        // Allocate the final size at once, because reallocation would leave copies of the noise in memory.
         let mut lanes = Zeroizing::new(vec![0; len]);
         sum.each(&mut lanes, rng, |lane, noise| *lane = noise as u32);
         Self { lanes }
     }
 
-    /// Coordinates.
+    /// Returns the number of coordinates.
     pub fn len(&self) -> usize {
         self.lanes.len()
     }
@@ -42,10 +42,10 @@ impl PreparedNoise {
         self.lanes.is_empty()
     }
 
-    /// Adds the noise, modulo 2^32 (see above), to `values` of shape `[len]`, and is used up.
+    /// Adds the noise, modulo 2^32, to `values` of shape `[len]`, and consumes it.
     ///
     /// # Errors
-    /// If the lengths differ: then nothing has been added, and the noise is gone all the same.
+    /// If the lengths differ. Nothing is added in that case, but the noise is still consumed.
     pub fn add_to(self, values: &mut [i64]) -> Result<(), DpError> {
         let (actual, expected) = (values.len(), self.lanes.len());
         if actual != expected {

@@ -1,13 +1,13 @@
-//! Samples that are a fixed combination of independent draws from one table, one or a vector of them.
+//! Samples a fixed linear combination of independent draws from one table.
 //!
-//! It knows no law: what the combination of table laws amounts to is its users' argument.
+//! Callers are responsible for showing which distribution the combination has.
 
 use rand_core::{CryptoRng, RngCore};
 use zeroize::Zeroizing;
 
 use super::table::Table;
 
-/// Words that are taken from the generator at a time. The block is overwritten when it is done with.
+/// Number of words drawn from the generator at a time. The block is zeroed after use.
 const BLOCK: usize = 512;
 
 /// `sum_j factor_j x_j` with independent x_j from one table.
@@ -18,7 +18,7 @@ pub(super) struct TableSum {
 }
 
 impl TableSum {
-    /// At least one factor.
+    /// Creates the combination. `factors` must not be empty.
     pub fn new(table: Table, factors: Vec<i64>) -> Self {
         Self { table, factors }
     }
@@ -30,14 +30,14 @@ impl TableSum {
         self.factors.iter().map(draw).sum()
     }
 
-    /// Hands an independent sample to every element.
+    /// Calls `add` with an independent sample for every element.
     pub fn each<T, R: RngCore + CryptoRng + ?Sized>(
         &self,
         values: &mut [T],
         rng: &mut R,
         add: impl Fn(&mut T, i64),
     ) {
-        // A loop of its own for the counts that matter, so that the compiler sees them.
+        // Specialise the loop for one and two factors, so that the compiler knows the count.
         match *self.factors.as_slice() {
             [1] => blocks::<T, R, 1>(values, rng, |[word], more, value| {
                 add(value, self.table.value(word, more));
@@ -51,8 +51,7 @@ impl TableSum {
     }
 }
 
-/// Calls `f` for every element with N fresh words, which the generator gives in blocks, and with what
-/// gives words behind them.
+/// Calls `f` for every element with N fresh random words, drawn in blocks, and a source of further words.
 #[inline(always)]
 fn blocks<T, R: RngCore + CryptoRng + ?Sized, const N: usize>(
     values: &mut [T],

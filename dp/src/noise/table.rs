@@ -2,19 +2,19 @@
 //!
 //! A sample is the number of thresholds that a uniform 128-bit word reaches. Its first 32 bits decide
 //! almost always, by one lookup and one comparison without a branch; the other 96 are read only if
-//! the first 32 equal those of a threshold. It knows no law and where no word comes from.
+//! the first 32 equal those of a threshold. This module is independent of the distribution and the random generator.
 
-/// Bits of a word that are looked at first.
+/// Number of leading bits of a word that are compared first.
 const FIRST: u32 = 32;
 
 /// Set in cells whose thresholds have to be searched.
 const SEARCH: u32 = 1 << 31;
 
-/// Thresholds in units of 2^-128, ascending, and a guide over the first bits of a word.
+/// Ascending thresholds in units of 2^-128, and a guide table indexed by a word's leading bits.
 #[derive(Debug, Clone)]
 pub(super) struct Table {
     thresholds: Vec<u128>,
-    /// By the word's first bits. Lower half: how many thresholds lie below the cell, and
+    /// The guide table, indexed by a word's leading bits. Lower half: how many thresholds lie below the cell, and
     /// [`SEARCH`] if more than one lies in it. Upper half: the first 32 bits of the only one, or all
     /// ones if there is none.
     cells: Box<[u64]>,
@@ -25,9 +25,9 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// A symmetric law from its lower tail: `P(X <= -k)` for k = K..=1 in units of 2^-128, strictly
-    /// positive, ascending, below one half. `spread`, about its standard deviation, only decides
-    /// how fine the guide is.
+    /// Builds the table of a symmetric distribution from its lower tail: `P(X <= -k)` for k = K..=1 in units of 2^-128,
+    /// strictly positive, ascending, below one half. `spread`, about its standard deviation, only decides how fine the
+    /// guide is.
     pub fn new(tail: &[u128], spread: f64) -> Self {
         // P(X <= k) = 1 - P(X <= -k-1): the mirrored half is the two's complement. P(X <= K) = 1
         // needs no threshold.
@@ -38,7 +38,7 @@ impl Table {
         Self { thresholds, cells, shift: FIRST - bits, offset: tail.len() as i64 }
     }
 
-    /// The sample that belongs to a uniform word; `more` gives the uniform words behind it.
+    /// Returns the sample for a uniform word. `more` supplies further uniform words if they are needed.
     #[inline]
     pub fn value(&self, word: u32, more: &mut dyn FnMut() -> u32) -> i64 {
         let cell = self.cells[(word >> self.shift) as usize];
@@ -49,7 +49,7 @@ impl Table {
         i64::from(below + u32::from(word > bound)) - self.offset
     }
 
-    /// The definition among the thresholds of one cell, lazily.
+    /// Searches the thresholds of one cell, drawing the remaining 96 bits only on a tie.
     #[cold]
     #[inline(never)]
     fn search(&self, word: u32, below: u32, more: &mut dyn FnMut() -> u32) -> i64 {
@@ -71,8 +71,8 @@ fn first(threshold: u128) -> u32 {
     (threshold >> (128 - FIRST)) as u32
 }
 
-/// So many that a cell is 1/26 of the largest probability: about 1 % of all words then fall into cells
-/// with several thresholds, which lie in the tails.
+/// Chooses the number of guide bits so that a cell is 1/26 of the largest probability: about 1 % of all words then fall
+/// into cells with several thresholds, which lie in the tails.
 fn guide_bits(spread: f64) -> u32 {
     (spread.max(1.0).log2().ceil() as u32 + 6).clamp(8, 18)
 }
@@ -107,7 +107,7 @@ mod tests {
         below + above - k
     }
 
-    /// The table's answer to a word, and how many further words it asked for.
+    /// Returns the table's sample for a word, and the number of further words that it consumed.
     fn asked(table: &Table, word: u128) -> (i64, u32) {
         let mut read = 1;
         let value = table.value(first(word), &mut || {

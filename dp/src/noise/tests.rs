@@ -1,4 +1,4 @@
-//! Goodness of fit of the sampler, with negative controls, and the two-level law itself.
+//! Goodness of fit of the sampler, with negative controls, and the two-level distribution itself.
 //! Seeds are fixed: these tests cannot be flaky.
 
 use super::*;
@@ -98,7 +98,7 @@ fn residues_are_uniform_at_two_levels() {
     assert!((chi2 - 47.0).abs() < 5.0 * 94.0_f64.sqrt(), "{chi2}");
 }
 
-/// Largest |log ratio| between the law of x1 + k x2 and the discrete Gaussian, by convolution.
+/// Largest |log ratio| between the distribution of x1 + k x2 and the discrete Gaussian, by convolution.
 fn log_ratio(s: f64, k: i64) -> f64 {
     let reach = (9.0 * s) as i64;
     let weight = |x: i64, s2: f64| (-((x * x) as f64) / (2.0 * s2)).exp();
@@ -134,7 +134,7 @@ fn two_level_law_is_a_discrete_gaussian_under_the_rule_and_not_without_it() {
 fn a_vector_has_the_samples_of_single_draws() {
     for sigma in [5.0, 1000.0, 4e4] {
         let sampler = DiscreteGaussian::new(sigma).unwrap();
-        // The generators part at the first tie, which takes one of the two further on.
+        // The generators diverge at the first tie, which advances one of them further.
         let mut rng = SecretRng::danger_deterministic([9; 32]);
         let mut values = vec![0; 1500];
         sampler.add_noise(&mut values, &mut rng);

@@ -1,18 +1,16 @@
-//! From a node's real sum to integers, or straight to lanes where no noise is added.
+//! Quantises a node's real-valued sum to integers, or directly to lanes where no noise is added.
 //!
-//! It knows neither noise nor masks. The steps are 1-Lipschitz clamp, then stochastic rounding; the
+//! This module is independent of noise and masks. The steps are a 1-Lipschitz clamp, then stochastic rounding; the
 //! sensitivity that [`Release`](crate::Release) derives relies on both. Nothing branches on a value:
 //! the loop is made of additions, comparisons and selections that the compiler can vectorise on any
-//! 64-bit processor, without a call to a rounding function; which instructions there are is asked when
-//! the program runs.
+//! 64-bit processor, without a call to a rounding function; the instruction set is detected at run time.
 //!
 //! # The rounding
 //!
-//! With x = `scale * S` after the clamp, the result is `ceil(x - U)`, U uniform on the multiples of
-//! 2^-52 in [0, 1), computed without any operation that could round: adding and subtracting
-//! 1.5 * 2^52 gives the integer next to x (Hacker's Delight, 2nd edition, section 17-4), the rest
-//! r in [-1/2, 1/2] is exact, and so are the comparisons of U and U - 1 with it. In law this is
-//! `floor(x + U')`, U' = 1 - U.
+//! With x = `scale * S` after the clamp, the result is `ceil(x - U)`, U uniform on the multiples of 2^-52 in [0, 1),
+//! computed without any operation that could round: adding and subtracting 1.5 * 2^52 gives the integer nearest to x
+//! (Hacker's Delight, 2nd edition, section 17-4), the remainder r in [-1/2, 1/2] is exact, and so are the comparisons
+//! of U and U - 1 with it. In distribution this is `floor(x + U')`, U' = 1 - U.
 //!
 //! U's upper 16 bits are drawn for every coordinate; its lower 36 bits are drawn once for a tile of
 //! [`TILE`] coordinates. So every U is uniform and the rounding unbiased to 2^-52, at two random bytes
@@ -34,7 +32,7 @@ use zeroize::Zeroizing;
 /// Unbiased (to 2^-52) inside the clamp. Two inputs that differ by x in a coordinate, rounded with
 /// the same randomness, differ by less than `|scale * x| + 1` there, whatever the randomness is (up
 /// to the rounding of the product `scale * S` itself, which [`Release`](crate::Release) allows for).
-/// What an f32 sum rounds has to be in the release's `float_error`.
+/// The rounding error of an f32 sum must be included in the release's `float_error`.
 ///
 /// A coordinate that is not finite becomes exactly 0. A negative clamp counts as 0 and one above 2^50
 /// as 2^50. How much randomness is drawn depends on d only.
@@ -48,9 +46,9 @@ where
     values
 }
 
-/// [`to_lanes`](crate::to_lanes) of [`quantise`] in one pass, for releases without noise. `lanes` gets
-/// the length of `sum`, whatever it held before; a vector kept from the round before costs no fresh
-/// memory, which for millions of coordinates takes longer than the arithmetic.
+/// Computes [`to_lanes`](crate::to_lanes) of [`quantise`] in one pass, for releases without noise. `lanes` is
+/// overwritten and resized to the length of `sum`. Reusing it between rounds avoids allocation, which for millions of
+/// coordinates takes longer than the arithmetic.
 pub fn quantise_into_lanes<T, R>(
     sum: &[T],
     scale: f64,
@@ -130,15 +128,15 @@ fn in_tiles<T, L, R>(
     }
 }
 
-/// Where the bits of U come from: AES-256-CTR under a key of `rng`, one key for each vector and so one
-/// for each stream. Processors make it several times as fast as they make ChaCha20.
+/// Creates the source of U's bits: AES-256-CTR with a fresh key from `rng` for each vector, so that no key is used for
+/// two streams. It is several times faster than ChaCha20.
 fn stream<R: RngCore + CryptoRng + ?Sized>(rng: &mut R) -> Ctr128BE<Aes256> {
     let mut key = Zeroizing::new([0_u8; 32]);
     rng.fill_bytes(&mut *key);
     keyed(&key)
 }
 
-// These two are no generic functions, so that they are compiled here, optimised, and not in each crate that rounds.
+// These two functions are not generic, so that they are compiled and optimised here instead of in each calling crate.
 
 fn keyed(key: &[u8; 32]) -> Ctr128BE<Aes256> {
     Ctr128BE::new(key.into(), &[0; 16].into())
@@ -153,7 +151,7 @@ fn draw(stream: &mut Ctr128BE<Aes256>, bytes: &mut [u8]) {
 #[inline(always)]
 fn round_one(value: f64, scale: f64, bound: f64, uniform: u64) -> i64 {
     let scaled = scale * value;
-    // Selections, not min() and max(): one instruction each. Not a number is replaced below.
+    // Selections, not min() and max(): one instruction each. NaN is replaced below.
     let below = if scaled < bound { scaled } else { bound };
     let clamped = if below > -bound { below } else { -bound };
     let usable = (value.abs() <= f64::MAX) & !scaled.is_nan();

@@ -71,7 +71,7 @@ fn agrees_with_the_ceiling_for_large_values() {
     }
 }
 
-/// Tiles, their last part, both input types and all outputs see the same randomness.
+/// Full tiles, the final partial tile, both input types and all output types use the same randomness.
 #[test]
 fn all_forms_agree_and_lengths_are_kept() {
     // The vectors are used again, longer and shorter.
@@ -96,7 +96,7 @@ fn all_forms_agree_and_lengths_are_kept() {
     }
 }
 
-/// How much is drawn does not depend on the values: what follows is the same.
+/// The amount of randomness drawn does not depend on the values, so the generator's next output is the same.
 #[test]
 fn randomness_drawn_depends_on_the_length_only() {
     let after = |values: &[f64]| {

@@ -19,7 +19,7 @@ impl PrivacyStatement {
         Self::for_job_in(format_for(job.accountant), job, about)
     }
 
-    /// The same in an earlier format.
+    /// Builds the statement of a private job in the given format.
     pub(super) fn for_job_in(
         format: u32,
         job: &JobPrivacy,
@@ -35,12 +35,12 @@ impl PrivacyStatement {
         Ok(statement)
     }
 
-    /// The statement of a job in mode `none`: that there is no differential privacy, in words.
+    /// Builds the statement of a job in mode `none`, which states that there is no differential privacy.
     pub fn for_plain_job(about: Identification) -> Self {
         Self::plain_in(STATEMENT_FORMAT, about)
     }
 
-    /// The same in an earlier format.
+    /// Builds the statement of a job in mode `none` in the given format.
     pub(super) fn plain_in(format: u32, about: Identification) -> Self {
         let trust = if format < 3 {
             promises::trust(NoiseScope::Distributed)
@@ -112,7 +112,8 @@ impl ReleaseClaim {
     }
 }
 
-/// The oldest format that can say it: readers of older versions go on reading statements of older jobs.
+/// Returns the oldest format that can express the statement, so that older software can still read the statements of
+/// older jobs.
 pub(super) fn format_for(accountant: Accountant) -> u32 {
     match accountant {
         Accountant::Renyi => 2,

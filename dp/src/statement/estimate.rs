@@ -1,13 +1,12 @@
-//! The numerical estimates that may stand beside a statement's bounds.
+//! Optional numerical estimates that accompany a statement's bounds.
 
 use super::{PrivacyStatement, verify};
 use crate::error::DpError;
 
 impl PrivacyStatement {
     /// Adds, for each adversary with a guarantee, the estimate by privacy-loss distributions
-    /// ([`JobPrivacy::pld_estimate`](crate::JobPrivacy::pld_estimate)). It stands beside the bound
-    /// and is none; in mode `none` nothing changes. Where the noise is too small for an estimate there
-    /// is none.
+    /// ([`JobPrivacy::pld_estimate`](crate::JobPrivacy::pld_estimate)). The estimate accompanies the bound but is not
+    /// itself a bound. It is omitted in mode `none` and if the noise is too small.
     ///
     /// # Errors
     /// If the statement's parameters describe no job.
@@ -25,7 +24,7 @@ impl PrivacyStatement {
         Ok(self)
     }
 
-    /// Compares the estimates with what the parameters give, if the statement has any.
+    /// Recomputes the statement's estimates, if any, from its parameters and compares them.
     pub(super) fn verify_estimates(&self) -> Result<(), DpError> {
         let estimates = |statement: &Self| -> Vec<Option<f64>> {
             let claims = statement.claims.iter().flat_map(|c| &c.adversaries);

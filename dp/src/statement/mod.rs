@@ -1,7 +1,7 @@
-//! The privacy statement of a job: everything a sceptic needs to recompute the numbers.
+//! The privacy statement of a job: its guarantee, with all inputs needed to recompute it independently.
 //!
-//! It is built from public parameters alone. What it claims can be recomputed by anybody with
-//! [`PrivacyStatement::verify`]; nothing in it is typed in by hand except who it is about.
+//! It is built from public parameters only, and [`PrivacyStatement::verify`] recomputes its claims. Every field is
+//! derived except those that identify the job.
 
 mod build;
 mod estimate;
@@ -20,12 +20,11 @@ use crate::mechanism::{NoiseScope, Release};
 pub use simulation::Simulation;
 pub use table_bounds::TABLE_BOUNDS_WARNING;
 
-/// Newest version of the statement's layout. The first said of the public what holds if nobody ever drops out. The third
-/// is for jobs whose epsilon follows from loss distributions, for those without noise and for simulations; others have the
-/// second.
+/// The newest statement format. Format 1 stated the guarantee against the public assuming no dropouts. Format 3 is used
+/// for jobs accounted by loss distributions, jobs without noise and simulations. All other jobs use format 2.
 pub const STATEMENT_FORMAT: u32 = 3;
 
-/// What the job promises.
+/// A job's privacy mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
@@ -43,7 +42,7 @@ pub enum Mode {
     None,
 }
 
-/// Whose presence is hidden.
+/// The privacy unit: the entity whose presence is hidden.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Unit {
@@ -68,15 +67,15 @@ impl Mode {
     }
 }
 
-/// What a statement is about; not derived, carried along.
+/// Identifies the subject of a statement. These fields are supplied by the caller, not derived.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Identification {
-    /// Whose presence is hidden.
+    /// The privacy unit.
     pub unit: Unit,
     /// Hash of the job's manifest, hexadecimal.
     pub job_hash: Option<String>,
-    /// Head of the budget book that was charged, hexadecimal.
+    /// Head of the budget ledger that was charged, hexadecimal.
     pub book_hash: Option<String>,
     /// Lower bound on epsilon that an audit of the real pipeline measured.
     pub audit_lower_bound: Option<f64>,
@@ -88,25 +87,25 @@ pub struct Identification {
 pub struct PrivacyStatement {
     /// Layout version, at most [`STATEMENT_FORMAT`].
     pub format: u32,
-    /// Software that wrote it, name and version.
+    /// Name and version of the software that wrote the statement.
     pub software: String,
-    /// What the job promises.
+    /// The job's privacy mode.
     pub mode: Mode,
-    /// What it is about.
+    /// The subject of the statement.
     pub about: Identification,
-    /// How the job was only simulated; absent of a real one.
+    /// The kind of simulation, or `None` for a real job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub simulation: Option<Simulation>,
     /// Whether the job's bounds and category values were read from records, which the guarantee does not cover.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bounds_from_table: bool,
-    /// Neighbouring data sets.
+    /// The definition of neighbouring datasets.
     pub adjacency: String,
-    /// The guarantee and all that leads to it; absent in mode `none`.
+    /// The guarantee and its inputs. Absent in mode `none`.
     pub claims: Option<Claims>,
-    /// What the guarantee says nothing about.
+    /// The limitations of the guarantee.
     pub not_covered: Vec<String>,
-    /// Who is trusted with what.
+    /// The trust assumptions.
     pub trust: Vec<String>,
     /// Cryptographic assumptions.
     pub cryptography: Vec<String>,
@@ -116,23 +115,23 @@ pub struct PrivacyStatement {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Claims {
-    /// Epsilon in the book: against the aggregator with the tolerated colluders.
+    /// The epsilon in the budget ledger: against the aggregator with the tolerated colluders.
     pub epsilon: f64,
     /// Delta of the whole job.
     pub delta: f64,
-    /// Renyi order that gave epsilon; 0 where loss distributions did.
+    /// Renyi order that gave epsilon; 0 if epsilon came from privacy-loss distributions.
     pub order: u32,
-    /// "bound": proven from above. An "estimate" is never written here.
+    /// Always "bound", meaning a proven upper bound, and never "estimate".
     pub nature: String,
     /// Accountant, name and version.
     pub accountant: String,
     /// Renyi orders of `rdp`.
     pub orders: Vec<u32>,
-    /// Renyi curve of the whole job, in the book's case.
+    /// Renyi curve of the whole job against the aggregator with the tolerated colluders.
     pub rdp: RdpCurve,
     /// The four adversaries.
     pub adversaries: Vec<AdversaryClaim>,
-    /// Every kind of release with its number and all its parameters; the last one is what the job is for.
+    /// Every kind of release, with its count and parameters. The last is the job's main release.
     pub releases: Vec<ReleaseClaim>,
     /// How units are sampled.
     pub sampling: String,
@@ -142,11 +141,11 @@ pub struct Claims {
     pub floating_point: String,
 }
 
-/// What holds against one adversary.
+/// The guarantee against one adversary.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AdversaryClaim {
-    /// Who looks.
+    /// The adversary model.
     pub adversary: Adversary,
     /// Noise shares of a main release that this adversary does not know.
     pub honest_shares: u16,
@@ -161,11 +160,11 @@ pub struct AdversaryClaim {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseClaim {
-    /// Which kind, in the job's own word: `statistics`, `training`. No number depends on it.
+    /// The job's label for this kind, such as `statistics` or `training`. No number depends on it.
     pub kind: String,
-    /// How many are charged, retries included.
+    /// Number of charged releases, including retries.
     pub count: u32,
-    /// Which units they are about.
+    /// The privacy units that these releases use.
     #[serde(default, skip_serializing_if = "Part::is_all")]
     pub part: Part,
     /// All parameters and what is derived from them.
@@ -178,7 +177,7 @@ pub struct ReleaseClaim {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SamplerClaim {
-    /// What it is.
+    /// A description of the sampling algorithm.
     pub name: String,
     /// Bound on the total variation distance of one sample from the discrete Gaussian.
     pub total_variation: f64,

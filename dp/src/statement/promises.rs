@@ -1,10 +1,11 @@
-//! The fixed texts of a statement. A change here is a change of what is promised.
+//! The fixed texts of a privacy statement. Changing one changes the published guarantee, and verification compares them
+//! word for word.
 
 use super::{Mode, Unit};
 use crate::budget::Part;
 use crate::mechanism::{Compact, NoiseScope, ReleaseParameters};
 
-/// Neighbouring data sets.
+/// Returns the definition of neighbouring datasets.
 pub(super) fn adjacency(unit: Unit) -> &'static str {
     match unit {
         Unit::Record | Unit::Person => "add or remove one unit",
@@ -15,7 +16,7 @@ pub(super) fn adjacency(unit: Unit) -> &'static str {
 /// Nature of every epsilon in a statement.
 pub(super) const BOUND: &str = "bound";
 
-/// How units are sampled; `apart` says whether some releases are about held-out units alone.
+/// Describes how units are sampled. `is_partitioned` indicates that some releases use only held-out units.
 pub(super) fn sampling(unit: Unit, apart: bool) -> String {
     match unit {
         Unit::Record | Unit::Person if apart => format!("{POISSON}; {APART}"),
@@ -24,7 +25,7 @@ pub(super) fn sampling(unit: Unit, apart: bool) -> String {
     }
 }
 
-/// Which units a release is about, after its kind.
+/// Returns the suffix of a release's kind that names the units used.
 pub(super) fn part(part: Part) -> &'static str {
     match part {
         Part::All => "",
@@ -33,7 +34,7 @@ pub(super) fn part(part: Part) -> &'static str {
     }
 }
 
-/// What a reader of a statement must be told first.
+/// Returns the caveat that must accompany the guarantee in this mode.
 pub(super) fn warning(mode: Mode) -> Option<&'static str> {
     match mode {
         Mode::Central => Some(
@@ -57,7 +58,7 @@ const POISSON: &str = "Poisson: each unit of a node independently with the relea
 sampling rate, from a ChaCha20 generator seeded with 256 bits of the operating system; the realised \
 batch size is never published; every attempt draws a new sample";
 
-/// The mechanism; `has_room` says whether the scale of a release goes by what it has room for.
+/// Describes the mechanism. `has_room` indicates that a release's scale depends on its `room` parameter.
 pub(super) fn mechanism(parameters: &ReleaseParameters, has_room: bool) -> String {
     let noise = match parameters.noise {
         NoiseScope::Distributed => DISTRIBUTED,
@@ -88,7 +89,7 @@ pub(super) fn mechanism(parameters: &ReleaseParameters, has_room: bool) -> Strin
 const ROUNDED_SUMS: &str = "contributions clipped in L2, summed, scaled by s = 100 sqrt(d) / clip, clamped, \
 rounded stochastically";
 
-/// The same in exact encoding.
+/// Describes how contributions become integers in exact encoding.
 const WHOLE_NUMBERS: &str = "a count is s and a value within [-1, 1] is rounded stochastically, by itself, to a \
 whole number up to s; sums of whole numbers are clamped";
 
@@ -127,7 +128,7 @@ independent discrete Gaussian with parameter sigma_local = z D / sqrt(h); the su
 pub(super) const SAMPLER: &str = "inverse-CDF table with 128-bit thresholds; above sigma 1024 the sum \
 x1 + k x2 of two draws with 1 + k^2 <= sigma / 2.13";
 
-/// Floating point.
+/// Describes how floating-point error is accounted for.
 pub(super) fn floating_point(parameters: &ReleaseParameters) -> &'static str {
     if parameters.exact { NO_FLOATING_POINT } else { FLOATING_POINT }
 }
@@ -140,7 +141,7 @@ rounding in a node's sum is in the sensitivity as eta (float_error, or the bound
 over max_units_per_node if larger); rounding of scale times sum as sqrt(d) 2^-20; integers and noise \
 are exact; the accountant rounds upwards";
 
-/// What no epsilon covers, in a statement of this format.
+/// Returns the limitations listed in a statement of this format.
 pub(super) fn not_covered(format: u32) -> Vec<String> {
     let own = if format == 1 { [TIME_IN_FORMAT_1, MOST_IN_FORMAT_1] } else { [TIME, MOST] };
     own.into_iter().chain(NOT_COVERED).map(str::to_owned).collect()
@@ -167,7 +168,7 @@ const NOT_COVERED: [&str; 6] = [
     "other jobs on the same data: see the node's budget book",
 ];
 
-/// Who is trusted.
+/// Returns the trust assumptions.
 pub(super) fn trust(noise: NoiseScope) -> Vec<&'static str> {
     match noise {
         NoiseScope::Distributed => TRUST.to_vec(),
@@ -192,7 +193,7 @@ const TRUST: [&str; 3] = [
     "of the smallest survivor set, the nodes that are no colluders add the noise they promised",
 ];
 
-/// The same of a job without noise.
+/// The trust assumptions of a job without noise.
 pub(super) const PLAIN_TRUST: [&str; 3] = [
     "an agency's own node runs this software unchanged and keeps its masks secret",
     "the aggregator is not trusted; nor are up to the stated number of colluding nodes, at least one",
@@ -205,7 +206,7 @@ pub(super) const CRYPTOGRAPHY: [&str; 2] = [
     "the masking protocol fails against the tolerated colluders with probability at most 2^-40 per job",
 ];
 
-/// What mode none leaves open.
+/// The limitations of mode `none`.
 pub(super) const NONE_NOT_COVERED: [&str; 2] = [
     "everything that can be learnt from the sums and from the model: there is no differential privacy",
     "differences of sums over rounds and jobs; a node's vector is hidden within one sum only",

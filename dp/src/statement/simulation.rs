@@ -1,4 +1,5 @@
-//! The statement of a job that was only simulated: what a real one would promise, and that this one promises nothing.
+//! The statement of a simulated job. It gives the guarantee that a real job would have, and states that the simulation
+//! has none.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,9 +9,9 @@ use super::{PrivacyStatement, STATEMENT_FORMAT};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Simulation {
-    /// They masked their vectors, all of them on one machine.
+    /// The agencies masked their vectors, all on one machine.
     Masked,
-    /// Their vectors were added as they were.
+    /// The agencies' vectors were added without masks.
     Unmasked,
 }
 
@@ -25,13 +26,13 @@ const MACHINE: &str =
 const NO_MASKS: &str = "this run: none, since vectors were added without masks";
 
 impl PrivacyStatement {
-    /// The same of a job that was simulated. What a real one rests on is said of a real one.
+    /// Marks the statement as that of a simulation, and labels the assumptions that apply only to a real job.
     #[must_use]
     pub fn simulated(mut self, simulation: Simulation) -> Self {
         let has_noise = self.claims.is_some();
         let is_open = simulation == Simulation::Unmasked;
         let of_a_real_job = |lines: &mut Vec<String>, first: &str| {
-            // Without noise and masks there is nothing that would hold in another place.
+            // Without noise and masks, no assumption carries over to a real job.
             if has_noise || !is_open {
                 lines.iter_mut().for_each(|line| *line = format!("a real job: {line}"));
             } else {
@@ -41,21 +42,21 @@ impl PrivacyStatement {
         };
         of_a_real_job(&mut self.trust, MACHINE);
         if let Some(claims) = &mut self.claims {
-            // The generator of a simulation has a seed that everybody knows.
+            // A simulation's generator has a public seed.
             claims.sampling = format!("a real job: {}", claims.sampling);
         }
         if is_open {
             of_a_real_job(&mut self.cryptography, NO_MASKS);
         }
         if is_open && !has_noise {
-            // The others are about what masks hide.
+            // The remaining limitations concern masking.
             self.not_covered.truncate(1);
         }
         self.not_covered.insert(0, if has_noise { NOISE } else { NO_NOISE }.to_owned());
         Self { format: STATEMENT_FORMAT, simulation: Some(simulation), ..self }
     }
 
-    /// What is promised, in a sentence without its numbers; `whom` is a unit in words.
+    /// Returns the guarantee as a sentence without its numbers. `whom` describes the privacy unit.
     pub(super) fn promise(&self, whom: &str) -> String {
         match (&self.claims, self.simulation) {
             (Some(_), None) => format!("Whether {whom} took part is protected"),
@@ -129,7 +130,7 @@ mod tests {
         }
     }
 
-    /// Earlier formats said of noise what holds in other modes.
+    /// Earlier formats listed trust assumptions about noise even for jobs without it.
     #[test]
     fn statements_without_noise_of_earlier_formats_are_checked_by_what_they_say() {
         let old = PrivacyStatement::plain_in(2, about());

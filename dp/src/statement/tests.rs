@@ -1,4 +1,5 @@
-//! A statement survives JSON, recomputes to itself, and no single claim can be improved unnoticed.
+//! Tests that a statement round-trips through JSON and verifies, and that verification detects any single improved
+//! claim.
 
 use serde_json::{Value, json};
 
@@ -123,7 +124,7 @@ fn every_changed_claim_is_found() {
     assert!(reread(missing).is_err(), "unknown fields are accepted");
 }
 
-/// Of the public the first format says what holds if nobody drops out.
+/// Format 1 states the guarantee against the public assuming no dropouts.
 #[test]
 fn a_statement_of_the_first_format_is_checked_by_what_it_says() {
     let new = statement();
@@ -136,7 +137,7 @@ fn a_statement_of_the_first_format_is_checked_by_what_it_says() {
     assert!(epsilon(&old) < epsilon(&new));
 }
 
-/// By loss distributions and with held-out units apart: as readable, and as hard to improve.
+/// Statements with loss distributions and held-out units also round-trip and detect tampering.
 #[test]
 fn a_statement_by_loss_distributions_is_lower_and_verified_by_what_it_says() {
     let old = job();
@@ -205,7 +206,7 @@ fn mode_none_promises_nothing() {
     assert!(boast.verify().is_err());
 }
 
-/// Every mode says in its own words what it protects, and none passes for another.
+/// Each mode has its own description, and no statement verifies under another mode.
 #[test]
 fn a_statement_for_every_mode() {
     let of = |unit, noise| {
@@ -241,7 +242,7 @@ fn a_statement_for_every_mode() {
     }
 }
 
-/// What a coarser scale adds to the noise is in the release's own numbers, which are derived again.
+/// The extra noise from a coarser scale appears in the release's numbers, which verification derives again.
 #[test]
 fn a_coarser_scale_is_described_and_verified() {
     let mut job = job();
@@ -256,7 +257,7 @@ fn a_coarser_scale_is_described_and_verified() {
     assert!(statement.verify().is_err());
 }
 
-/// A release of whole numbers says so, and is verified like any other.
+/// A release with exact integer encoding is described as such, and is verified like any other.
 #[test]
 fn exact_encoding_is_described_and_verified() {
     let parameters = ReleaseParameters {

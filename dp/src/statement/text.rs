@@ -1,10 +1,10 @@
-//! What a statement promises, in sentences. How it looks is for whoever shows it.
+//! Summarises a statement's guarantee in sentences. The caller chooses the presentation.
 
 use super::promises;
 use super::{Claims, PrivacyStatement, ReleaseClaim, TABLE_BOUNDS_WARNING, Unit};
 
 impl PrivacyStatement {
-    /// The promise with its numbers, and what to think of it in this mode.
+    /// Returns the guarantee with its numbers, followed by any caveats.
     pub fn in_words(&self) -> Vec<String> {
         let table = self.bounds_from_table.then(|| TABLE_BOUNDS_WARNING.to_owned());
         let Some(claims) = &self.claims else {
@@ -32,7 +32,7 @@ impl PrivacyStatement {
 }
 
 impl Claims {
-    /// By whom epsilon was computed.
+    /// Describes the accountant that computed epsilon.
     pub fn accounted(&self) -> String {
         match self.order {
             0 => format!("{}, by the distribution of the privacy loss", self.accountant),
@@ -42,7 +42,7 @@ impl Claims {
 }
 
 impl ReleaseClaim {
-    /// Its kind, and of which units it is.
+    /// Returns the release's kind and the units that it uses.
     pub fn name(&self) -> String {
         format!("{}{}", self.kind, promises::part(self.part))
     }

@@ -13,10 +13,10 @@ use crate::error::DpError;
 const TOLERANCE: f64 = 1e-9;
 
 impl PrivacyStatement {
-    /// Epsilon in the book, recomputed from the stated release parameters, counts and delta.
+    /// Recomputes the ledger's epsilon from the stated release parameters, counts and delta.
     ///
     /// # Errors
-    /// [`DpError::NoGuarantee`] in mode `none`; else whatever the parameters are refused for.
+    /// [`DpError::NoGuarantee`] in mode `none`, or any error caused by invalid parameters.
     pub fn recompute(&self) -> Result<Epsilon, DpError> {
         self.job()?.epsilon()
     }
@@ -24,8 +24,8 @@ impl PrivacyStatement {
     /// The job that the statement describes.
     ///
     /// # Errors
-    /// [`DpError::NoGuarantee`] in mode `none`, or if the list of releases is empty, names a kind twice or in no
-    /// plain word, or has one besides the main kind that is never charged.
+    /// [`DpError::NoGuarantee`] in mode `none`, or if the list of releases is empty, names a kind twice or with an
+    /// invalid label, or has one besides the main kind that is never charged.
     pub fn job(&self) -> Result<JobPrivacy, DpError> {
         let claims = self.claims.as_ref().ok_or(DpError::NoGuarantee)?;
         let Some((main, others)) = claims.releases.split_last() else {
@@ -49,14 +49,14 @@ impl PrivacyStatement {
     }
 
     /// Recomputes everything and compares: texts exactly, numbers to 1e-9. The software's version and
-    /// what the statement is about are not derived and not compared, except that an audit's lower
+    /// the identification are not derived and not compared, except that an audit's lower
     /// bound above epsilon refutes the statement.
     ///
     /// # Errors
     /// [`DpError::Mismatch`] with the first claim that does not hold.
     pub fn verify(&self) -> Result<(), DpError> {
         let about = self.about.clone();
-        // An earlier format is checked by what it says.
+        // A statement in an earlier format is compared with that format's texts.
         let earlier = |newest: u32| self.format.clamp(1, newest);
         let derived = match self.mode {
             Mode::None => Self::plain_in(earlier(STATEMENT_FORMAT), about),
@@ -95,7 +95,7 @@ impl PrivacyStatement {
     }
 }
 
-/// A statement may come from anywhere, and its words go into terminals and pages.
+/// Restricts kind labels, because statements are untrusted and are displayed in terminals and web pages.
 fn is_word(kind: &str) -> bool {
     (1..=32).contains(&kind.len()) && kind.bytes().all(|b| b.is_ascii_lowercase() || b == b'-')
 }
@@ -150,7 +150,7 @@ fn compare_guarantee(stated: &Guarantee, derived: &Guarantee) -> Result<(), DpEr
     within("delta_terms.remaining", s.remaining, d.remaining, magnified)
 }
 
-/// Estimates may differ by what transforms on other processors round differently.
+/// Compares estimates with a wider tolerance, because Fourier transforms round differently on other processors.
 pub(super) fn compare_estimate(stated: Option<f64>, derived: Option<f64>) -> Result<(), DpError> {
     match (stated, derived) {
         (Some(stated), Some(derived)) => within("pld_estimate", stated, derived, 1e3),

@@ -9,7 +9,7 @@ const GROUP_SIZE: usize = 4096;
 /// Makes the computed norm an upper bound: it exceeds the relative rounding error of a sum of 2^24 squares.
 const NORM_MARGIN: f64 = 1.0 + 1e-8;
 
-/// What one unit adds to one round.
+/// Computes one privacy unit's contribution to a round.
 pub trait RoundProgram {
     /// Writes the unit's contribution into `out`, which is all zeros. Unless the sums are exact, its L2 norm should be at
     /// most 1; a larger one is scaled down. The method takes `&self`, so that no unit can affect another's contribution.

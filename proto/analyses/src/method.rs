@@ -4,14 +4,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::{RoundProgram, Variable};
 
-/// What all parties know about an analysis before its first round.
+/// The public information about an analysis that all parties have before its first round.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Context {
     /// The columns of [`Method::columns`], in that order.
     pub variables: Vec<Variable>,
     /// The agencies' names, in the job's order.
     pub agencies: Vec<String>,
-    /// The most records in one unit if the unit is a person (`u32::MAX` for all of them), or `None` if it is a record.
+    /// Maximum number of records in one unit if the unit is a person (`u32::MAX` for all of them), or `None` if it is a
+    /// record.
     pub records_per_person: Option<u32>,
     /// Whether the sums have no noise. Contributions are then not clipped, and may be as large as 2^40 in total.
     pub is_exact: bool,

@@ -1,7 +1,7 @@
 //! Elementary functions that give the same bits on every processor, for state that all parties compute alike.
 
-/// The natural logarithm of a positive, finite number, by `+ - * /` alone: halvings, and then `2 artanh((x - 1) / (x + 1))`
-/// as a series.
+/// The natural logarithm of a positive, finite number, using only `+ - * /`: range reduction by powers of two, then the
+/// series of `2 artanh((x - 1) / (x + 1))`.
 pub(crate) fn ln(mut number: f64) -> f64 {
     let mut halvings = 0.0;
     while number > 1.5 {

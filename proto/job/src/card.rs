@@ -1,27 +1,27 @@
-//! `[card]` of a job: what the card of the released model says in its author's words.
+//! The `[card]` section of a job: the author's text for the model card.
 //!
-//! Part of the job, so that the words are those that agencies agreed to. Everything else on the card is computed.
+//! The text is part of the job, so agencies approve it. The rest of the card is computed.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::{Mistakes, SpecError, check_line};
 
-/// Longest text, characters.
+/// Maximum length of each text, in characters.
 pub const MAX_CARD_CHARS: usize = 2000;
 
 /// `[card]`: the author's part of the model card.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CardSpec {
-    /// What the model is meant for and by whom it should be used, one line of at most 2000 characters.
+    /// The model's intended use and users, as one line of at most 2000 characters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub intended_use: Option<String>,
-    /// What it must not be used for, and what is known to be wrong with it; as long at most.
+    /// Uses that are out of scope, and known weaknesses, as one line of at most 2000 characters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<String>,
-    /// Whether the card, and what else is in a signed release, names the agencies and their declared records. Otherwise
-    /// it says how many agencies there are and what they have declared together.
+    /// Whether the model card and the other files of a signed release name the agencies and their declared records.
+    /// Otherwise they give only the number of agencies and the total of declared records.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub name_agencies: bool,
 }

@@ -1,7 +1,7 @@
-//! The large types as JSON, by functions that are not generic.
+//! Non-generic JSON conversions for the large types.
 //!
-//! What serde derives is compiled again in each crate that calls it, and for each kind of reader: for a manifest that is a
-//! megabyte of code. Other crates call these in its place.
+//! Derived serde code is instantiated in every calling crate and for every deserialiser, which costs a megabyte for a
+//! manifest. Other crates call these functions instead.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use serde_json::Value;
@@ -9,10 +9,10 @@ use serde_json::Value;
 use crate::manifest::Manifest;
 use crate::spec::{DataSpec, JobSpec, ModelSpec};
 
-/// Reads a manifest, unchecked.
+/// Parses a manifest without validating it.
 ///
 /// # Errors
-/// If the text is none.
+/// If the text is not a manifest.
 pub fn manifest(text: &str) -> serde_json::Result<Manifest> {
     serde_json::from_str(text)
 }
@@ -33,26 +33,26 @@ pub fn job_to_string(job: &JobSpec) -> serde_json::Result<String> {
     serde_json::to_string(job)
 }
 
-/// Reads the section `data`, unchecked.
+/// Parses the `data` section without validating it.
 ///
 /// # Errors
-/// If the text is none.
+/// If the text is not a `data` section.
 pub fn data(text: &str) -> serde_json::Result<DataSpec> {
     serde_json::from_str(text)
 }
 
-/// Reads the section `model`, unchecked.
+/// Parses the `model` section without validating it.
 ///
 /// # Errors
-/// If the text is none.
+/// If the text is not a `model` section.
 pub fn model(text: &str) -> serde_json::Result<ModelSpec> {
     serde_json::from_str(text)
 }
 
-/// Writes the section `model`.
+/// Serialises the `model` section.
 ///
 /// # Errors
-/// For that of a question, which has none.
+/// For a query job, which has no model.
 pub fn of_model(model: &ModelSpec) -> serde_json::Result<Value> {
     serde_json::to_value(model)
 }

@@ -1,8 +1,7 @@
-//! What a job *is*, byte for byte: the specification a researcher writes, the manifest every party
-//! hashes and signs, the plan that follows from it, the model's layout and state, and the
-//! deterministic server step that each node recomputes for itself.
+//! The definition of a job: the specification that a researcher writes, the manifest that every party hashes and signs,
+//! the derived plan, the model's layout and state, and the deterministic server step that each node recomputes.
 //!
-//! Nothing here knows sockets, clocks, files or databases.
+//! This crate uses no sockets, clocks, files or databases.
 
 mod arithmetic;
 pub mod calibration;

@@ -11,14 +11,15 @@ use tributary_ledger::canonical_json;
 
 pub use crate::version::MANIFEST_VERSION;
 
-/// SHA-256 of a manifest's canonical JSON, under its own label: the identity of a job.
+/// A job's identifier: the domain-separated SHA-256 hash of its manifest's canonical JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct JobHash(pub [u8; 32]);
 
-/// How the nonce of a simulated job begins, hex.
+/// Hex prefix of a simulated job's nonce.
 const SIMULATED: &str = "73696d756c6174696f6e";
 
-/// The nonce of a simulated job, hex: the evidence itself says that its noise protects nobody, whoever reads it later.
+/// Returns the hex nonce of a simulated job. It marks the evidence itself as a simulation, whose noise gives no
+/// privacy.
 #[must_use]
 pub fn simulated_nonce(distinct: &[u8; 32]) -> String {
     format!("{SIMULATED}{}", hex::encode(distinct))
@@ -41,7 +42,7 @@ pub struct RosterEntry {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// What the parties compute alike: see [`Version`].
+    /// The manifest version, which fixes all shared computations; see [`Version`].
     pub version: u32,
     /// The specification.
     pub spec: JobSpec,
@@ -51,13 +52,13 @@ pub struct Manifest {
     pub aggregator_key: String,
     /// Distinguishes two submissions of one specification, hex.
     pub nonce: String,
-    /// The certified state of another job from whose model this one goes on; without it the model begins as the
-    /// job's seed says.
+    /// The certified state of the job whose model this one continues. If absent, the model is initialised from the
+    /// job's seed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<Start>,
 }
 
-/// The certified state that a job goes on from, as its manifest names it.
+/// Identifies the certified state from which a job continues.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Start {
@@ -76,10 +77,10 @@ pub enum ManifestError {
     /// Not the canonical form, so its hash would not be unique.
     #[error("manifest: not in canonical form")]
     NotCanonical,
-    /// Another version.
+    /// The manifest version is not supported.
     #[error(
-        "manifest: version {found}; this software speaks versions 1 to {MANIFEST_VERSION}, and needs an update \
-         for others"
+        "manifest: version {found}; this software supports versions 1 to {MANIFEST_VERSION}, and needs an update for \
+         others"
     )]
     Version {
         /// The version found.
@@ -91,13 +92,13 @@ pub enum ManifestError {
     /// The roster does not fit the specification.
     #[error("manifest: roster: {0}")]
     Roster(String),
-    /// What it goes on from cannot be read, or its version knows no such jobs.
+    /// The `start` field is invalid, or the manifest version does not support it.
     #[error("manifest: start: {0}")]
     Start(String),
 }
 
 impl Manifest {
-    /// Canonical bytes: what is hashed, signed, stored and sent.
+    /// Returns the canonical JSON, which is hashed, signed, stored and sent.
     pub fn to_canonical(&self) -> Result<String, ManifestError> {
         Ok(canonical_json(self)?)
     }
@@ -113,7 +114,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// What the parties compute alike.
+    /// Returns the manifest version.
     ///
     /// # Errors
     /// [`ManifestError::Version`] if this software does not know it.
@@ -123,7 +124,7 @@ impl Manifest {
 
     /// Checks the specification and that the roster is the one it names.
     pub fn validate(&self) -> Result<(), ManifestError> {
-        // Whoever refuses a manifest answers in one line.
+        // A refusal is a single line, so only the first error is reported.
         let checked = match self.is_simulated() {
             true => self.spec.validate_simulated(),
             false => self.spec.validate(),
@@ -139,7 +140,7 @@ impl Manifest {
         let section = &self.spec.secure_aggregation;
         if *section != section.for_version(self.version()?) {
             let text = format!(
-                "version {} of the manifest knows neither reserve_spare_attempts nor always_allow_dropouts",
+                "version {} of the manifest supports neither reserve_spare_attempts nor always_allow_dropouts",
                 self.version
             );
             return Err(SpecError::new("secure_aggregation", text).into());
@@ -159,13 +160,13 @@ impl Manifest {
         }
         let Some(start) = &self.start else { return Ok(()) };
         if self.spec.query.is_some() {
-            return Err(ManifestError::Start("a question goes on from no other job".to_owned()));
+            return Err(ManifestError::Start("a query cannot continue another job".to_owned()));
         }
         if !self.version()?.goes_on() {
-            let text = format!("version {} knows no jobs that go on from another", self.version);
+            let text = format!("version {} does not support continuing another job", self.version);
             return Err(ManifestError::Start(text));
         }
-        // Both hashes have one form, or equal jobs would have several.
+        // Require one spelling of the hashes, so that equal jobs have equal manifests.
         let is_hash =
             |text: &String| Digest::from_hex(text).is_ok_and(|hash| hash.to_string() == *text);
         if [&start.job, &start.state_hash].into_iter().all(is_hash) {
@@ -174,15 +175,15 @@ impl Manifest {
         Err(ManifestError::Start("needs two hashes of 64 lower-case hexadecimal digits".into()))
     }
 
-    /// Whether it says that the job was only simulated. An aggregator's nonce begins with the job's name, which anybody may
-    /// choose, and has a hyphen.
+    /// Whether the nonce marks the job as simulated. An aggregator's nonce starts with a user-chosen job name, but
+    /// contains a hyphen and so never matches.
     #[must_use]
     pub fn is_simulated(&self) -> bool {
         let distinct = self.nonce.strip_prefix(SIMULATED);
         distinct.is_some_and(|rest| rest.len() == 64 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
-    /// The job's identity.
+    /// Returns the hash that identifies the job.
     pub fn hash(&self) -> Result<JobHash, ManifestError> {
         Ok(JobHash::of(self.to_canonical()?.as_bytes()))
     }
@@ -194,25 +195,24 @@ impl Manifest {
 }
 
 impl JobHash {
-    /// The identity of the job whose manifest has these canonical bytes.
+    /// Computes the job hash from a manifest's canonical bytes.
     pub fn of(canonical: &[u8]) -> Self {
         Self(tributary_secagg::hash("tributary/job/v1", &[canonical]).0)
     }
 }
 
-/// What the aggregator signs when it offers the manifest with these canonical bytes, and what a
-/// node checks.
+/// Returns the digest that the aggregator signs, and a node verifies, when a manifest is offered.
 pub fn offer_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/offer/v1", &[canonical])
 }
 
-/// What the aggregator signs to say that this public key (PEM) signs its releases.
+/// Returns the digest that the aggregator signs to certify its public release key (PEM).
 pub fn release_key_digest(pem: &str) -> Digest {
     tributary_secagg::hash("tributary/release-key/v1", &[pem.as_bytes()])
 }
 
-/// What the aggregator signs to say where its record of a job ends (entries, and the hash of the last
-/// one), and what a node keeps.
+/// Returns the digest of a checkpoint: the length and last hash of a job log, which the aggregator signs and nodes
+/// store.
 pub fn checkpoint_digest(job: &[u8; 32], length: u64, head: &[u8; 32]) -> Digest {
     tributary_secagg::hash("tributary/checkpoint/v1", &[job, &length.to_le_bytes(), head])
 }
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
     use crate::plan::tests::{JOB, job};
 
-    /// An aggregator calls a job after its name, with digits behind: somebody could else have a real one pass for a simulation.
+    /// An aggregator's nonce is the job's name followed by digits. No name may make a real job look simulated.
     #[test]
     fn no_name_of_a_job_makes_it_a_simulation() {
         assert_eq!(hex::decode(SIMULATED).unwrap(), b"simulation");

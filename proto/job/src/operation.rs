@@ -1,14 +1,13 @@
-//! The kinds of computations that a secure round can do, and what is said of each. What they sum, and what follows from it,
-//! is in `release/`.
+//! The operations that a round can compute, and their properties. Their vectors and state updates are in `release/`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_dp::Part;
 
-/// What a secure round computes.
+/// The computation that a round performs.
 ///
-/// A new kind comes last: budget books add up prices in this order, each sum rounded up, and books on file hold in no
-/// other.
+/// Add new variants at the end: budget ledgers add costs in this order, rounding each sum up, so stored ledgers verify
+/// only in this order.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -20,31 +19,31 @@ pub enum Operation {
     Statistics,
     /// Counts and losses on held-out records.
     Evaluation,
-    /// Sums of a question, in a job that trains no model.
+    /// The aggregates of a query, in a job that trains no model.
     Query,
     /// Counts of held-out records by group, label and prediction.
     Fairness,
-    /// How a gap between two groups moves with what the model was trained on.
+    /// The gradient and curvature from which the influence of training data on a gap between two groups is estimated.
     Direction,
-    /// What each agency's own records do to such a gap: numbers about one agency, beside its name.
+    /// The influence of each agency's records on that gap. The results are per agency and name it.
     Attribution,
 }
 
-/// What holds for every computation of a kind.
+/// The static properties of an operation.
 struct About {
-    /// Its word in JSON, in policies and in statements: the variant's name in small letters.
+    /// The name in JSON, policies and privacy statements: the variant's name in lower case.
     name: &'static str,
-    /// The byte in the context of its rounds, of no other kind.
+    /// The unique byte that identifies the operation in a round's context.
     code: u8,
-    /// Which units it is about, where some are held out: those alone are in its sums. What nodes sum, what a job costs and
-    /// what its statement says go by this.
+    /// The partition of privacy units that is summed when some are held out. It determines the nodes' inputs, the job's
+    /// privacy cost and its privacy statement.
     part: Part,
-    /// Whether its sum is about groups of people, after the last evaluation of a model.
+    /// Whether this is a fairness operation, which runs after the last evaluation.
     compares_groups: bool,
 }
 
 impl Operation {
-    /// All of them, as cards, plans and policies list them.
+    /// All operations, in the order used by cards, plans and policies.
     pub const ALL: [Self; 7] = [
         Self::Statistics,
         Self::Training,
@@ -55,7 +54,7 @@ impl Operation {
         Self::Attribution,
     ];
 
-    /// The kind that makes a model, where a job is asked about before it is written.
+    /// The operation that produces a model, for estimates made before a job is written.
     pub const MAIN: Self = Self::Training;
 
     const fn about(self) -> About {
@@ -71,67 +70,67 @@ impl Operation {
         About { name, code, part, compares_groups }
     }
 
-    /// Its word in JSON, in policies and in statements.
+    /// Returns the name used in JSON, policies and privacy statements.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.about().name
     }
 
-    /// The kind that has this word.
+    /// Looks up an operation by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
-    /// The byte in the context of its rounds.
+    /// Returns the byte that identifies the operation in a round's context.
     #[must_use]
     pub fn code(self) -> u8 {
         self.about().code
     }
 
-    /// Which units its sums are about, where some are held out.
+    /// Returns the partition of privacy units that is summed when some are held out.
     #[must_use]
     pub fn part(self) -> Part {
         self.about().part
     }
 
-    /// Whether its sum moves the parameters of the model.
+    /// Whether the operation updates the model's parameters.
     #[must_use]
     pub fn trains(self) -> bool {
         self == Self::Training
     }
 
-    /// Whether its sum says how good the model is.
+    /// Whether the operation evaluates the model.
     #[must_use]
     pub fn measures(self) -> bool {
         self == Self::Evaluation
     }
 
-    /// Whether its sum answers a question, in a job without a model.
+    /// Whether the operation answers a query.
     #[must_use]
     pub fn answers(self) -> bool {
         self == Self::Query
     }
 
-    /// Whether its sum is about groups of people, after the last evaluation of a model. What allows everything that it does
-    /// not name has not meant these.
+    /// Whether this is a fairness operation, which runs after the last evaluation. A default that allows all operations
+    /// does not include these.
     #[must_use]
     pub fn compares_groups(self) -> bool {
         self.about().compares_groups
     }
 
-    /// Whether its sum has numbers about each agency alone.
+    /// Whether the sum contains per-agency values.
     #[must_use]
     pub fn is_by_agency(self) -> bool {
         self == Self::Attribution
     }
 
-    /// Whether what the model learns from its columns, or whether it may leave, follows from counts in its sum.
+    /// Whether counts in the sum determine feature standardisation or the fairness verdict.
     pub(crate) fn decides(self) -> bool {
         matches!(self, Self::Statistics | Self::Fairness)
     }
 
-    /// Those that are meant where somebody allows everything: all that do not compare groups.
+    /// Returns the operations that are allowed by default: all except the fairness operations.
     #[must_use]
     pub fn usual() -> Vec<Self> {
         Self::ALL.into_iter().filter(|kind| !kind.compares_groups()).collect()

@@ -1,6 +1,6 @@
-//! What serde asks about fields that are left out of a job's JSON, so that older jobs keep their bytes.
+//! Serde helpers that omit default fields from a job's JSON, so that older jobs keep their hashes.
 
-/// Whether a value is the one that a field gets where it is absent.
+/// Whether a value equals its type's default.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -15,8 +15,8 @@ pub(crate) fn is_number<const N: u32>(value: &u32) -> bool {
     *value == N
 }
 
-/// Marks a number that a job file does not give, until its default is filled in or the check after that: NaN. The reference
-/// of settings shows no default for it.
+/// NaN, the placeholder for a number that the job file omits, until defaults are resolved or validation rejects it. The
+/// settings reference shows no default for it.
 pub(crate) fn not_given() -> f64 {
     f64::NAN
 }

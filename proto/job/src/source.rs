@@ -1,8 +1,8 @@
-//! What an agency says it takes part with: signed for one job when it accepts, so that a released model can name the
-//! datasets that it has seen, and under which terms and approval.
+//! Source statements and withdrawals. An agency signs a source statement when it accepts a job, so that a released
+//! model can list its datasets with their terms and approvals.
 //!
-//! Says that a file has changed between two jobs, and what kind of approval there is; no hash of records, no steward's
-//! name. Also the signed word that a dataset is withdrawn.
+//! A statement reveals whether the data changed between jobs and the kind of approval. It contains no hash of records
+//! and no steward's name.
 
 use serde::{Deserialize, Serialize};
 use tributary_ledger::canonical_json;
@@ -10,41 +10,41 @@ use tributary_secagg::{Digest, Identity, NodeIndex, VerifyingKey};
 
 use crate::Job;
 
-/// Version of the form.
+/// Format version.
 const VERSION: u32 = 1;
 
-/// The statement.
+/// An agency's statement of the dataset and approval with which it takes part in a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SourceStatement {
-    /// Version of the form.
+    /// Format version.
     pub version: u32,
     /// The job's hash, hex.
     pub job: String,
     /// The agency.
     pub agency: String,
-    /// Its dataset.
+    /// The dataset's name.
     pub dataset: String,
     /// Hash of the dataset's card, hex; absent if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<String>,
-    /// Version of file and mapping, as the agency names it; it says nothing to others but whether it is the same.
+    /// Opaque version of the data file and mapping. Other parties can only compare it for equality.
     pub dataset_version: String,
-    /// Why the job may run there.
+    /// How the job was approved.
     pub approval: ApprovalKind,
     /// Hash of the study under which it runs, hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub study: Option<String>,
-    /// Until when it may, RFC 3339; absent where nothing ends.
+    /// Expiry of the approval in RFC 3339 format; absent if it does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
 }
 
-/// Why a job may run at an agency.
+/// How an agency approved a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ApprovalKind {
-    /// The agency's policy, which asks nobody about such jobs.
+    /// The agency's policy accepts such jobs automatically.
     Policy,
     /// A data steward has approved the job.
     Steward,
@@ -52,7 +52,7 @@ pub enum ApprovalKind {
     Study,
 }
 
-/// A statement with its agency's signature, and the card that it names, as they are stored and given out.
+/// A source statement with its signature and dataset card, as stored and exported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedSource {
@@ -60,34 +60,34 @@ pub struct SignedSource {
     pub statement: String,
     /// Ed25519 signature, hex.
     pub signature: String,
-    /// The dataset's card as it was, canonical JSON; absent if there was none.
+    /// The dataset card at the time of signing, as canonical JSON; absent if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<String>,
-    /// First secure round that was still to come when the agency said so.
+    /// The first round that had not yet run when the statement was signed.
     pub from_round: u32,
 }
 
-/// An agency's word that a dataset of a job is withdrawn, as evidence has it.
+/// An agency's signed withdrawal of a job's dataset, as stored in the evidence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedWithdrawal {
     /// The agency.
     pub agency: String,
-    /// Its dataset.
+    /// The dataset's name.
     pub dataset: String,
-    /// When, Unix seconds.
+    /// Time of the withdrawal, in Unix seconds.
     pub at: u64,
     /// Ed25519 signature over [`withdrawal_digest`], hex.
     pub signature: String,
 }
 
-/// Why a statement is not believed.
+/// A source statement failed verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("source statement: {0}")]
 pub struct SourceError(pub String);
 
 impl ApprovalKind {
-    /// For people.
+    /// Returns the description used in provenance documents.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
@@ -99,7 +99,7 @@ impl ApprovalKind {
 }
 
 impl SourceStatement {
-    /// The form that this software writes.
+    /// The format version that this build writes.
     pub const VERSION: u32 = VERSION;
 
     /// Canonical bytes and the agency's signature over their hash.
@@ -112,7 +112,7 @@ impl SourceStatement {
         Ok((text, signature))
     }
 
-    /// The statement in these bytes, if this key has signed it.
+    /// Verifies the signature and parses the statement.
     ///
     /// # Errors
     /// If it is not a statement in canonical form, or another key signed it.
@@ -137,30 +137,30 @@ impl SourceStatement {
 }
 
 impl SignedSource {
-    /// What it says, if this key has signed it and the card is the one that it names.
+    /// Verifies the signature and the card's hash, and returns the statement.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If either check fails or the statement is malformed.
     pub fn verify(&self, key: &VerifyingKey) -> Result<SourceStatement, SourceError> {
         let signature = hex::decode(&self.signature).ok().and_then(|bytes| bytes.try_into().ok());
-        let signature = signature.ok_or_else(|| SourceError("its signature is none".to_owned()))?;
+        let signature = signature.ok_or_else(|| SourceError("its signature is malformed".to_owned()))?;
         let statement = SourceStatement::verify(&self.statement, &signature, key)?;
         let card = self.card.as_ref().map(|card| {
             let hash: Digest = crate::catalogue::card_digest(card.as_bytes());
             hash.to_string()
         });
         if card.is_some() && card != statement.card {
-            return Err(SourceError("its card is another than the one that it names".to_owned()));
+            return Err(SourceError("its card does not match the signed hash".to_owned()));
         }
         Ok(statement)
     }
 
-    /// What it says, if an agency of this job has signed it for this job and its dataset.
+    /// Verifies that an agency of this job signed the statement for this job and dataset, and returns it.
     ///
     /// # Errors
-    /// What is wrong with it, and whose it is said to be.
+    /// The failed check, with the claimed agency.
     pub fn verify_in(&self, job: &Job) -> Result<SourceStatement, SourceError> {
-        // Read before it is believed: nothing else says whose key to take.
+        // Parse before verifying, because only the statement names the agency whose key to use.
         let claimed = serde_json::from_str::<SourceStatement>(&self.statement);
         let agency = claimed.map_err(|error| SourceError(error.to_string()))?.agency;
         let refuse = |problem: &str| SourceError(format!("of {agency:?}: {problem}"));
@@ -170,26 +170,26 @@ impl SignedSource {
             return Err(refuse("signed for another job"));
         }
         if statement.dataset != job.spec().dataset {
-            return Err(refuse("about another dataset than the job's"));
+            return Err(refuse("about a dataset other than the job's"));
         }
         if statement.study.is_some() && statement.study != job.spec().study {
-            return Err(refuse("names another study than the job"));
+            return Err(refuse("names a study other than the job's"));
         }
         Ok(statement)
     }
 }
 
 impl SignedWithdrawal {
-    /// Whether an agency of this job has signed it, about the job's dataset.
+    /// Verifies that an agency of this job signed the withdrawal of the job's dataset.
     ///
     /// # Errors
-    /// What is wrong with it, and whose it is said to be.
+    /// The failed check, with the claimed agency.
     pub fn verify_in(&self, job: &Job) -> Result<(), String> {
         let Self { agency, dataset, at, signature } = self;
         let refuse = |problem: &str| format!("of {agency:?}: {problem}");
         let key = key_of(agency, job).ok_or_else(|| refuse("not an agency of this job"))?;
         if *dataset != job.spec().dataset {
-            return Err(refuse("about another dataset than the job's"));
+            return Err(refuse("about a dataset other than the job's"));
         }
         let signature = hex::decode(signature).unwrap_or_default();
         key.verify(&withdrawal_digest(agency, dataset, *at).0, &signature)
@@ -206,7 +206,7 @@ fn source_digest(text: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/source/v1", &[text])
 }
 
-/// What an agency signs when it withdraws a dataset.
+/// Returns the digest that an agency signs to withdraw a dataset.
 #[must_use]
 pub fn withdrawal_digest(agency: &str, dataset: &str, unix_seconds: u64) -> Digest {
     let time = unix_seconds.to_le_bytes();

@@ -1,6 +1,6 @@
-//! What must not change by itself: the hashes of jobs and of their rounds' parameters, what is released and what it
-//! costs. Agencies with older software would not agree about a job whose line changes here: give the change a version
-//! of its own (`src/version.rs`), or undo it.
+//! Snapshots of everything that parties must agree on: the hashes of jobs and of their rounds' parameters, what is
+//! released and what it costs. Agencies with older software would not agree about a job whose line changes here: give
+//! the change a version of its own (`src/version/`), or undo it.
 //!
 //! `INSTA_UPDATE=always cargo test -p tributary-job --test unchanged` writes lines for new samples.
 
@@ -15,20 +15,20 @@ use serde_json::{Value, json};
 use tributary_dp::{Identification, PrivacyStatement};
 use tributary_job::{Job, JobSpec, Manifest, Plan, canonical_json};
 
-/// Versions of jobs that start afresh. The last one's plans are written out, of the others their hashes.
+/// Manifest versions of jobs without a warm start. The snapshot has full plans for the last one, and hashes for the
+/// others.
 const VERSIONS: [u32; 3] = [1, 2, 3];
 
-/// The last version without questions, and the first with them.
+/// The last version without queries, and the first with them.
 const VERSIONS_OF_QUESTIONS: [u32; 2] = [4, 5];
 
-/// The last version without networks that a job brings, and the first with them.
+/// The last version without custom networks, and the first with them.
 const VERSIONS_OF_NETWORKS: [u32; 2] = [7, 8];
 
-/// The last version that cut counts off which had no room in a sum, and the first without that.
+/// The last version that clamped large counts, and the first with headroom.
 const VERSIONS_OF_ROOM: [u32; 2] = [8, 9];
 
-/// The last version whose questions had the noise that each table alone would allow, and the first that bounds them
-/// together.
+/// The last version that added per-table query sensitivities, and the first that bounds them jointly.
 const VERSIONS_OF_NORMS: [u32; 2] = [9, 10];
 
 /// The last version in which noise follows from the Renyi divergence, and the first in which it follows from the
@@ -38,7 +38,7 @@ const VERSIONS_OF_LOSSES: [u32; 2] = [10, 11];
 /// The last version in which held-out records pay for training, too, and the first in which each pays for its own part.
 const VERSIONS_OF_PARTS: [u32; 2] = [11, 12];
 
-/// Declared records of the first agency; each further one has as many more.
+/// Declared records of the first agency, and the increment for each further agency.
 const RECORDS: u64 = 1000;
 
 /// Keys and nonce that never change. From JSON, so that fields that manifests get later are left out.
@@ -90,7 +90,7 @@ fn jobs_in(folder: &Path, found: &mut BTreeMap<String, JobSpec>) {
         } else if path.extension().is_some_and(|kind| kind == "toml") {
             let text = fs::read_to_string(&path).unwrap();
             let table: toml::Table = toml::from_str(&text).unwrap_or_default();
-            // One that names a pretrained model says its family when that is found.
+            // A job that names a pretrained model has a family only after that model is resolved.
             if table.get("model").and_then(|model| model.get("family")).is_some() {
                 let name = path.file_stem().unwrap().to_string_lossy().into_owned();
                 let twice = found.insert(name, with_released_noise(&text, &table));
@@ -116,7 +116,7 @@ fn merged(mut whole: Value, patch: &Value) -> Value {
     whole
 }
 
-/// What no sample has: the other modes, encodings and ways to train.
+/// Variants for the modes, encodings and training methods that no sample covers.
 fn variants(toy: &JobSpec) -> Vec<(&'static str, JobSpec)> {
     let local = json!({ "epochs": 2, "batch_size": 8, "learning_rate": 0.25 });
     let scaffold = merged(local.clone(), &json!({ "scaffold": true }));
@@ -273,7 +273,7 @@ fn questions_are_what_they_were() {
     for (name, query) in [("rows", rows), ("persons", persons)] {
         let query = serde_json::from_value(query).unwrap();
         let mut spec = JobSpec::question(query, "flights", &agencies, 1e-6).unwrap();
-        // As the snapshot was made: a job says how many it wants.
+        // The value with which the snapshot was made; a job sets its own minimum.
         spec.secure_aggregation.min_survivors = 3;
         let name = format!("{name}: {}", spec.name);
         describe(&mut out, &name, &spec, RECORDS, &VERSIONS_OF_QUESTIONS);
@@ -339,7 +339,7 @@ fn large_tables_of_many_agencies_are_what_they_were() {
     insta::assert_snapshot!("room", out);
 }
 
-/// What follows from an epsilon is the same on every processor: these lines hold everywhere.
+/// Noise calibration is identical on every processor, so this snapshot is portable.
 #[test]
 fn noise_for_a_target_epsilon_is_what_it_was() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

@@ -1,4 +1,4 @@
-//! Canonical JSON: one byte string per value, so that a hash of it means something.
+//! Canonical JSON: one byte string per value, so that equal values have equal hashes.
 //!
 //! Object keys sorted by their UTF-8 bytes, no white space, numbers as `serde_json` prints them
 //! (integers exactly, floats in the shortest form that reads back to the same bits).
@@ -12,7 +12,7 @@ use serde::Serialize;
 /// serde turns into an error).
 pub fn canonical_json<T: Serialize>(value: &T) -> Result<String, serde_json::Error> {
     let mut value = serde_json::to_value(value)?;
-    // They are sorted already, unless a dependency makes serde_json keep their order.
+    // Keys are already sorted, unless a dependency enables serde_json's `preserve_order` feature.
     value.sort_all_objects();
     Ok(value.to_string())
 }

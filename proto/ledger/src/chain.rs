@@ -1,4 +1,4 @@
-//! Entries and how the next one is made.
+//! Log entries and the hash chain that links them.
 
 use aws_lc_rs::digest;
 use serde::{Deserialize, Serialize};
@@ -6,15 +6,15 @@ use serde_json::Value;
 
 use crate::canonical::canonical_json;
 
-/// One line of a record.
+/// One line of a log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
     /// Position, from 0.
     pub sequence: u64,
-    /// When, RFC 3339 in UTC, by the writer's clock.
+    /// Timestamp from the writer's clock, as UTC in RFC 3339 format.
     pub at: String,
-    /// What kind of event, from the writer's fixed list.
+    /// Event type, from the writer's fixed list.
     pub kind: String,
     /// Typed content. Public values only.
     pub body: Value,
@@ -26,7 +26,7 @@ pub struct Entry {
     pub signature: String,
 }
 
-/// Where a record ends.
+/// The length and last hash of a log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
     /// Number of entries.
@@ -35,7 +35,7 @@ pub struct Head {
     pub hash: String,
 }
 
-/// The writing side: knows only the head.
+/// Appends entries to a log. Only the head is held in memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Chain {
     head: Head,
@@ -48,7 +48,7 @@ impl Default for Head {
 }
 
 impl Head {
-    /// A head as people note it, `LENGTH:HASH`; nothing if it is not a head.
+    /// Parses `LENGTH:HASH`; returns `None` if the text is malformed.
     pub fn parse(text: &str) -> Option<Self> {
         let (length, hash) = text.split_once(':')?;
         let hex = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
@@ -59,7 +59,7 @@ impl Head {
 }
 
 impl Entry {
-    /// What the hash of this entry must be.
+    /// Recomputes the entry's hash from its fields.
     ///
     /// # Errors
     /// If the body cannot be written as JSON.
@@ -82,12 +82,12 @@ impl Entry {
 }
 
 impl Chain {
-    /// Goes on after `head`.
+    /// Continues a log after `head`.
     pub fn resume(head: Head) -> Self {
         Self { head }
     }
 
-    /// An empty record.
+    /// Starts an empty log.
     pub fn new() -> Self {
         Self::resume(Head::default())
     }

@@ -1,9 +1,8 @@
-//! An append-only record that anybody can check: JSON lines, each carrying the hash of the one
-//! before and a signature.
+//! A verifiable append-only log: JSON lines, each with a signature and the hash of the previous entry.
 //!
-//! The aggregator keeps one per job (the round record), every node keeps one of its own. A changed,
-//! missing or reordered line breaks the chain; a forged one breaks a signature. What is *not* here:
-//! files, databases, clocks, and what the entries mean.
+//! The aggregator keeps one log per job, and every node keeps its own. A modified, missing or reordered line breaks the
+//! hash chain; a forged line fails signature verification. Storage, clocks and the meaning of entries are left to
+//! callers.
 
 pub mod canonical;
 pub mod chain;

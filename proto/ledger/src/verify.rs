@@ -1,4 +1,4 @@
-//! The reading side: does this record hang together, and who signed it?
+//! Verification of a log's hash chain and signatures.
 
 use std::io::BufRead;
 
@@ -6,10 +6,10 @@ use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 
 use crate::chain::{Entry, Head};
 
-/// Why a record is not believed. Lines count from 1.
+/// A log failed verification. Line numbers start at 1.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
-    /// The record could not be read.
+    /// The log could not be read.
     #[error("record: {0}")]
     Io(#[from] std::io::Error),
     /// A line is not an entry.
@@ -17,7 +17,7 @@ pub enum LedgerError {
     Malformed {
         /// The line.
         line: u64,
-        /// What the parser says.
+        /// The parser's error message.
         problem: String,
     },
     /// An entry is missing, repeated or out of order.
@@ -40,12 +40,11 @@ pub enum LedgerError {
     },
 }
 
-/// Checks every line against the one before and against the writer's Ed25519 key. Hands each entry
-/// to `visit` after it has been checked; returns the head, to be compared with one kept elsewhere
-/// (a record cut off at its end is whole in itself).
+/// Verifies each line against its predecessor and the writer's Ed25519 key, then passes the entry to `visit`. Returns
+/// the head. A truncated log still verifies, so the caller should compare the head with one stored elsewhere.
 ///
 /// # Errors
-/// At the first line that does not hold.
+/// At the first invalid line.
 pub fn verify_lines(
     lines: impl BufRead,
     key: &[u8; 32],
@@ -54,10 +53,10 @@ pub fn verify_lines(
     verify_lines_after(Head::default(), lines, key, visit)
 }
 
-/// As [`verify_lines`], of the lines that follow a head which the caller has verified.
+/// Like [`verify_lines`], for the lines after a head that the caller has already verified.
 ///
 /// # Errors
-/// At the first line that does not hold, counted from the beginning of the record.
+/// At the first invalid line, numbered from the start of the log.
 pub fn verify_lines_after(
     mut head: Head,
     lines: impl BufRead,
@@ -138,7 +137,7 @@ mod tests {
         changed[3] = changed[3].replace("\"round\":3", "\"round\":7");
         assert!(matches!(check(&changed, &key), Err(LedgerError::Changed { line: 4 })));
         assert!(matches!(check(&lines, &[9; 32]), Err(LedgerError::Signature { line: 1 })));
-        // A cut at the end is only visible against a head kept elsewhere.
+        // Truncation can only be detected against a head that is stored elsewhere.
         assert_ne!(check(&lines[..4], &key).unwrap(), head);
     }
 

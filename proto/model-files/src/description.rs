@@ -1,7 +1,7 @@
-//! What a released model file says about itself: enough to feed it rows and to trace it to its job.
+//! The metadata of a model file: enough to preprocess input rows and to trace the model to its job.
 //!
-//! Plain strings under fixed keys, so that any reader of safetensors can show them. Knows nothing
-//! of files or tensors.
+//! Values are plain strings under fixed keys, so any safetensors reader can display them. This module does no file or
+//! tensor I/O.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use tributary_job::{Job, Normalisation, ParameterLayout, Personal, canonical_jso
 /// Version of the keys below.
 pub const FORMAT: &str = "tributary-model/1";
 
-/// Key of the hash of the job from whose model this one went on; not there if its job started afresh.
+/// Key for the hash of the job whose model this one continues; absent if training started from scratch.
 pub const KEY_FROM_JOB: &str = "tributary.from_job";
 
 /// Key of the warning in the model of a simulation; absent from the model of a real job.
@@ -39,30 +39,30 @@ const KEY_NORMALISATION: &str = "tributary.normalisation";
 const KEY_PERSONAL: &str = "tributary.personal";
 const KEY_AGENCY: &str = "tributary.agency";
 
-/// A model file's own description.
+/// The parsed metadata of a model file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ModelDescription {
     /// Hash of the job that made the model, hex; `None` for a local baseline.
     pub job: Option<String>,
-    /// How rows become inputs.
+    /// The mapping from rows to model inputs.
     pub data: DataSpec,
     /// Family and size.
     pub model: ModelSpec,
     /// Standardisation of the standardised features.
     pub normalisation: Normalisation,
-    /// Names of the tensors that each agency keeps for itself; empty where all are shared.
+    /// Names of the personalised tensors, which stay at each agency; empty if all tensors are shared.
     pub personal: Vec<String>,
-    /// Whose own ones are in the file; without it the file has only what is shared.
+    /// The agency whose personalised tensors are in the file; `None` if it holds only shared tensors.
     pub agency: Option<String>,
 }
 
-/// Why metadata is not a description.
+/// A metadata key is missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("model metadata: {key}: {problem}")]
 pub struct DescriptionError {
     /// The key.
     pub key: &'static str,
-    /// What is wrong with its value.
+    /// The problem with the key's value.
     pub problem: String,
 }
 
@@ -87,7 +87,7 @@ impl ModelDescription {
         let normalisation = json!({ "mean": n.mean, "inverse_sd": n.inverse_sd });
         let mut out = BTreeMap::from([(KEY_FORMAT.to_owned(), FORMAT.to_owned())]);
         if self.data.text.is_some() {
-            // What transformers ask of a safetensors file before they read it.
+            // The transformers library requires this key in a safetensors file.
             out.insert("format".to_owned(), "pt".to_owned());
         }
         out.extend(self.job.iter().map(|job| (KEY_JOB.to_owned(), job.clone())));
@@ -140,7 +140,7 @@ impl ModelDescription {
         })
     }
 
-    /// Whether the model's sizes are within the bounds of a job: before a list of its tensors is made.
+    /// Checks the model's dimensions against the job limits. Call this before building a layout.
     pub(crate) fn check_model(&self) -> Result<(), DescriptionError> {
         self.model.validate().map_err(|e| DescriptionError::new(KEY_MODEL, e))
     }

@@ -1,7 +1,7 @@
-//! The released model file: safetensors with PyTorch names and string metadata.
+//! Reads and writes model files: safetensors with PyTorch tensor names and string metadata.
 //!
-//! One model gives one byte string (keys sorted), so its hash means something. Knows the layout and
-//! files; not what the metadata says.
+//! Encoding is deterministic (keys are sorted), so a file's hash identifies the model. The metadata's meaning is
+//! defined in `description`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,7 +17,7 @@ use tributary_job::{ParameterLayout, canonical_json};
 
 use crate::description::{DescriptionError, ModelDescription};
 
-/// Why a model file cannot be written or is refused.
+/// A model file cannot be written, cannot be read or is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     /// The file system failed.
@@ -25,7 +25,7 @@ pub enum ExportError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// Not a safetensors file.
@@ -36,10 +36,10 @@ pub enum ExportError {
     Tensor {
         /// Name of the tensor.
         name: String,
-        /// What is wrong.
+        /// Description of the mismatch.
         problem: String,
     },
-    /// The flat vector has another length than the layout.
+    /// The parameter vector's length differs from the layout's.
     #[error("model file: {found} parameters given, the layout has {expected}")]
     Length {
         /// Parameters of the layout.
@@ -56,7 +56,7 @@ pub enum ExportError {
 }
 
 impl ExportError {
-    /// Makes the error of a file out of the system's.
+    /// Returns a closure that adds `path` to an I/O error.
     pub(crate) fn io(path: &Path) -> impl Fn(std::io::Error) -> Self + Copy {
         move |source| Self::Io { path: path.to_owned(), source }
     }
@@ -77,15 +77,15 @@ pub struct ModelFile {
 /// Longest header that the format allows, bytes.
 const MAX_HEADER: u64 = 100_000_000;
 
-/// The part of a header that speaks of the whole file.
+/// The file-level metadata in a safetensors header.
 #[derive(Deserialize)]
 struct Header {
     #[serde(rename = "__metadata__", default)]
     metadata: BTreeMap<String, String>,
 }
 
-/// Bytes of a model file; the same model gives the same bytes. They are made once, in their place: a model may have a
-/// gigabyte.
+/// Encodes a model file deterministically. Tensors are written directly into the output buffer, because a model may
+/// take a gigabyte.
 ///
 /// # Errors
 /// [`ExportError::Length`] if the vector does not fit the layout.
@@ -98,7 +98,7 @@ pub fn encode_model(
         let found = parameters.len();
         return Err(ExportError::Length { expected: layout.total(), found });
     }
-    // By name, one behind the other: the order of the format's own library.
+    // Tensors are contiguous and sorted by name, as the safetensors library writes them.
     let mut tensors: Vec<_> = layout.tensors().iter().collect();
     tensors.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     let mut header = serde_json::Map::new();
@@ -122,7 +122,7 @@ pub fn encode_model(
     Ok(out)
 }
 
-/// Reads bytes of a model file: every tensor of the layout with its shape, and no other.
+/// Decodes a model file, which must contain exactly the layout's tensors with matching shapes.
 ///
 /// # Errors
 /// [`ExportError::Format`] or [`ExportError::Tensor`].
@@ -174,7 +174,7 @@ pub fn read_model(path: &Path, layout: &ParameterLayout) -> Result<ModelFile, Ex
     decode_model(&read_file(path)?, layout)
 }
 
-/// Reads a model file by its own description: what it says about itself, and the parameters.
+/// Reads a model file, deriving the layout from its metadata. Returns the description and parameters.
 ///
 /// # Errors
 /// As [`decode_model`], [`ExportError::Io`], or [`ExportError::Description`].
@@ -183,7 +183,7 @@ pub fn read_described(path: &Path) -> Result<(ModelDescription, Vec<f32>), Expor
     Ok((description, file.parameters))
 }
 
-/// The same with all metadata, also what is not part of the description.
+/// Reads a model file and its description, also returning metadata keys outside the description.
 ///
 /// # Errors
 /// As [`read_described`].
@@ -193,8 +193,8 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     let (inputs, outputs) = (description.data.input_width(), description.data.output_width());
     let room = bytes.len() / 4;
     let refuse = |expected| Err(ExportError::Length { expected, found: room });
-    // A description may claim any size; a layout is built only if the file could hold it or, of a file
-    // that lacks tensors, if a job could have such a model.
+    // Metadata may claim any size. Build a layout only if the file is large enough to hold it or, for a file without
+    // the personalised tensors, if the model is within the job limits.
     let partial = !description.personal.is_empty() && description.agency.is_none();
     let claimed = description.model.parameters(inputs, outputs);
     let possible = match claimed {
@@ -214,7 +214,7 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     Ok((description, file))
 }
 
-/// What a model file says about itself, without a look at its tensors.
+/// Reads a model file's description from its header, without loading tensors.
 ///
 /// # Errors
 /// [`ExportError::Io`], [`ExportError::Format`], [`ExportError::Header`], or [`ExportError::Description`].
@@ -236,7 +236,7 @@ pub fn read_description(path: &Path) -> Result<ModelDescription, ExportError> {
     Ok(description)
 }
 
-/// Replaces a file that is taken from another one: nobody can read it who cannot read that.
+/// Atomically writes a file derived from `source`, with the same permissions as `source`.
 pub(crate) fn write_for_readers_of(
     source: &Path,
     path: &Path,
@@ -254,13 +254,13 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, ExportError> {
     fs::read(path).map_err(ExportError::io(path))
 }
 
-/// All metadata of a file with these bytes.
+/// Parses all metadata from the bytes of a safetensors file.
 pub(crate) fn metadata(bytes: &[u8]) -> Result<BTreeMap<String, String>, SafeTensorError> {
     let (_, header) = SafeTensors::read_metadata(bytes)?;
     Ok(header.metadata().clone().unwrap_or_default().into_iter().collect())
 }
 
-/// The library writes metadata in hash order: put the header's keys into canonical order.
+/// Re-encodes a file with canonically ordered header keys; the library writes them in hash order.
 pub(crate) fn sorted_header(bytes: &[u8]) -> Result<Vec<u8>, ExportError> {
     let (length, _) = SafeTensors::read_metadata(bytes)?;
     let (header, data) = bytes[8..].split_at(length);
@@ -271,7 +271,7 @@ pub(crate) fn sorted_header(bytes: &[u8]) -> Result<Vec<u8>, ExportError> {
     Ok(out)
 }
 
-/// A file up to its tensors, with room for so many bytes of them.
+/// Encodes the length prefix and padded header, reserving capacity for the tensor data.
 fn begin(header: &Value, room: usize) -> Result<Vec<u8>, ExportError> {
     let mut header = canonical_json(header).map_err(|e| ExportError::Header(e.to_string()))?;
     while !header.len().is_multiple_of(8) {
@@ -329,8 +329,8 @@ mod tests {
         }
     }
 
-    /// The same bytes as the format's own library writes, but for the order of the header's keys. The hashes of models
-    /// on file count on it.
+    /// The bytes match the safetensors library's except for the order of header keys. The hashes of stored models
+    /// depend on this.
     #[test]
     fn the_bytes_are_those_of_the_library() {
         let hidden = vec![3; 11];
@@ -382,7 +382,7 @@ mod tests {
         assert!(matches!(decode_model(b"", &layout), Err(ExportError::Format(_))));
     }
 
-    /// With the agency's own tensors the file has all of them, without it what is shared.
+    /// An agency's file contains all tensors; a file without an agency contains only the shared ones.
     #[test]
     fn a_file_of_what_is_shared_says_what_it_lacks() {
         let dir = tempfile::tempdir().unwrap();
@@ -415,7 +415,7 @@ mod tests {
         let metadata = giant.to_metadata().unwrap();
         write_model(&path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
         assert!(matches!(read_described(&path), Err(ExportError::Length { .. })));
-        // No width, no parameters, and still four billion layers to be listed.
+        // A width of zero gives no parameters, but the layout would still list four billion layers.
         giant.model = ModelSpec::Decoder(family::Decoder {
             layers: u32::MAX,
             width: 0,

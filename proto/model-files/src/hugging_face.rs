@@ -1,5 +1,5 @@
-//! The files with which Hugging Face's software loads a released model: what the model's family says about it, or
-//! those of [`peft`]. Knows no tensors.
+//! The companion files that Hugging Face libraries need to load a model: the model family's configuration, or the files
+//! of [`peft`].
 
 use std::path::{Path, PathBuf};
 
@@ -12,11 +12,11 @@ use crate::{peft, xgboost};
 /// Name of the file, in the same folder as `model.safetensors`.
 pub const FILE: &str = "config.json";
 
-/// Writes [`FILE`] beside a model file, for families that transformers know, and what [`peft`] has beside
-/// one of adapters, which is read for it. Returns the path of the configuration.
+/// Writes the companion files next to a model file: [`FILE`] for families that transformers supports, or the [`peft`]
+/// files for adapters, which are extracted from the model file. Returns the configuration's path.
 ///
 /// # Errors
-/// [`ExportError::Io`], and of adapters whatever is wrong with the model file.
+/// [`ExportError::Io`] or, for adapters, any error in the model file.
 pub fn write_config(
     beside: &Path,
     model: &ModelSpec,
@@ -28,7 +28,7 @@ pub fn write_config(
     for (name, content) in files(&file, model, data)? {
         let path = beside.with_file_name(name);
         let written = match name {
-            // Who calls the model file itself so keeps it, head and all.
+            // If the model file itself has this name, do not overwrite it: it also contains the head.
             peft::TENSORS if path == beside => continue,
             peft::TENSORS | xgboost::FILE => write_for_readers_of(beside, &path, &content),
             _ => tributary_files::replace(&path, &content, None),
@@ -39,10 +39,10 @@ pub fn write_config(
     Ok(last)
 }
 
-/// What [`write_config`] writes beside a model file with these bytes: names and contents, the configuration last.
+/// Returns the names and contents of the files that [`write_config`] writes, with the configuration last.
 ///
 /// # Errors
-/// Of adapters whatever is wrong with the model file.
+/// For adapters, any error in the model file.
 pub fn files(file: &[u8], model: &ModelSpec, data: &DataSpec) -> Result<Files, ExportError> {
     Ok(match model.family().export(data) {
         Export::Tensors => Vec::new(),
@@ -54,7 +54,7 @@ pub fn files(file: &[u8], model: &ModelSpec, data: &DataSpec) -> Result<Files, E
     })
 }
 
-/// [`write_config`] by what a released model file says about itself, wherever it came from.
+/// Calls [`write_config`] with the description in the model file's own metadata.
 ///
 /// # Errors
 /// As [`write_config`], and if the file describes no model.

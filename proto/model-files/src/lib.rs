@@ -1,7 +1,8 @@
-//! The released model: one safetensors file that says where it comes from.
+//! The files of a trained model: self-describing safetensors weights, the model card, provenance documents and exports
+//! for other libraries.
 //!
-//! Both sides write it (the aggregator releases, the simulator and agencies read), so it lives with
-//! what two parties must agree on. Knows layouts and files; no training, no rounds.
+//! The aggregator writes these files, and the simulator and agencies read them, so the formats belong in `proto/`. This
+//! crate is independent of training and of the round protocol.
 
 pub mod card;
 pub mod description;

@@ -1,8 +1,8 @@
-//! Released adapters as PEFT loads them: `peft.PeftModel.from_pretrained(base, folder)`.
+//! Exports adapters for `peft.PeftModel.from_pretrained(base, folder)`.
 //!
-//! PEFT asks for two files: one with the adapters alone, and one that says on which maps of the base they
-//! are. The head is in neither: it reads the mean over a text's tokens, which no class of transformers
-//! does. Knows a released file; no layout, no base.
+//! PEFT needs two files: the adapter tensors, and a configuration that lists the adapted modules of the base model. The
+//! classification head is in neither, because it uses mean pooling over tokens, which no transformers class does. Only
+//! the model file is needed, not the layout or base model.
 
 use std::collections::BTreeSet;
 
@@ -13,20 +13,20 @@ use tributary_job::family::AdapterExport;
 use crate::description::KEY_JOB;
 use crate::export::{ExportError, Files, sorted_header};
 
-/// Name of the file that says what the adapters are.
+/// Name of the adapter configuration file.
 pub const CONFIG: &str = "adapter_config.json";
 
-/// Name of the file with their tensors.
+/// Name of the adapter weights file.
 pub const TENSORS: &str = "adapter_model.safetensors";
 
-/// What stands before the base's own names.
+/// Prefix that PEFT adds to the base model's module names.
 const PREFIX: &str = "base_model.model.";
 
-/// What stands behind them, for the two parts of an adapter.
+/// Suffixes of the two LoRA matrices.
 const PARTS: [&str; 2] = [".lora_A.weight", ".lora_B.weight"];
 
-/// Both files of a released model, whose file has these bytes. None if no adapter is whole, since agencies
-/// keep a part of each.
+/// Builds both PEFT files from the bytes of a model file. Returns no files if no adapter is complete, because part of
+/// each is personalised.
 ///
 /// # Errors
 /// [`ExportError`].
@@ -49,7 +49,7 @@ pub(crate) fn files(model: &[u8], export: &AdapterExport<'_>) -> Result<Files, E
     Ok(vec![(TENSORS, tensors), (CONFIG, config)])
 }
 
-/// The maps of the base of which both parts of an adapter are there, by their names in a `BertModel`.
+/// Returns the `BertModel` names of the modules for which both LoRA matrices are present.
 fn adapted<'a>(names: &[&'a str]) -> BTreeSet<&'a str> {
     let [a, b] = PARTS.map(|part| -> BTreeSet<&'a str> {
         let names = names.iter().copied();
@@ -71,7 +71,7 @@ fn config(export: &AdapterExport<'_>, maps: &BTreeSet<&str>) -> Value {
         "bias": "none",
         "fan_in_fan_out": transposed,
         "use_rslora": false,
-        // Whole names: PEFT compares ends, and `output.dense` ends two maps of a block.
+        // Use full names: PEFT matches suffixes, and `output.dense` matches two modules per block.
         "target_modules": maps,
         "inference_mode": true,
     })
@@ -129,7 +129,7 @@ mod tests {
         }
     }
 
-    /// Writes a model file with its neighbours and returns the path of the configuration.
+    /// Writes a model file and its companion files; returns the configuration's path.
     fn release(path: &Path, description: &ModelDescription) -> Option<PathBuf> {
         let (layout, metadata) = (description.layout(), description.to_metadata().unwrap());
         write_model(path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
@@ -146,7 +146,7 @@ mod tests {
         let path = folder.path().join("model.safetensors");
         let description = adapters(&[LoraTarget::Query, LoraTarget::Down], Some(2));
         let config = json_of(&release(&path, &description).unwrap());
-        // Whoever got the model file alone makes the same of it.
+        // The same export can be produced from the model file alone.
         fs::remove_file(folder.path().join(TENSORS)).unwrap();
         assert_eq!(json_of(&write_config_of(&path).unwrap().unwrap()), config);
         assert_eq!(config["peft_type"], "LORA");
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(metadata[KEY_JOB], "ab12");
     }
 
-    /// What was released under the name that PEFT looks for is not replaced by a part of it.
+    /// A model file that has PEFT's weights file name is not overwritten by the extracted adapters.
     #[test]
     fn a_model_file_with_the_name_of_the_adapters_stays_whole() {
         let folder = tempfile::tempdir().unwrap();

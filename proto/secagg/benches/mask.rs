@@ -74,7 +74,7 @@ fn mask_large(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// One mask, once around: key expansion and ragged end included.
+/// Benchmarks a single mask, including key expansion and the final partial block.
 fn mask_single(criterion: &mut Criterion) {
     let mut group = group(criterion, "mask/single");
     let key = MaskKey::copied(&[7; 32]);

@@ -3,7 +3,7 @@
 //! holds. Both nodes encapsulate to each other, so that each can confirm, within
 //! one flight, that it holds the secrets of its direction. Key pairs and
 //! encapsulations are drawn by the cryptographic library from the operating
-//! system. It knows no message and no ratchet.
+//! system. This module is independent of the messages and the ratchet.
 //!
 //! ```text
 //! confirmation i->j = KDF(salt = H(transcript, i, j, ct_ij), ss_ij || x_ij)
@@ -21,14 +21,14 @@ use crate::keys::extract_and_expand;
 use crate::messages::{KEM_CIPHERTEXT, KEM_KEY, PublicKeys};
 use crate::secret::{ChainKey, KemSecret, SharedPoint};
 
-/// A node's secret halves for one epoch; the library wipes them when dropped.
+/// A node's private keys for one epoch. The library wipes them on drop.
 pub(crate) struct EpochKeys {
     x25519: PrivateKey,
     kem: DecapsulationKey,
 }
 
 impl EpochKeys {
-    /// Fresh keys and their public halves.
+    /// Generates fresh private keys and returns them with their public keys.
     pub(crate) fn generate() -> Result<(Self, PublicKeys), Fault> {
         Self::try_generate().ok_or(Fault::Crypto { what: "epoch key generation" })
     }
@@ -47,7 +47,7 @@ impl EpochKeys {
     /// The X25519 agreement with a peer's key.
     ///
     /// # Errors
-    /// What is wrong with the peer's key: a point of small order gives the
+    /// If the peer's key is invalid: a point of small order gives the
     /// all-zero secret, which is refused (RFC 7748, section 6.1).
     pub(crate) fn agree(&self, peer: &[u8; 32]) -> Result<SharedPoint, &'static str> {
         agree(&self.x25519, UnparsedPublicKey::new(&X25519, peer), (), |secret| {
@@ -115,15 +115,14 @@ pub(crate) fn confirmation(
     Ok(out)
 }
 
-/// One direction of a pair: who encapsulated, what was sent, what it holds.
+/// One of a pair's two encapsulations: its sender, ciphertext and shared secret.
 pub(crate) struct Direction<'a> {
     pub(crate) from: NodeIndex,
     pub(crate) ciphertext: &'a [u8; KEM_CIPHERTEXT],
     pub(crate) secret: &'a KemSecret,
 }
 
-/// The first link of the pair's ratchet; both nodes compute the same, whichever
-/// way round they name the directions.
+/// Derives the first chain key of the pair's ratchet. The order of the two directions does not affect the result.
 pub(crate) fn first_link(
     transcript: &Digest,
     one: &Direction<'_>,

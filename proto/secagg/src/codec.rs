@@ -1,19 +1,16 @@
-//! The canonical byte form of everything that is signed: a writer, a bounded
-//! reader, and the limits a reader holds a stranger to.
+//! Canonical encoding of signed data: a writer, a bounded reader, and size limits for untrusted input.
 //!
-//! Signatures, commitments and the context are over bytes, so a value must have
-//! exactly one encoding. Protocol buffers give no such promise (field order,
-//! unknown fields and default values may differ between encoders), therefore
-//! this crate writes its own frames and the gRPC layer carries them as opaque
-//! `bytes`. Numbers are little-endian and of fixed width, lists begin with their
-//! count, sets are bitmaps. A reader takes no byte more than it was given,
-//! allocates no more than the input justifies, and refuses what is left over.
-//! This module knows no message.
+//! Signatures, commitments and the context are computed over bytes, so a value must have exactly one encoding. Protocol
+//! buffers do not guarantee this: field order, unknown fields and default values may differ between encoders. This
+//! crate therefore encodes its own frames, and gRPC carries them as opaque `bytes`.
+//!
+//! Numbers are little-endian and of fixed width, lists begin with their count, and sets are bitmaps. The reader never
+//! reads past its input, bounds allocations by the input size, and rejects trailing bytes.
 
 use crate::CHUNK_LANES;
 use crate::params::MAX_ROSTER;
 
-/// What a decoder accepts. Everything larger is refused before it is read.
+/// Size limits for decoding. Larger input is rejected before it is parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Size of the roster; node sets must be over exactly this many nodes.
@@ -35,7 +32,7 @@ impl Limits {
     }
 }
 
-/// Why bytes are not a message of this protocol.
+/// An error in decoding a protocol message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The frame ends inside a field.
@@ -78,7 +75,7 @@ impl Writer {
         Self(Vec::new())
     }
 
-    /// Room for `capacity` bytes, so that a frame with secrets never moves.
+    /// Preallocates `capacity` bytes, so that no reallocation leaves a copy of a frame's secrets.
     pub(crate) fn with_capacity(capacity: usize) -> Self {
         Self(Vec::with_capacity(capacity))
     }
@@ -115,7 +112,7 @@ impl Writer {
         self.raw(data);
     }
 
-    /// Bytes of the packed lanes of a chunk, which follow.
+    /// Writes the length prefix, in bytes, of a chunk's packed lanes.
     pub(crate) fn length(&mut self, bytes: usize) {
         self.u32(u32::try_from(bytes).unwrap_or(u32::MAX));
     }
@@ -163,8 +160,8 @@ impl<'a> Reader<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// A list whose elements take at least `least` bytes each, at most `limit`
-    /// of them. Nothing is allocated for elements that cannot be there.
+    /// Reads a list of at most `limit` elements, each of at least `min_element_bytes` bytes. The count is checked
+    /// against the remaining input before allocating.
     pub(crate) fn list<T>(
         &mut self,
         limit: u16,
@@ -186,8 +183,7 @@ impl<'a> Reader<'a> {
         Ok(list)
     }
 
-    /// The packed lanes of a chunk; whether their number is right only the shape of
-    /// the round can tell.
+    /// Reads the packed lanes of a chunk. The caller must check their number against the round's shape.
     pub(crate) fn chunk(&mut self) -> Result<&'a [u8], DecodeError> {
         let length = self.u32()? as usize;
         if length > CHUNK_LANES * 4 {
@@ -196,7 +192,7 @@ impl<'a> Reader<'a> {
         self.raw(length)
     }
 
-    /// Bytes preceded by their length, at most `most` of them.
+    /// Reads a length-prefixed byte string of at most `max_bytes` bytes.
     pub(crate) fn blob(&mut self, most: usize) -> Result<Vec<u8>, DecodeError> {
         let length = self.u32()? as usize;
         if length > most {

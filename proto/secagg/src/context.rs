@@ -1,5 +1,5 @@
-//! The context of one attempt of one round: everything the parties must agree
-//! on, hashed by each of them from what it believes itself. It knows no keys.
+//! The context (`ctx`) of an attempt: a hash of everything that the parties must agree on. Each party computes it from
+//! its own state.
 
 use crate::digest::{Digest, hash};
 use crate::ids::NodeSet;
@@ -7,7 +7,7 @@ use crate::lanes::LaneBits;
 use crate::roster::Roster;
 use crate::vector::Shape;
 
-/// What a party itself believes about the attempt. A node fills it from its own
+/// A party's own view of the attempt. A node fills it from its own
 /// manifest, model state and log, never from the aggregator's message.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RoundView {
@@ -58,8 +58,8 @@ impl RoundView {
     }
 }
 
-/// Context of the messages that set up an epoch: its number, how often it began
-/// again, and who was left out for not opening a coin.
+/// Returns the context of the epoch setup messages. It covers the epoch number, the restart count and the nodes that
+/// were excluded for not revealing their coin.
 pub(crate) fn epoch_context(
     roster: &Roster,
     epoch: u32,

@@ -1,6 +1,5 @@
-//! Dealing one node's two seeds to the cohort: Shamir shares of both kinds, their
-//! hashes, and the sealed parcel for each holder. It knows the key schedule and
-//! the secret sharing, not the phases.
+//! Secret sharing of a node's self seed and escrow seed: the Shamir shares, their hashes, and the sealed parcel for
+//! each holder.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, RandomizedNonceKey, UnboundKey};
 use aws_lc_rs::error::Unspecified;
@@ -36,12 +35,10 @@ impl SharePair {
         escrow_share_hash(ctx, from, to, self.of_escrow.expose())
     }
 
-    /// Seals the pair for its holder: AES-256-GCM with context, dealer and holder
-    /// as associated data.
+    /// Seals the pair for its holder with AES-256-GCM. Context, dealer and holder are the associated data.
     ///
-    /// The key is meant for one message. A node whose disk was set back would use
-    /// it again for other shares, so the nonce is random all the same: two sealed
-    /// parcels then say nothing about each other.
+    /// The key is single-use, but a node whose disk was rolled back would reuse it for different shares. The nonce is
+    /// therefore random, so that two such parcels leak nothing about each other.
     pub(crate) fn seal(
         &self,
         key: &ShareKey,
@@ -211,8 +208,8 @@ mod tests {
             altered[at] ^= 1;
             assert!(open(&key, &ctx, from, to, &altered).is_none());
         }
-        // A disk that was set back seals other shares under the same key: the two
-        // ciphertexts must not cancel to the difference of the shares.
+        // After a disk rollback, a node encrypts different shares under the same key. The two ciphertexts must not
+        // reveal the difference of the shares.
         let again = dealt[1].1.seal(&key, &ctx, from, to, &mut rng).unwrap();
         let (first, second) = (dealt[2].1.of_self.expose(), dealt[1].1.of_self.expose());
         let leaked = (0..32).all(|i| sealed[NONCE + i] ^ again[NONCE + i] == first[i] ^ second[i]);
@@ -235,7 +232,7 @@ mod tests {
         assert_ne!(one[..NONCE], other[..NONCE]);
         let opened = SharePair::open(&key, &ctx, from, to, &other).unwrap().unwrap();
         assert_eq!(opened.of_escrow.expose(), &[2; 32]);
-        // As nodes of earlier versions open them.
+        // Decrypt the shares as nodes of earlier versions do.
         let plain = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.expose()).unwrap());
         let (nonce, sealed) = one.split_at_mut(NONCE);
         let opened = plain.open_in_place(read_nonce(nonce).unwrap(), aad(), sealed).unwrap();

@@ -1,5 +1,4 @@
-//! SHA-256 digests and the one way this crate hashes: over a length-prefixed
-//! label and length-prefixed parts. It knows nothing of what is hashed.
+//! SHA-256 digests with domain separation. Every hash covers a length-prefixed label and length-prefixed parts.
 
 use std::fmt;
 
@@ -42,7 +41,7 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// A text that should have been 64 hexadecimal digits and was not.
+/// The error for a string that is not exactly 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("expected 64 hexadecimal digits, found a text of {length} characters that is not that")]
 pub struct HexError {
@@ -70,11 +69,11 @@ pub fn hash(label: &str, parts: &[&[u8]]) -> Digest {
     hasher.finish()
 }
 
-/// [`hash`] for inputs that are too large to be in memory a second time.
+/// An incremental [`hash`], for inputs that are too large to copy.
 pub struct Hasher(Context);
 
 impl Hasher {
-    /// Begins with the label.
+    /// Starts a hash with its domain separation label.
     #[must_use]
     pub fn new(label: &str) -> Self {
         let mut hasher = Self(Context::new(&SHA256));
@@ -82,13 +81,13 @@ impl Hasher {
         hasher
     }
 
-    /// The next part.
+    /// Appends a part.
     pub fn part(&mut self, part: &[u8]) {
         self.long_part(part.len(), |take| take(part));
     }
 
-    /// The next part, which `pieces` gives piece by piece: exactly `length` bytes, or the hash is that of
-    /// no list of parts.
+    /// Appends a part that `pieces` supplies incrementally. The pieces must total exactly `length` bytes, or the length
+    /// prefix is wrong and the encoding invalid.
     pub fn long_part<R>(
         &mut self,
         length: usize,
@@ -98,7 +97,7 @@ impl Hasher {
         pieces(&mut |piece| self.0.update(piece))
     }
 
-    /// The hash.
+    /// Returns the digest.
     #[must_use]
     pub fn finish(self) -> Digest {
         let mut out = [0u8; 32];

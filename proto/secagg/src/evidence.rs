@@ -1,6 +1,5 @@
-//! Proof of a breach that a third party can check with nothing but the roster: the
-//! offender's own signed words against each other, or against what they must open
-//! to. It knows the messages and the sharing, not the phases.
+//! Proofs of protocol violations, which a third party can verify with only the roster. A proof consists of signed
+//! messages that contradict each other or a commitment.
 
 use crate::codec::{DecodeError, Limits, Reader, Writer};
 use crate::dealing::{escrow_share_hash, self_share_hash};
@@ -13,23 +12,22 @@ use crate::roster::Roster;
 use crate::secret::{EscrowSeed, SelfSeed};
 use crate::shamir::Interpolation;
 
-/// Signed messages that together prove who broke the protocol, whoever else lies. The
-/// messages are frames as they travelled.
+/// Signed frames that together prove which party violated the protocol, even if other parties lie.
 ///
-/// Only [`Evidence::AlteredRelay`] can be rebutted: a dealer who signed two commits and a
-/// holder together can show an honest aggregator's relay beside the other commit, and the
-/// aggregator then shows the dealer's [`Evidence::Equivocation`].
+/// Only [`Evidence::AlteredRelay`] can be rebutted. A dealer that signed two commits can collude with a holder to
+/// present an honest aggregator's relay with the other commit. The aggregator then presents the dealer's
+/// [`Evidence::Equivocation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Evidence {
     /// Two different messages of one kind in one context by one party.
     Equivocation {
-        /// The one.
+        /// The first message.
         first: Vec<u8>,
-        /// The other.
+        /// The conflicting message.
         second: Vec<u8>,
     },
-    /// A holder revealed another share than the one it had accepted: its ready names the
-    /// relay it worked with, the relay holds the hash of the share.
+    /// A holder revealed a share that differs from the one it accepted. Its `Ready` identifies the relay, which
+    /// contains the hash of the share.
     BadShare {
         /// The holder's `Ready`.
         ready: Vec<u8>,
@@ -38,22 +36,21 @@ pub enum Evidence {
         /// The holder's `UnmaskShares`.
         shares: Vec<u8>,
     },
-    /// A node revealed another share of its own seed than it had kept.
+    /// A node revealed a share of its own seed that differs from the one it committed to.
     BadOwnShare {
-        /// Its `RoundCommit`.
+        /// The dealer's `RoundCommit`.
         commit: Vec<u8>,
-        /// Its `UnmaskShares`.
+        /// The dealer's `UnmaskShares`.
         shares: Vec<u8>,
     },
-    /// Shares that all match the dealer's hashes open to something else than the
-    /// dealer had committed to.
+    /// Shares that all match the dealer's hashes reconstruct a value that contradicts the dealer's commitment.
     BadDealing {
-        /// The dealer's `RoundCommit`; it says who has which slot.
+        /// The dealer's `RoundCommit`, which lists each holder's slot.
         commit: Vec<u8>,
         /// `UnmaskShares` of `shamir_t` holders.
         shares: Vec<Vec<u8>>,
     },
-    /// The aggregator passed on another parcel than the dealer had signed.
+    /// The aggregator relayed a parcel that differs from the one the dealer signed.
     AlteredRelay {
         /// The dealer's `RoundCommit`.
         commit: Vec<u8>,
@@ -62,21 +59,21 @@ pub enum Evidence {
     },
 }
 
-/// Why something is not evidence.
+/// The reason why evidence fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EvidenceError {
     /// A frame in it cannot be read.
     #[error("a message in the evidence cannot be read: {0}")]
     Unreadable(#[from] DecodeError),
-    /// It can be read and proves nothing.
+    /// The frames decode but prove no violation.
     #[error("it proves nothing: {0}")]
     Inconclusive(&'static str),
 }
 
-const NOTHING: EvidenceError = EvidenceError::Inconclusive("every message is as it must be");
+const NOTHING: EvidenceError = EvidenceError::Inconclusive("all messages follow the protocol");
 
 impl Evidence {
-    /// Who broke the protocol, in words and by name.
+    /// Verifies the evidence, and returns the offending party with a description of the violation.
     ///
     /// # Errors
     /// [`EvidenceError`] if the messages prove nothing.
@@ -160,13 +157,13 @@ fn equivocation(
         (NodeMessage::decode(first, limits), NodeMessage::decode(second, limits))
     {
         if one.kind() != other.kind() || one.context() != other.context() {
-            return Err(EvidenceError::Inconclusive("the messages are about different things"));
+            return Err(EvidenceError::Inconclusive("the messages differ in kind or context"));
         }
         let (Some(a), Some(b)) = (one.signed_statement(), other.signed_statement()) else {
             return Err(EvidenceError::Inconclusive("messages of this kind are not signed"));
         };
         if a.0 == b.0 {
-            return Err(EvidenceError::Inconclusive("what is signed is the same"));
+            return Err(EvidenceError::Inconclusive("the signed statements are identical"));
         }
         let signer =
             roster.members.iter().zip(0u16..).find(|(key, _)| {
@@ -180,23 +177,23 @@ fn equivocation(
     let one = ServerMessage::decode(first, limits)?;
     let other = ServerMessage::decode(second, limits)?;
     if one.kind() == Kind::Abort {
-        return Err(EvidenceError::Inconclusive("every node may hear another reason of an end"));
+        return Err(EvidenceError::Inconclusive("abort reasons may differ between nodes"));
     }
     if one.kind() != other.kind() || one.context() != other.context() {
-        return Err(EvidenceError::Inconclusive("the messages are about different things"));
+        return Err(EvidenceError::Inconclusive("the messages differ in kind or context"));
     }
     let (Some(a), Some(b)) = (one.signed_statement(), other.signed_statement()) else {
         return Err(EvidenceError::Inconclusive("messages of this kind are not signed"));
     };
     if a.0 == b.0 {
-        return Err(EvidenceError::Inconclusive("what is signed is the same"));
+        return Err(EvidenceError::Inconclusive("the signed statements are identical"));
     }
     let key = &roster.aggregator;
     if key.verify(&a.0.0, &a.1).is_err() || key.verify(&b.0.0, &b.1).is_err() {
         return Err(EvidenceError::Inconclusive("the aggregator did not sign both messages"));
     }
-    // Every node gets its own relay, so two of them contradict each other only if they
-    // are for one node: their parcels say for whom.
+    // Each node gets its own relay, so two relays contradict each other only if their parcels have the same recipient
+    // or their committed sets differ.
     if let (ServerMessage::ShareRelay(one), ServerMessage::ShareRelay(other)) = (&one, &other) {
         let to = |relay: &ShareRelay| relay.parcels.first().map(|parcel| parcel.to);
         if to(one) != to(other) && one.committed == other.committed {
@@ -357,7 +354,7 @@ fn altered_relay(
     Err(NOTHING)
 }
 
-/// A commit and whose it is.
+/// Decodes a `RoundCommit` and identifies its signer.
 fn signed_commit(
     roster: &Roster,
     limits: &Limits,
@@ -370,7 +367,7 @@ fn signed_commit(
     Ok((signer, commit))
 }
 
-/// Shares and who revealed them.
+/// Decodes an `UnmaskShares` and identifies its signer.
 fn signed_shares(
     roster: &Roster,
     limits: &Limits,
@@ -392,5 +389,5 @@ fn signer_of<M: SignedMessage>(roster: &Roster, message: &M) -> Result<NodeIndex
         .zip(0u16..)
         .find(|(key, _)| signed(key))
         .map(|(_, node)| NodeIndex(node))
-        .ok_or(EvidenceError::Inconclusive("nobody on the roster signed a message"))
+        .ok_or(EvidenceError::Inconclusive("a message is not signed by any roster member"))
 }

@@ -1,5 +1,4 @@
-//! Why a state machine refused to go on, and whose doing it was. It knows the
-//! parties and nothing of the protocol's phases.
+//! Errors of the protocol state machines, with the party that is to blame.
 
 use crate::identity::IdentityError;
 use crate::ids::{NodeIndex, Party};
@@ -13,51 +12,50 @@ pub enum Fault {
     PeerMisbehaved {
         /// The party that is blamed.
         who: Party,
-        /// What it did.
+        /// Description of the violation.
         what: String,
     },
-    /// A message is bad and either the node it is said to be from or the aggregator
-    /// that passed it on is to blame; from here nobody can tell which. Their signed
-    /// messages can (see [`crate::Evidence`]).
+    /// A relayed message is invalid, and the recipient cannot determine whether its sender or the aggregator is at
+    /// fault. Their signed messages can settle this (see [`crate::Evidence`]).
     #[error("node {node} or the aggregator broke the protocol: {what}")]
     Disputed {
         /// The node.
         node: NodeIndex,
-        /// What was bad.
+        /// Description of the defect.
         what: String,
     },
-    /// A party works from other facts than this one (model, parameters, version).
+    /// Another party uses a different model, parameters or version.
     #[error("{who} disagrees with this party: {what}")]
     Incompatible {
         /// The party that disagrees.
         who: Party,
-        /// About what.
+        /// Description of the mismatch.
         what: String,
     },
-    /// A message of another attempt, epoch or of a party that is out.
+    /// A message belongs to another attempt or epoch, or comes from a party that no longer participates.
     #[error("{who} sent something that is out of date: {what}")]
     Stale {
         /// The sender.
         who: Party,
-        /// What it was.
+        /// Description of the message.
         what: String,
     },
-    /// The calling program used the machine against its rules.
+    /// The caller violated the state machine's contract.
     #[error("the calling program misused the protocol: {what}")]
     Misuse {
-        /// What it did.
+        /// Description of the misuse.
         what: String,
     },
-    /// The cryptographic library failed where it cannot fail in good order.
+    /// The cryptographic library failed unexpectedly.
     #[error("the cryptographic library failed: {what}")]
     Crypto {
-        /// During what.
+        /// The operation that failed.
         what: &'static str,
     },
 }
 
 impl Fault {
-    /// The one party that is blamed, if it is one.
+    /// Returns the party at fault, if exactly one can be identified.
     #[must_use]
     pub fn blamed(&self) -> Option<Party> {
         match self {
@@ -69,7 +67,7 @@ impl Fault {
         }
     }
 
-    /// Everybody who may be to blame.
+    /// Returns all parties that may be at fault.
     #[must_use]
     pub fn suspects(&self) -> Vec<Party> {
         match self {

@@ -1,5 +1,5 @@
-//! What differs where the cryptographic library is a module in FIPS mode: seeds, nonces and masks are then the module's.
-//! Messages have the same form, so such nodes work with all others. It knows no message and no phase.
+//! FIPS mode, in which the cryptographic module generates the seeds, nonces and masks. The message format is the same,
+//! so FIPS nodes interoperate with all other nodes.
 
 use rand_core::{RngCore, impls};
 
@@ -8,8 +8,8 @@ pub(crate) fn is_on() -> bool {
     aws_lc_rs::try_fips_mode().is_ok()
 }
 
-/// Ends the process, as the module does when a test of its own fails. For calls that cannot fail with our arguments and
-/// have no way to say so: to go on would send a vector without its mask.
+/// Aborts the process, as the FIPS module does when a self-test fails. This is for calls that cannot fail with our
+/// arguments and cannot return an error, where continuing would send an unmasked vector.
 pub(crate) fn halt() -> ! {
     std::process::abort()
 }

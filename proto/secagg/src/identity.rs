@@ -1,5 +1,4 @@
-//! Long-lived Ed25519 identities: who signs, and who is believed. Certified out
-//! of band; these are not the TLS keys. It knows nothing of what is signed.
+//! Long-lived Ed25519 signing identities. They are certified out of band, and are separate from the TLS keys.
 
 use std::fmt;
 
@@ -131,13 +130,13 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// What can be wrong with keys and signatures.
+/// An error in a key or signature operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// The signature is not this key's signature of this message.
     #[error("the signature does not verify")]
     BadSignature,
-    /// The document is no Ed25519 key.
+    /// The document is not an Ed25519 key.
     #[error("the document is no Ed25519 private key in PKCS#8; restore it or enrol again")]
     Pkcs8,
     /// The cryptographic library failed.

@@ -1,5 +1,4 @@
-//! Who a message is about: positions in the roster, sets of them, and parties.
-//! It knows nothing of keys or rounds.
+//! Identifiers of protocol participants: roster indices, node sets and parties.
 
 use std::fmt;
 
@@ -65,7 +64,7 @@ impl NodeSet {
         Self::of(roster, (0..roster).map(NodeIndex))
     }
 
-    /// The named nodes; indices outside the roster are left out.
+    /// Creates a set of the given nodes, ignoring indices outside the roster.
     #[must_use]
     pub fn of(roster: u16, nodes: impl IntoIterator<Item = NodeIndex>) -> Self {
         let mut set = Self::new(roster);
@@ -158,7 +157,7 @@ impl NodeSet {
         self.combined(other, |a, b| a & !b)
     }
 
-    /// Byte by byte; where the other set is over a smaller roster it has nobody.
+    /// Combines the bitmaps byte by byte. A shorter `other` is padded with zeros.
     fn combined(&self, other: &Self, with: impl Fn(u8, u8) -> u8) -> Self {
         let others = other.bits.iter().copied().chain(std::iter::repeat(0));
         let bits = self.bits.iter().zip(others).map(|(a, b)| with(*a, b)).collect();

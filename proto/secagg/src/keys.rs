@@ -1,6 +1,6 @@
 //! The key schedule: HKDF-SHA-256 (RFC 5869) with one label per key, and the
 //! hashes that commit to keys. Info strings and hash inputs are length-prefixed,
-//! so no two derivations can meet. It knows no message and no phase.
+//! so no two derivations can collide.
 //!
 //! ```text
 //! chain[s+1] = Expand(chain[s], "ratchet")
@@ -41,7 +41,7 @@ pub(crate) fn extract_and_expand(
 }
 
 impl ChainKey {
-    /// The next link; the caller drops (and so wipes) this one.
+    /// Derives the next chain key. The caller drops, and thereby wipes, the current one.
     pub(crate) fn ratchet(&self) -> Result<Self, Fault> {
         Self::filled(|out| expand(self.expose(), "ratchet", &[], out))
     }
@@ -62,8 +62,8 @@ impl ChainKey {
         ShareKey::filled(|out| expand(self.expose(), "share", &parts, out))
     }
 
-    /// The key of the pair's acknowledgement tags under `ctx`. It does not hang
-    /// on the edge, because edges of dropped nodes are opened by the aggregator.
+    /// Derives the key of the pair's acknowledgement tags under `ctx`. It is independent of the edge, because the
+    /// aggregator opens the edges of dropouts.
     pub(crate) fn ack_key(&self, ctx: &Digest) -> Result<AckKey, Fault> {
         AckKey::filled(|out| expand(self.expose(), "acknowledgement", &[&ctx.0], out))
     }
@@ -113,8 +113,7 @@ impl EscrowSeed {
         Ok(sealed)
     }
 
-    /// Opens what [`Self::seal`] sealed; whether it is the right edge only its
-    /// tag can tell.
+    /// Decrypts an edge sealed by [`Self::seal`]. The caller must verify the result against the edge tag.
     pub(crate) fn open(
         &self,
         ctx: &Digest,
@@ -153,7 +152,7 @@ impl AckKey {
     }
 }
 
-/// Comparison whose time does not depend on where two tags differ.
+/// Compares two tags in constant time.
 pub(crate) fn same(a: &[u8], b: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(a, b).is_ok()
 }

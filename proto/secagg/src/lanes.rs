@@ -1,9 +1,8 @@
-//! Vectors of lanes modulo `2^b`, and their packed bytes.
+//! Vectors of lanes modulo `2^b`, and their packed encoding.
 //!
-//! A vector is worked on in machine words - 16 bits wide if `b <= 16`, else 32 -
-//! and travels with `b` bits a lane. Since `2^b` divides `2^16` and `2^32`, the
-//! words may wrap as they like: only the lowest `b` bits mean anything, and
-//! packing keeps exactly those. This module knows no mask, message or phase.
+//! In memory a lane is a machine word: 16 bits wide if `b <= 16`, else 32. On the wire it takes `b` bits. Since `2^b`
+//! divides the word's modulus, arithmetic may wrap: only the lowest `b` bits are significant, and packing keeps exactly
+//! those.
 
 use std::fmt;
 use std::ops::Range;
@@ -21,7 +20,7 @@ impl LaneBits {
     /// All 32 bits of a word.
     pub const FULL: Self = Self(32);
 
-    /// `bits` bits a lane; `None` outside 1 to 32.
+    /// Creates a lane width; `None` outside 1 to 32.
     #[must_use]
     pub const fn new(bits: u8) -> Option<Self> {
         if bits >= 1 && bits <= 32 { Some(Self(bits)) } else { None }
@@ -46,8 +45,7 @@ impl LaneBits {
     }
 }
 
-/// A vector of lanes. It may hold a node's own vector: it is printed by its length
-/// only.
+/// A vector of lanes. `Debug` omits the values, because they may be a node's unmasked vector.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Lanes {
     /// 16-bit words, for up to 16 bits a lane.
@@ -57,7 +55,7 @@ pub enum Lanes {
 }
 
 impl Lanes {
-    /// `length` zeros in the words that `bits` calls for.
+    /// Creates `length` zero lanes with the word size that `bits` requires.
     #[must_use]
     pub fn zeros(bits: LaneBits, length: usize) -> Self {
         if bits.is_narrow() { Self::Narrow(vec![0; length]) } else { Self::Wide(vec![0; length]) }
@@ -78,7 +76,7 @@ impl Lanes {
         self.len() == 0
     }
 
-    /// Whether the words are those that `bits` calls for.
+    /// Returns whether the word size is the one that `bits` requires.
     #[must_use]
     pub fn fits(&self, bits: LaneBits) -> bool {
         matches!(self, Self::Narrow(_)) == bits.is_narrow()
@@ -124,7 +122,7 @@ impl Lanes {
         self.pack_range(bits, chunk_range(self.len(), index))
     }
 
-    /// Adds packed lanes to those from `first` on; what lies past the end is left out.
+    /// Adds packed lanes to this vector, starting at lane `first`. Lanes past the end are ignored.
     pub(crate) fn add_packed(&mut self, bits: LaneBits, first: usize, bytes: &[u8]) {
         match self {
             Self::Narrow(words) => {
@@ -189,7 +187,7 @@ pub(crate) fn chunk_range(length: usize, index: usize) -> Range<usize> {
     first..(first + CHUNK_LANES).min(length)
 }
 
-/// Whether bytes are the one encoding of `lanes` lanes.
+/// Returns whether `bytes` is a canonical encoding of `lanes` lanes.
 pub(crate) fn is_packed(bits: LaneBits, lanes: usize, bytes: &[u8]) -> bool {
     let used = lanes * usize::from(bits.bits()) % 8;
     bytes.len() == bits.packed_bytes(lanes)

@@ -1,8 +1,8 @@
 //! Secure aggregation as IO-free state machines.
 //!
-//! Nodes hold vectors of lanes modulo `2^b`; the aggregator learns the sum over the
-//! survivors of a round and nothing else, even if it and up to `C` nodes are
-//! malicious. `PROTOCOL.md` beside this crate is the protocol in words.
+//! Nodes hold vectors of lanes modulo `2^b`. The aggregator learns the sum over the survivors of a round and nothing
+//! else, even if it and up to `C` nodes are malicious. `PROTOCOL.md` in this crate specifies the protocol and defines
+//! the notation.
 //!
 //! ```text
 //! epoch   NodeEpochHello -> NodeEpochPeers -> NodeEpochKem -> NodeEpoch     ServerEpoch
@@ -10,11 +10,10 @@
 //!                                                            ServerRound::open -> handle / deadline / ...
 //! ```
 //!
-//! The crate knows no network, clock, file, data base, model or privacy
-//! accounting. Messages go in, messages and requests to the caller come out.
-//! Randomness that the protocol draws itself (seeds, coefficients, coins)
-//! is passed in; key pairs and encapsulations come from the generator
-//! of the cryptographic library. Room for long values is passed in, too ([`Scratch`]).
+//! The crate is independent of networks, clocks, files, databases, models and privacy accounting. A state machine
+//! consumes messages, and returns messages and requests for the caller. The caller supplies the randomness for seeds,
+//! coefficients and coins, and the storage for large values ([`Scratch`]). Key pairs and encapsulations use the
+//! cryptographic library's generator.
 
 mod agreement;
 mod codec;

@@ -1,6 +1,5 @@
-//! Packing of words to `b` bits a lane and back. The width is a constant of the
-//! inner loop, so that shifts and masks are known when it is compiled; 32 lanes
-//! fill exactly `b` 32-bit words. It knows bits and bytes only.
+//! Packing of words to `b` bits per lane, and unpacking. The width is a const parameter of the inner loop, so shifts
+//! and masks are known at compile time. 32 lanes fill exactly `b` 32-bit words.
 
 use std::iter::repeat;
 
@@ -12,7 +11,7 @@ use crate::lanes::LaneBits;
 /// Lanes that are packed together: 32 lanes of `b` bits are `b` words.
 const GROUP: usize = 32;
 
-/// A word that lanes are worked on in.
+/// A machine word that holds one lane.
 pub(crate) trait Word: Copy {
     fn to_u32(self) -> u32;
     fn plus(self, value: u32) -> Self;
@@ -54,7 +53,7 @@ pub(crate) fn pack<W: Word>(bits: LaneBits, words: &[W]) -> Vec<u8> {
     pack_behind(&[], bits, words)
 }
 
-/// [`pack`], behind the bytes of `head`.
+/// Like [`pack`], with `head` as a prefix.
 pub(crate) fn pack_behind<W: Word>(head: &[u8], bits: LaneBits, words: &[W]) -> Vec<u8> {
     // Whole groups; the caller's vector ends inside the last one.
     let groups = words.len().div_ceil(GROUP);
@@ -69,8 +68,8 @@ pub(crate) fn pack_behind<W: Word>(head: &[u8], bits: LaneBits, words: &[W]) -> 
 
 /// Adds packed lanes to `words`, in order, as far as both go.
 pub(crate) fn add<W: Word>(bits: LaneBits, bytes: &[u8], words: &mut [W]) {
-    // Compiled once for each instruction set; the same operations, hence the same lanes. It makes
-    // unpacking half as fast again; packing, which is a chain of shifts, gains nothing.
+    // Compiled once per instruction set, with identical results. This makes unpacking 1.5 times as fast. Packing is a
+    // chain of shifts and would gain nothing.
     Arch::new().dispatch(
         #[inline(always)]
         || {
@@ -96,14 +95,14 @@ pub(crate) fn add_packed(bits: LaneBits, bytes: &[u8], sum: &mut [u8]) {
     for (block, sum) in blocks.chunks_exact(8 * bits).zip(sums.chunks_exact_mut(8 * bits)) {
         add_block(&highest, block, sum);
     }
-    // What is left is no whole block; it is added with zeros behind.
+    // The remainder is padded with zeros to a full block.
     let padded = |bytes: &[u8]| bytes.iter().copied().chain(repeat(0)).take(8 * bits).collect();
     let (last, mut last_sum): (Vec<u8>, Vec<u8>) = (padded(rest), padded(rest_of_sum));
     add_block(&highest, &last, &mut last_sum);
     rest_of_sum.iter_mut().zip(last_sum).for_each(|(byte, value)| *byte = value);
 }
 
-/// 64 lanes. A carry from one word to the next ends in the lane that lies in both.
+/// Adds a block of 64 lanes. A carry between two words stays within the lane that spans them.
 #[inline(always)]
 fn add_block(highest: &[u64], block: &[u8], sum: &mut [u8]) {
     let mut carry = false;
@@ -132,8 +131,8 @@ fn pack_width<const BITS: usize, W: Word>(words: &[W], out: &mut [u8]) {
     }
 }
 
-/// 32 lanes into `BITS` words. The lanes are written out one by one, so that every
-/// index and shift is known when it is compiled and nothing goes through memory.
+/// Packs 32 lanes into `BITS` words. The loop is unrolled, so that indices and shifts are compile-time constants and
+/// values stay in registers.
 #[inline]
 fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP], out: &mut [u8]) {
     let words = out.as_chunks_mut::<4>().0;
@@ -168,7 +167,7 @@ fn add_width<const BITS: usize, W: Word>(bytes: &[u8], words: &mut [W]) {
             *word = word.plus(value);
         }
     }
-    // What is left of the lanes is no whole group; its bytes are read with zeros behind.
+    // The remaining lanes form a partial group, which is padded with zeros.
     if !left.is_empty() {
         for (word, value) in left.iter_mut().zip(unpack_group::<BITS>(last)) {
             *word = word.plus(value);
@@ -176,7 +175,7 @@ fn add_width<const BITS: usize, W: Word>(bytes: &[u8], words: &mut [W]) {
     }
 }
 
-/// Up to `BITS` words of bytes into 32 lanes; what is missing counts as zero.
+/// Unpacks up to `BITS` words into 32 lanes. Missing bytes count as zero.
 #[inline(always)]
 fn unpack_group<const BITS: usize>(bytes: &[u8]) -> [u32; GROUP] {
     let mut packed = [0u32; GROUP + 1];

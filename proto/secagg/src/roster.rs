@@ -1,5 +1,5 @@
-//! Who takes part in a job: the members' keys, the aggregator's key and the
-//! thresholds, fixed for the life of the job. It knows no epoch and no round.
+//! The roster of a job: the members' keys, the aggregator's key and the thresholds. It is fixed for the lifetime of the
+//! job.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,8 @@ impl Roster {
         Self::unmasked(job, members, aggregator, thresholds)
     }
 
-    /// The roster of a simulation that masks nothing, whose thresholds protect nobody: see [`Thresholds::unmasked`].
+    /// Builds a roster for a simulation without masking. Its thresholds give no protection: see
+    /// [`Thresholds::unmasked`].
     ///
     /// # Errors
     /// If a key occurs twice, or the number of members is not `thresholds.n`.
@@ -84,7 +85,7 @@ impl Roster {
         }
     }
 
-    /// Position of a key, or `None` if it is nobody's.
+    /// Returns the index of the member with this key, if there is one.
     #[must_use]
     pub fn index_of(&self, key: &VerifyingKey) -> Option<NodeIndex> {
         let position = self.members.iter().position(|member| member == key)?;

@@ -1,6 +1,5 @@
-//! Distinct types for distinct secrets. Each lives on the heap (so that moving it
-//! leaves no copy behind), is wiped when dropped, cannot be cloned or serialised
-//! and prints `<redacted>`. This module knows no key schedule.
+//! A distinct type for each kind of secret. A secret is stored on the heap, so that a move leaves no copy. It is wiped
+//! on drop, cannot be cloned or serialised, and prints as `<redacted>`.
 
 /// Declares a 32-byte secret.
 macro_rules! secret32 {
@@ -69,9 +68,9 @@ secret32! {
     SelfSeed;
     /// `z_u`, key under which a node escrows its edges under one context.
     EscrowSeed;
-    /// A share of somebody's self seed.
+    /// A share of a node's self seed.
     SelfShare;
-    /// A share of somebody's escrow key.
+    /// A share of a node's escrow key.
     EscrowShare;
     /// Key of one mask stream.
     MaskKey;

@@ -1,19 +1,14 @@
 //! Shamir's secret sharing (1979) over GF(2^8), 32 bytes in parallel.
 //!
-//! The field is that of AES (`x^8 + x^4 + x^3 + x + 1`). All scalars of the
-//! algebra - share slots and Lagrange coefficients - are public; secrets,
-//! coefficients and shares only ever pass through additions and through
-//! multiplications by a public scalar, done on packed words without tables. So
-//! neither a branch nor an address depends on a secret. Every coefficient above
-//! the constant one is uniform over the whole field, **zero included**: leaving
-//! zero out would make `t - 1` shares tell something.
-//!
-//! This module knows neither nodes nor what is shared.
+//! The field is that of AES (`x^8 + x^4 + x^3 + x + 1`). Share slots and Lagrange coefficients are public. Secrets,
+//! polynomial coefficients and shares are only added, or multiplied by a public scalar, on packed words without lookup
+//! tables. No branch or memory address therefore depends on a secret. Every non-constant coefficient is uniform over
+//! the whole field, **zero included**: excluding zero would let `t - 1` shares leak information.
 
 use rand_core::RngCore;
 use zeroize::{Zeroize, Zeroizing};
 
-/// Why a sharing can be neither made nor opened.
+/// An error in dealing shares or reconstructing a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ShamirError {
     /// The threshold is zero or above the number of slots.
@@ -40,8 +35,8 @@ pub enum ShamirError {
     },
 }
 
-/// Deals shares of `secret`, one per slot and in the order of `slots`; any
-/// `threshold` of them open it and fewer say nothing.
+/// Deals one share of `secret` per slot, in the order of `slots`. Any `threshold` shares reconstruct the secret, and
+/// fewer reveal nothing.
 ///
 /// # Errors
 /// [`ShamirError`] if the threshold does not fit, or a slot is zero or repeated.
@@ -100,7 +95,7 @@ impl Interpolation {
         Ok(Self { weights: slots.iter().map(weight).collect() })
     }
 
-    /// The secret behind `shares`, given in the order of the slots.
+    /// Reconstructs the secret from `shares`, which are in slot order.
     ///
     /// # Errors
     /// [`ShamirError::ShareCount`] if their number is not that of the slots.

@@ -1,11 +1,9 @@
-//! Vectors in chunks of packed lanes: their hashes, their roots, and checking
-//! a stream of them that may come from anybody. It knows no mask and
-//! no phase.
+//! Chunk hashes and root hashes of vectors, and validation of untrusted chunk streams.
 
 use crate::digest::{Digest, Hasher, hash};
 use crate::lanes::{LaneBits, Lanes, chunk_count, chunk_range, is_packed};
 
-/// What a vector is; it separates the hashes of masked vectors and of sums.
+/// The role of a vector, for domain separation between the hashes of masked vectors and of sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VectorKind {
     /// A node's masked vector.
@@ -51,15 +49,15 @@ impl ChunkStream {
         u32::try_from(self.hashes.len()).unwrap_or(u32::MAX)
     }
 
-    /// Whether these are the bytes that were taken at this position.
+    /// Returns whether `bytes` equals the chunk that was accepted at `position`.
     pub(crate) fn took(&self, position: usize, bytes: &[u8]) -> bool {
         self.hashes.get(position) == Some(&chunk_hash(self.kind, &self.ctx, position, bytes))
     }
 
-    /// Takes a chunk; whether it is new. One that was taken before and is the same is not.
+    /// Validates and records a chunk. Returns `false` for an identical repetition.
     ///
     /// # Errors
-    /// What is wrong with it, to be said about its sender.
+    /// A description of the sender's violation.
     pub(crate) fn accept(&mut self, index: u32, bytes: &[u8]) -> Result<bool, String> {
         let position = index as usize;
         let found = chunk_hash(self.kind, &self.ctx, position, bytes);
@@ -88,10 +86,10 @@ impl ChunkStream {
         Ok(true)
     }
 
-    /// The root, once every lane is there.
+    /// Returns the root of the complete vector.
     ///
     /// # Errors
-    /// How many chunks are there, if they are too few.
+    /// If chunks are missing; the message gives the count.
     pub(crate) fn root(&self) -> Result<Digest, String> {
         let due = chunk_count(self.shape.length);
         if self.hashes.len() != due {

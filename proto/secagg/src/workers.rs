@@ -1,11 +1,10 @@
-//! Work on many pieces by a few threads that end before the call returns. It
-//! knows nothing of the pieces.
+//! A parallel map on scoped threads.
 
 use std::num::NonZeroUsize;
 use std::sync::Mutex;
 
-/// `work` on every piece, results in the order of the pieces. One thread means
-/// the calling one; no thread outlives the call.
+/// Applies `work` to every piece and returns the results in order. With one thread the work runs on the calling thread.
+/// No thread outlives the call.
 pub(crate) fn map<T: Send, R: Send>(
     threads: NonZeroUsize,
     pieces: Vec<T>,

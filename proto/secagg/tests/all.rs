@@ -1,5 +1,5 @@
-//! All integration tests of this crate as one program: each program more is linked by itself.
-//! Those with an allocator of their own stand alone.
+//! This crate's integration tests as one binary, to save link time. Tests with a custom allocator are separate
+//! binaries.
 
 mod common;
 mod constant_time;

@@ -1,18 +1,14 @@
-//! Whether the time of what handles secrets tells anything of them: Welch's t test
-//! over two classes of inputs, after Reparaz, Balasch, Verbauwhede, *dude, is my code
-//! constant time?* (DATE 2017). Both classes are measured in turns, in random order,
-//! and the slowest measurements are cropped at several percentiles.
+//! Timing-leak tests for code that handles secrets. They apply Welch's t test to two classes of inputs, following
+//! Reparaz, Balasch, Verbauwhede, *dude, is my code constant time?* (DATE 2017). The classes are interleaved in random
+//! order, and the slowest measurements are cropped at several percentiles.
 //!
-//! What it can show: that a dependence of the size of an early exit, a branch or a
-//! table is there on this machine, with this compiler; two deliberately leaky
-//! functions stand beside the real ones and must be found, so the test can fail.
-//! What it cannot show: that there is no dependence. It sees neither inputs it does
-//! not try, nor other processors, nor power or radiation, nor leaks of a cycle or two
-//! in a function of thousands. That the sources have neither branch nor address from a
-//! secret is what the review of `shamir.rs`, `keys.rs` and `mask/` has to say.
+//! The tests can detect a leak as large as an early exit, a branch or a table lookup, on this machine and with this
+//! compiler. Two deliberately leaky functions serve as positive controls. The tests cannot prove the absence of leaks:
+//! they do not cover untried inputs, other processors, power or radiation, or a leak of a cycle or two in thousands.
+//! Only review of `shamir.rs`, `keys.rs` and `mask/` establishes that no branch or address depends on a secret.
 //!
-//! It is lenient, so that a busy machine does not fail it: a cell fails only if every
-//! one of several repeats gives |t| above the threshold, while the leaks are far above.
+//! To tolerate a busy machine, a case fails only if |t| exceeds the threshold in every repeat. The controls exceed it
+//! by far.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -28,13 +24,13 @@ use tributary_secagg::shamir::{Interpolation, deal};
 /// |t| below which a cell passes; 4.5 is the usual bound for "leaks" on a quiet machine.
 const LENIENT: f64 = 15.0;
 
-/// Repeats of which the best counts.
+/// Number of repetitions; the best result is used.
 const REPEATS: usize = 6;
 
 /// Percentiles above which measurements are cropped.
 const CROPS: [f64; 3] = [0.5, 0.8, 0.95];
 
-/// One cell at a time: they would only disturb each other.
+/// Serialises the measurements, which would otherwise disturb each other.
 static QUIET: Mutex<()> = Mutex::new(());
 
 /// Times `work` on inputs of both classes; the largest |t| over all crops.
@@ -79,7 +75,7 @@ fn welch(times: &[(bool, f64)], most: f64) -> f64 {
         (n, mean, variance)
     };
     let ((n, mean, variance), (m, other, spread)) = (moments(false), moments(true));
-    // A clock that is coarser than the spread: a nanosecond stands for its noise.
+    // If the clock is coarser than the spread, assume one nanosecond of noise.
     (mean - other) / (variance / n + spread / m + 1.0 / n.min(m)).sqrt()
 }
 
@@ -94,7 +90,7 @@ fn best<I>(samples: usize, input: &dyn Fn(bool, &mut ChaCha20Rng) -> I, work: &d
     best
 }
 
-/// A cell that must not leak.
+/// Asserts that `work` has no detectable timing leak.
 fn tight<I>(
     name: &str,
     samples: usize,
@@ -107,7 +103,7 @@ fn tight<I>(
     assert!(found < LENIENT, "{name}: |t| = {found:.1} in the best of {REPEATS} repeats");
 }
 
-/// A control that does leak: the worst of a few repeats must be seen.
+/// Positive control: asserts that a leak is detected in the worst of a few repetitions.
 fn leaks<I>(
     name: &str,
     samples: usize,
@@ -163,7 +159,7 @@ fn tags(class: bool, rng: &mut ChaCha20Rng) -> ([u8; 4096], [u8; 4096]) {
 }
 
 /// The primitive by which the crate compares tags and confirmations
-/// (`keys::same`), on longer inputs than the protocol's so that it would show.
+/// (`keys::constant_time_eq`), on longer inputs than the protocol's so that it would show.
 #[test]
 fn comparing_takes_the_same_time_wherever_tags_differ() {
     tight("same", 10_000, &tags, &|(one, other)| {
@@ -227,7 +223,7 @@ fn multiplication_by_tables_is_found() {
     });
 }
 
-/// What the statistics cannot say: the field arithmetic has no table, and every
+/// A source check that complements the statistics: the field arithmetic has no table, and every
 /// index, branch and loop bound of it comes from public slots and scalars.
 #[test]
 fn the_sharing_has_no_table() {

@@ -1,5 +1,5 @@
-//! Masks cancel, and whoever is missing at whatever point: either the exact sum
-//! over the survivors comes out, or the attempt ends with its reason.
+//! Dropouts at every protocol step. An attempt either yields the exact sum over the survivors or aborts with the right
+//! reason.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -31,7 +31,7 @@ fn past(n: u16, dies_before: &BTreeMap<NodeIndex, Kind>, point: Kind) -> NodeSet
     NodeSet::of(n, (0..n).map(NodeIndex).filter(|node| !gone(node)))
 }
 
-/// What must come of a round, said without any cryptography.
+/// Computes a round's expected outcome without cryptography.
 fn expected(t: Thresholds, dies: &BTreeMap<NodeIndex, Kind>) -> Result<NodeSet, AbortReason> {
     let stages = [
         (Kind::RoundCommit, t.u_min, AbortReason::TooFewCommits),

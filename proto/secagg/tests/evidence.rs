@@ -1,5 +1,4 @@
-//! Evidence: what convinces somebody who was not there and has nothing but the roster, and
-//! what does not. Nobody can be convicted by what an honest party says.
+//! Verification of evidence by a third party that has only the roster. An honest party's messages never convict it.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -15,8 +14,7 @@ use tributary_secagg::{
     ServerMessage, hash,
 };
 
-/// An honest round of six nodes in which node 5 is lost before its upload, and all that
-/// was said.
+/// Runs an honest round of six nodes in which node 5 drops out before its upload, and records all messages.
 fn honest() -> (Cluster, Tap) {
     let mut cluster = roomy();
     let tap = Tap::default();
@@ -37,7 +35,7 @@ fn proves(cluster: &Cluster, evidence: &Evidence, who: Party, words: &str) {
     let (found, what) = evidence.verify(&cluster.roster).unwrap();
     assert_eq!(found, who, "{what}");
     assert!(what.contains(words), "{what}");
-    // What travels or is stored proves the same.
+    // Encoded and decoded evidence gives the same verdict.
     let limits = Limits::for_members(cluster.size());
     let bytes = evidence.encode();
     assert_eq!(Evidence::decode(&bytes, &limits).as_ref(), Ok(evidence));
@@ -55,7 +53,7 @@ fn equivocation(first: Vec<u8>, second: Vec<u8>) -> Evidence {
     Evidence::Equivocation { first, second }
 }
 
-// ---- what proves something
+// Valid evidence.
 
 #[test]
 fn two_different_messages_of_one_node() {
@@ -131,9 +129,9 @@ fn an_altered_relay_names_the_aggregator() {
         let evidence = Evidence::AlteredRelay { commit: commit.clone(), relay: relay.clone() };
         let words = "altered the shares of node 3 for node 0";
         proves(&cluster, &evidence, Party::Aggregator, words);
-        // Of another dealer it says nothing, and unsigned nothing at all.
+        // The relay proves nothing about another dealer, and nothing at all without a signature.
         let other = Evidence::AlteredRelay { commit: tap.of_node(4, Kind::RoundCommit), relay };
-        proves_nothing(&cluster, &other, "every message is as it must be");
+        proves_nothing(&cluster, &other, "all messages follow the protocol");
         let unsigned = Evidence::AlteredRelay { commit: commit.clone(), relay: forged };
         proves_nothing(&cluster, &unsigned, "the aggregator did not sign this relay");
     }
@@ -152,7 +150,7 @@ fn another_share_than_the_accepted_one() {
     };
     let mut shares = honest.clone();
     shares.self_shares[3].1.0[0] ^= 1;
-    proves_nothing(&cluster, &claim(shares.clone()), "nobody on the roster signed");
+    proves_nothing(&cluster, &claim(shares.clone()), "not signed by any roster member");
     let shares = shares.signed_by(&cluster.identities[0]);
     let words = "revealed another share of node 3 than it had accepted";
     proves(&cluster, &claim(shares), Party::Node(VICTIM), words);
@@ -161,12 +159,12 @@ fn another_share_than_the_accepted_one() {
     let shares = shares.signed_by(&cluster.identities[0]);
     let words = "revealed another share of node 5 than it had accepted";
     proves(&cluster, &claim(shares), Party::Node(VICTIM), words);
-    // Its own share is no parcel of the relay.
+    // The node's own share is not part of the relay.
     let mut shares = honest.clone();
     shares.self_shares[0].1.0[0] ^= 1;
     let shares = shares.signed_by(&cluster.identities[0]);
-    proves_nothing(&cluster, &claim(shares), "every message is as it must be");
-    // The shares of somebody else, and of another attempt.
+    proves_nothing(&cluster, &claim(shares), "all messages follow the protocol");
+    // Shares from another node, and from another attempt.
     let others = tap.said_by(1, Kind::UnmaskShares);
     let NodeMessage::UnmaskShares(others) = others else { panic!() };
     proves_nothing(&cluster, &claim(others), "the holder did not accept this relay");
@@ -190,17 +188,17 @@ fn another_share_than_the_kept_one() {
     let shares = shares.signed_by(&cluster.identities[2]);
     let words = "revealed another share of its own seed than it kept";
     proves(&cluster, &claim(shares), Party::Node(NodeIndex(2)), words);
-    // Not those of others, not what somebody else said, not of another attempt.
+    // Shares of other seeds, from another sender or from another attempt prove nothing.
     let mut shares = honest.clone();
     shares.self_shares[1].1.0[7] ^= 1;
     let shares = shares.signed_by(&cluster.identities[2]);
-    proves_nothing(&cluster, &claim(shares), "every message is as it must be");
+    proves_nothing(&cluster, &claim(shares), "all messages follow the protocol");
     let NodeMessage::UnmaskShares(others) = tap.said_by(1, Kind::UnmaskShares) else { panic!() };
     let words = "the messages are not of one node in one context";
     proves_nothing(&cluster, &claim(others), words);
     let elsewhere = tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
     proves_nothing(&cluster, &claim(elsewhere.signed_by(&cluster.identities[2])), words);
-    // Who kept none revealed none.
+    // A node that kept no share of its own cannot have revealed a wrong one.
     let NodeMessage::RoundCommit(mut none) = tap.said_by(2, Kind::RoundCommit) else { panic!() };
     none.own_share_hashes = None;
     let none = Evidence::BadOwnShare {
@@ -231,7 +229,7 @@ fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
     };
     let words = "the holder did not accept this relay";
     proves_nothing(&cluster, &claim(&ready), words);
-    // Nor with a ready in the holder's name that it did not sign.
+    // A `Ready` forged in the holder's name does not convict it either.
     let NodeMessage::Ready(mut forged) = tap.said_by(0, Kind::Ready) else { panic!() };
     forged.relay = relay.statement();
     proves_nothing(&cluster, &claim(&NodeMessage::from(forged.clone()).encode()), words);
@@ -251,7 +249,7 @@ fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
 }
 
 /// A dealer that signs a second commit afterwards can make an honest aggregator's relay look
-/// altered. The aggregator holds what answers it.
+/// altered. The aggregator rebuts this with the first commit.
 #[test]
 fn a_second_commit_frames_nobody_who_kept_what_it_was_shown() {
     let (cluster, tap) = honest();
@@ -267,12 +265,12 @@ fn a_second_commit_frames_nobody_who_kept_what_it_was_shown() {
     proves(&cluster, &answer, Party::Node(NodeIndex(3)), "two different RoundCommit");
 }
 
-// ---- what proves nothing
+// Invalid evidence.
 
 #[test]
 fn honest_messages_prove_nothing() {
     let (cluster, tap) = honest();
-    let nothing = "every message is as it must be";
+    let nothing = "all messages follow the protocol";
     for dealer in 0..6 {
         let commit = tap.of_node(dealer, Kind::RoundCommit);
         for other in 0..5 {
@@ -298,7 +296,7 @@ fn honest_messages_prove_nothing() {
     }
 }
 
-/// Every pair of signed messages of an honest round, whoever sent them to whomever.
+/// Checks every pair of signed messages of an honest round, across all senders and recipients.
 #[test]
 fn no_two_honest_messages_contradict_each_other() {
     let (mut cluster, tap) = honest();
@@ -322,8 +320,7 @@ fn no_two_honest_messages_contradict_each_other() {
     }
 }
 
-/// An honest aggregator ends an attempt for different nodes for different reasons, and
-/// signs each. Two agencies that put theirs together convict nobody.
+/// An honest aggregator signs different abort reasons for different nodes. Two such aborts are not equivocation.
 #[test]
 fn two_aborts_for_different_nodes() {
     let mut cluster = roomy();
@@ -357,11 +354,11 @@ fn the_same_message_twice() {
     proves_nothing(&cluster, &equivocation(ready.clone(), ready), words);
     let grant = tap.to_node(2, Kind::UploadGrant);
     proves_nothing(&cluster, &equivocation(grant.clone(), grant), words);
-    // Tags stand outside the signature: with others it is the same statement.
+    // The signature does not cover the tags, so different tags give the same statement.
     let NodeMessage::SurvivorAck(mut ack) = tap.said_by(2, Kind::SurvivorAck) else { panic!() };
     ack.tags[0].1[0] ^= 1;
     let evidence = equivocation(tap.of_node(2, Kind::SurvivorAck), NodeMessage::from(ack).encode());
-    proves_nothing(&cluster, &evidence, "what is signed is the same");
+    proves_nothing(&cluster, &evidence, "the signed statements are identical");
 }
 
 #[test]
@@ -372,7 +369,7 @@ fn messages_of_different_nodes_kinds_or_contexts() {
     let of = |tap: &Tap, node, kind| tap.of_node(node, kind);
     let two_nodes = equivocation(of(&tap, 1, Kind::Ready), of(&tap, 2, Kind::Ready));
     proves_nothing(&cluster, &two_nodes, "no one member signed both");
-    let different = "about different things";
+    let different = "differ in kind or context";
     let two_kinds = equivocation(of(&tap, 1, Kind::Ready), of(&tap, 1, Kind::SurvivorAck));
     proves_nothing(&cluster, &two_kinds, different);
     let two_attempts = equivocation(of(&tap, 1, Kind::Ready), of(&next, 1, Kind::Ready));
@@ -447,7 +444,7 @@ fn messages_in_the_wrong_place() {
     proves_nothing(&cluster, &own(&commit, &ready), "a message holds no shares");
     let evidence = Evidence::AlteredRelay { commit: commit.clone(), relay: grant.clone() };
     proves_nothing(&cluster, &evidence, "the second message is not a relay");
-    // One of each direction, or of the wrong one, cannot even be read.
+    // Messages of mixed directions, or of the wrong direction, fail to decode.
     for evidence in [
         equivocation(commit.clone(), grant),
         bad_share(&relay, &relay, &shares),
@@ -461,7 +458,7 @@ fn messages_in_the_wrong_place() {
     }
 }
 
-/// Too few holders, or one named often, open no seed: a dealer is not convicted by them.
+/// Too few holders, or one repeated holder, cannot reconstruct a seed and so cannot convict a dealer.
 #[test]
 fn too_few_holders_against_a_dealer() {
     let (cluster, tap) = honest();
@@ -480,7 +477,7 @@ fn too_few_holders_against_a_dealer() {
     proves_nothing(&cluster, &dealing(&[]), "too few holders");
     let often = vec![shares[0].clone(); 4];
     proves_nothing(&cluster, &dealing(&often), "the shares open no seed");
-    // A share that is not the one that was dealt is the holder's doing.
+    // A share that differs from the dealt one is the holder's fault.
     let NodeMessage::UnmaskShares(mut bad) = tap.said_by(4, Kind::UnmaskShares) else { panic!() };
     bad.self_shares[1].1.0[0] ^= 1;
     let bad = NodeMessage::from(bad.signed_by(&cluster.identities[4])).encode();
@@ -496,7 +493,7 @@ fn strangers_signatures() {
     let commit = NodeMessage::from(commit.signed_by(stranger)).encode();
     let shares = tap.of_node(2, Kind::UnmaskShares);
     let evidence = Evidence::BadOwnShare { commit, shares };
-    proves_nothing(&cluster, &evidence, "nobody on the roster signed");
+    proves_nothing(&cluster, &evidence, "not signed by any roster member");
     let NodeMessage::Ready(ready) = tap.said_by(2, Kind::Ready) else { panic!() };
     let evidence = Evidence::BadShare {
         ready: NodeMessage::from(ready.signed_by(stranger)).encode(),
@@ -506,7 +503,7 @@ fn strangers_signatures() {
     proves_nothing(&cluster, &evidence, "the holder did not accept this relay");
 }
 
-// ---- its bytes
+// Encoding of evidence.
 
 #[test]
 fn damaged_bytes() {
@@ -551,7 +548,7 @@ fn damaged_bytes() {
             ));
         }
     }
-    // The frames in it are read by whoever verifies: a damaged one is no evidence.
+    // The verifier decodes the embedded frames, so a damaged frame invalidates the evidence.
     for cut in [0, 3, ready.len() - 1] {
         let evidence = equivocation(ready.clone(), ready[..cut].to_vec());
         let verdict = evidence.verify(&cluster.roster);

@@ -1,9 +1,9 @@
-//! The fuzz targets for a few seconds, with a deterministic mutator over real frames of
-//! every kind: bits, bytes, cuts, splices, and lies about lengths and counts. cargo-fuzz
-//! runs the same functions for hours (`tests/fuzz/README.md`).
+//! Runs the fuzz targets for a few seconds, with a deterministic mutator over real frames of every kind: changed bits
+//! and bytes, truncations, splices, and false lengths and counts. cargo-fuzz runs the same functions for hours
+//! (`tests/fuzz/README.md`).
 //!
-//! The allocator of this program counts, so that a frame which promises more than it
-//! holds is seen to cost nothing. `TRIBUTARY_FUZZ_SECONDS` makes it run longer.
+//! A counting allocator shows that a frame which claims more data than it holds causes no large allocation.
+//! `TRIBUTARY_FUZZ_SECONDS` extends the run.
 #![expect(unsafe_code, reason = "an allocator that counts")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -47,7 +47,7 @@ fn below(rng: &mut ChaCha20Rng, most: usize) -> usize {
     rng.next_u32() as usize % most.max(1)
 }
 
-/// One to four changes.
+/// Returns a corpus entry with one to four mutations.
 fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = corpus[below(rng, corpus.len())].clone();
     for _ in 0..=below(rng, 4) {
@@ -66,7 +66,7 @@ fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
                 );
             }
             5 if bytes.len() >= 4 => {
-                // A count or a length that lies, wherever it may stand.
+                // Write a false count or length at a random position.
                 let lie = [0xffff_ffff, 0x8000, 0xffff, 0x7fff_ffff, 0, 5][below(rng, 6)];
                 let width = [2, 4][below(rng, 2)];
                 let place = place.min(bytes.len() - width);
@@ -93,7 +93,7 @@ fn hammer(name: &str) {
     }
     let (mut rng, start) = (ChaCha20Rng::seed_from_u64(9), Instant::now());
     let mut runs = 0u32;
-    // A slow machine takes longer, and tries no less.
+    // A minimum number of runs applies even on a slow machine.
     while start.elapsed() < seconds() || runs <= 20 {
         let input = mutated(&mut rng, &corpus);
         if catch_unwind(|| target(&input)).is_err() {
@@ -128,8 +128,7 @@ fn machines_of_the_aggregator() {
     hammer("server_machine");
 }
 
-/// Unchanged, the recorded frames take both machines to their ends: the targets reach
-/// every phase.
+/// The unmodified frames drive both state machines to completion, so the targets reach every phase.
 #[test]
 fn the_recorded_round_replays() {
     node_machine(&[]);
@@ -151,8 +150,8 @@ fn cost(work: impl FnOnce()) -> usize {
     ALLOCATED.get() - before
 }
 
-/// Decoding costs no more than a small multiple of the frame, whatever it promises:
-/// every two bytes of every frame are made a huge count, every four a huge length.
+/// Decoding allocates at most a small multiple of the frame size, whatever lengths the frame claims. Each pair of bytes
+/// is replaced by a huge count, and each four bytes by a huge length.
 #[test]
 fn promises_cost_nothing() {
     let fixture = fixture();
@@ -181,6 +180,6 @@ fn promises_cost_nothing() {
         check(&evidence, &|bytes| drop(Evidence::decode(bytes, limits)));
     }
     assert!(tried > 5000);
-    // The control: the counter counts.
+    // Positive control: the counter sees allocations.
     assert!(cost(|| drop(std::hint::black_box(vec![0u8; 100_000]))) >= 100_000);
 }

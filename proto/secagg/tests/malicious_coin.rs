@@ -1,5 +1,5 @@
-//! The coin of the sparse graph: nobody chooses who is whose neighbour, neither the
-//! aggregator nor whoever opens last. Sixteen nodes on a ring, twelve neighbours each.
+//! The joint coin of the sparse graph: neither the aggregator nor the last node to reveal can choose the neighbours.
+//! The ring has sixteen nodes of degree twelve.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -81,8 +81,8 @@ fn neighbours_of_the_aggregators_choice() {
     blames(state.on_peers(peers), AGGREGATOR, words);
 }
 
-/// Another roll for one node: its coin is opened for that roll only, and what it
-/// encapsulates is under a transcript that nobody else has.
+/// One node is shown a different roll. Its coin is valid only for that roll, and no other node shares the transcript of
+/// its encapsulations.
 #[test]
 fn another_roll_for_one_node_than_for_the_others() {
     let mut setup = Setup::new(ring());
@@ -96,7 +96,7 @@ fn another_roll_for_one_node_than_for_the_others() {
     let zero = NodeIndex(0);
     let words = "opened its coin for another roll";
     blames(setup.server.handle(zero, reveal.clone().into()), Party::Node(zero), words);
-    // The coins of the others' roll are not those of its own.
+    // The coins belong to the other nodes' roll, which differs from this node's.
     let mut coins = vec![(zero, reveal.coin)];
     for node in 1..16 {
         let (_, reveal) = setup.show(node, &list).unwrap();
@@ -123,7 +123,7 @@ fn coins_that_open_nothing_come_early_or_from_outside() {
     let wrong = EpochReveal { coin: [1; 32], ..honest.clone() };
     let words = "a coin that does not open its commitment";
     blames(setup.server.handle(one, wrong.into()), party, words);
-    // Somebody else's coin in one's own name opens nothing either.
+    // Another node's coin does not open the sender's commitment either.
     let two = NodeIndex(2);
     blames(setup.server.handle(two, honest.clone().into()), Party::Node(two), words);
     assert!(setup.server.handle(one, honest.into()).unwrap().is_empty());
@@ -132,12 +132,11 @@ fn coins_that_open_nothing_come_early_or_from_outside() {
 
 type Log = Vec<ServerOutput>;
 
-/// A set-up in which some nodes do not open their coin: `silent` says who, at which
-/// restart.
+/// Runs an epoch setup in which `silent` selects, per restart, the nodes that do not reveal their coin.
 fn mute(silent: &dyn Fn(u16, u8) -> bool) -> (Option<NodeSet>, BTreeMap<NodeIndex, Keying>, Log) {
     let setup = Setup::new(ring());
     let config = ServerConfig::new(setup.roster.clone(), setup.aggregator.clone()).unwrap();
-    // The restart is told by how often a node said hello.
+    // The number of a node's hellos identifies the restart.
     let mut hellos: BTreeMap<NodeIndex, u8> = BTreeMap::new();
     let (server, states, log) = key_agreement(&setup.seats, &config, |node, message| {
         if message.kind() == Kind::EpochHello {
@@ -180,7 +179,7 @@ fn a_missing_reveal_is_named_excluded_and_the_epoch_begins_anew() {
     assert_eq!(evicted(&log), [(4, "it did not open its coin for the graph")]);
     let only = NodeSet::of(16, [NodeIndex(4)]);
     assert_eq!(restarts(&log), [(0, NodeSet::new(16)), (1, only)]);
-    // Nobody keeps what was made before: the keys are of the second coin.
+    // The first setup is discarded: the keys derive from the second coin.
     let Keying::Done(epoch) = &states[&NodeIndex(0)] else { panic!("node 0 has its keys") };
     assert!(!epoch.reached().contains(NodeIndex(4)));
     assert!(!epoch.members().contains(NodeIndex(4)));
@@ -188,11 +187,11 @@ fn a_missing_reveal_is_named_excluded_and_the_epoch_begins_anew() {
 
 #[test]
 fn missing_reveals_to_the_last_restart_end_the_epoch() {
-    // One is missing each time, except the last: it ends well.
+    // One node is missing in each try but the last, so setup succeeds.
     let (members, _, log) = mute(&|node, restart| node == u16::from(restart) + 1 && restart < 3);
     assert_eq!(members.unwrap().len(), 13);
     assert_eq!(restarts(&log).last().unwrap().0, MAX_RESTARTS);
-    // One more, and it is over.
+    // One more restart aborts the setup.
     let (members, _, log) = mute(&|node, restart| node == u16::from(restart) + 1);
     assert!(members.is_none());
     assert_eq!(evicted(&log).iter().map(|(node, _)| *node).collect::<Vec<_>>(), [1, 2, 3, 4]);
@@ -212,7 +211,7 @@ fn too_many_missing_reveals_leave_too_few() {
     assert_eq!((abort.reason, abort.have, abort.need), (AbortReason::TooFewInEpoch, 8, 9));
 }
 
-/// An excluded node is not heard any more in this epoch.
+/// Messages from an excluded node are ignored for the rest of the epoch.
 #[test]
 fn an_excluded_node_that_says_hello_again() {
     let mut setup = Setup::new(ring());
@@ -228,14 +227,13 @@ fn an_excluded_node_that_says_hello_again() {
     setup.resign_hello(&mut hello);
     let fault = setup.server.handle(NodeIndex(15), hello.into()).unwrap_err();
     assert!(matches!(&fault, Fault::Stale { what, .. } if what.contains("left out")), "{fault}");
-    // And a hello of the first try is none of the second.
+    // A hello from before the restart is invalid after it.
     let old = setup.hellos[0].clone();
     let fault = setup.server.handle(NodeIndex(0), old.into()).unwrap_err();
     assert!(matches!(fault, Fault::Stale { .. }), "{fault}");
 }
 
-/// A node that never shared a key with another cannot say that its confirmation was
-/// bad: it is refused by name, and nobody is separated.
+/// A complaint about the key confirmation of a non-peer is rejected and blamed on its sender. No pair is separated.
 #[test]
 fn a_false_word_about_a_node_that_is_no_peer() {
     let mut setup = Setup::new(ring());

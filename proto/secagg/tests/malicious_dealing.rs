@@ -1,5 +1,5 @@
-//! Malicious dealers and false complaints: what can be proved is proved, what is one word
-//! against another separates the pair, and whoever cheats many goes alone.
+//! Malicious dealers and false complaints. A provable violation yields evidence, an unprovable dispute evicts the pair,
+//! and a node that cheats many peers is evicted alone.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -53,7 +53,7 @@ fn wrong_edge_tags_name_the_liar_or_separate_the_pair() {
         }
     });
     named(towards_all, "its edge tags contradict those of node 0, 1, 3, 4, 5", false);
-    // One wrong tag is one word against another: both are named and left out.
+    // A single wrong tag cannot be attributed to either end, so both nodes are blamed and excluded.
     let (outcome, vectors) = commits(|commit| commit.entries[4].parcel.edge_tag[0] ^= 1);
     let separated: Vec<_> =
         outcome.evicted.iter().map(|(node, why)| (node.0, why.as_str())).collect();
@@ -65,8 +65,7 @@ fn wrong_edge_tags_name_the_liar_or_separate_the_pair() {
     assert!(outcome.evidence.is_empty());
 }
 
-/// The pair of the cheat and node 1 is separated, each named as one word against the
-/// other's; everybody else goes on.
+/// Asserts that the cheating node and node 1 are evicted as a disputing pair, and that all other nodes continue.
 #[track_caller]
 fn separated((outcome, vectors): Round) -> Outcome {
     let words = |node| format!("shares between it and node {node} were refused by one of them");
@@ -83,8 +82,7 @@ fn separated((outcome, vectors): Round) -> Outcome {
     outcome
 }
 
-/// What a dealer does wrong to one holder, the holder finds at the relay, before
-/// anything is uploaded, and complains.
+/// A holder detects a bad parcel at the relay, before any upload, and complains.
 #[test]
 fn bad_dealing_to_one_is_complained_about_and_separates_the_pair() {
     type Cheat = (fn(&mut RoundCommit), &'static str);
@@ -110,7 +108,7 @@ fn bad_dealing_to_one_is_complained_about_and_separates_the_pair() {
     }
 }
 
-/// A dealer that cheats many stands alone against them and goes alone.
+/// A dealer that cheats many holders is evicted alone.
 #[test]
 fn bad_dealing_to_many_puts_the_dealer_out_alone() {
     let many = commits(|commit| {
@@ -140,8 +138,8 @@ fn swapped_slots_are_complained_about_by_both_holders() {
     assert_eq!(outcome.complaints.len(), 2);
 }
 
-/// A dealer cheats everybody while a node is missing: nobody can go on, the attempt ends,
-/// and the dealer is named for the next one all the same.
+/// A dealer cheats all holders while a node is missing. The attempt aborts, but the dealer is still identified for the
+/// next one.
 #[test]
 fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     let mut cluster = common::attack::cluster();
@@ -164,7 +162,7 @@ fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     assert_eq!(abort.reason, AbortReason::TooFewReady);
     let words = "shares between it and node 0, 1, 3 were refused by one of them".to_owned();
     assert_eq!(outcome.evicted, BTreeMap::from([(CHEAT, words)]));
-    // The complaints had left before their nodes stopped.
+    // The complaints were sent before their nodes stopped.
     assert_eq!(outcome.complaints.len(), 3);
     for by in [0, 1, 3].map(NodeIndex) {
         let words = "cannot use the shares of nodes 2, too many to go on";
@@ -192,8 +190,8 @@ fn collude(kind: Kind, change: impl Fn(&Identity, NodeMessage) -> Vec<NodeMessag
     (run(&mut cluster, &view, &vectors, script), vectors)
 }
 
-/// The first colluder goes with the node it accuses, the other stays: for every honest node
-/// that is lost a corrupt one is.
+/// The first colluder is evicted with the node that it accuses, and the other stays: each honest node lost costs a
+/// corrupt one.
 #[track_caller]
 fn one_for_one((outcome, vectors): Round) {
     let out = NodeSet::of(11, [0, 5].map(NodeIndex));
@@ -223,8 +221,7 @@ fn two_colluders_cannot_evict_an_honest_node_alone() {
     }));
 }
 
-/// Who cheats as many as could be corrupt takes them along, pair by pair; one more, and it
-/// goes alone.
+/// Disputes with up to C nodes are resolved pair by pair. A node with more disputes is evicted alone.
 #[test]
 fn a_slanderer_of_more_nodes_than_may_be_corrupt_goes_alone() {
     let slander = |most: u16| {
@@ -242,7 +239,7 @@ fn a_slanderer_of_more_nodes_than_may_be_corrupt_goes_alone() {
     assert_eq!(evicted(slander(2)), (vec![0, 1, 5, 6], false));
 }
 
-/// The cheat complains before it says that it is ready.
+/// Runs a round in which the cheating node complains before it sends `Ready`.
 fn complains(against: &[u16]) -> Round {
     let against = six(against);
     cheat(Kind::Ready, move |identity, message| {
@@ -269,7 +266,7 @@ fn complaints_that_are_none() {
     let about = "complained about nodes that dealt it no shares";
     named(complains(&[]), about, false);
     named(complains(&[2]), about, false);
-    // Node 5 never committed: it dealt nothing to anybody.
+    // Node 5 never committed, so it dealt no shares.
     let dies = BTreeMap::from([(NodeIndex(5), Kind::RoundCommit)]);
     let (outcome, _) = cheat_with(dies, Kind::Ready, |identity, message| {
         let against = six(&[5]);
@@ -302,7 +299,7 @@ fn an_equivocating_complaint() {
         };
         vec![complaint(&[1]), complaint(&[3]), message.clone()]
     });
-    // Its first complaint still stood, but it is gone, and nobody goes with it.
+    // Its first complaint was still pending, but no other node is evicted with it.
     let outcome = named(two, "sent two different Complaint", false);
     proven(&outcome, "signed two different Complaint messages");
 }
@@ -332,7 +329,7 @@ fn a_wrong_escrowed_edge_of_a_node_that_drops() {
     let (outcome, _) = commits_with(dies, |commit| commit.entries[3].sealed_edge[0] ^= 1);
     sharing_is_blamed(&outcome, "escrowed");
     proven(&outcome, "escrowed another edge than the one whose tag it published");
-    // Unless it drops, the escrow is never opened and hurts nobody.
+    // Unless the node drops out, its escrow is never opened, so the corruption has no effect.
     let (outcome, _) = commits(|commit| commit.entries[3].sealed_edge[0] ^= 1);
     assert_eq!(outcome.node_certified.len(), 6);
 }

@@ -39,7 +39,7 @@ fn a_start_that_is_not_the_aggregators_or_of_another_roster() {
     blames(open(&forged), AGGREGATOR, "did not sign");
     let renumbered = EpochStart { epoch: 5, ..start.clone() }.signed_by(&setup.aggregator);
     blames(open(&renumbered), AGGREGATOR, "another job or roster");
-    // Other thresholds make another roster, and so no key at all.
+    // Different thresholds give a different roster, so no key is agreed.
     let lowered = Thresholds { u_min: 4, ..four() };
     let (other, _, _) = parties(lowered);
     let start = EpochStart::new(&other, &setup.aggregator, 4, 0, none);
@@ -49,7 +49,7 @@ fn a_start_that_is_not_the_aggregators_or_of_another_roster() {
     blames(open(&start), AGGREGATOR, "left this node out");
 }
 
-/// More throws of the coin than the thresholds pay for.
+/// More coin tosses than the thresholds' failure bound allows for.
 #[test]
 fn more_epochs_or_restarts_than_a_job_has() {
     let setup = Setup::new(four());
@@ -65,8 +65,7 @@ fn more_epochs_or_restarts_than_a_job_has() {
     blames(open(1, u8::MAX), AGGREGATOR, "with at most 3 restarts");
 }
 
-/// Epochs are counted from 1: with epoch 0 as well there would be 17, and 68 throws of the
-/// coin where the thresholds pay for 64.
+/// Epochs start at 1. Allowing epoch 0 would give 17 epochs and 68 coin tosses, but the thresholds allow for only 64.
 #[test]
 fn an_epoch_before_the_first() {
     let setup = Setup::new(four());
@@ -75,8 +74,8 @@ fn an_epoch_before_the_first() {
     blames(refusal, AGGREGATOR, "started epoch 0 for the 1. time; a job has epochs 1 to 16");
 }
 
-/// Nodes are left out for a coin that they did not open, and for nothing else: the first
-/// try is for everybody, and a further one without somebody.
+/// Nodes may be excluded only for not revealing a coin, so the excluded set is empty exactly when the restart count
+/// is 0.
 #[test]
 fn nodes_left_out_for_nothing() {
     let setup = Setup::new(four());
@@ -90,7 +89,7 @@ fn nodes_left_out_for_nothing() {
     assert!(open(0, left_out(0)).is_ok() && open(1, left_out(1)).is_ok());
 }
 
-/// Whom an honest aggregator could have left out by then: node 3, from the first restart.
+/// Returns a plausible excluded set: node 3 from the first restart on.
 fn left_out(restart: u8) -> NodeSet {
     NodeSet::of(4, (restart > 0).then_some(NodeIndex(3)))
 }
@@ -123,7 +122,7 @@ fn swapped_public_keys_on_the_roll() {
     blames(with(|list| list.hellos[1].keys = list.hellos[2].keys), AGGREGATOR, bad);
     blames(with(|list| list.hellos.swap(1, 2)), AGGREGATOR, "out of order");
     blames(with(|list| list.hellos[2] = list.hellos[1].clone()), AGGREGATOR, "twice");
-    blames(with(|list| list.hellos[3].from = NodeIndex(9)), AGGREGATOR, "which is nobody");
+    blames(with(|list| list.hellos[3].from = NodeIndex(9)), AGGREGATOR, "which is not on the roster");
     blames(
         with(|list| list.hellos.retain(|hello| hello.from.0 != 0)),
         AGGREGATOR,
@@ -157,7 +156,7 @@ fn an_excluded_node_on_the_roll() {
     blames(states.remove(0).on_hellos(&list), AGGREGATOR, words);
 }
 
-/// Whose keys they are nobody can tell: a node copied them, or the aggregator let it.
+/// Duplicate keys cannot be attributed: a node copied them, or the aggregator allowed the copy.
 #[test]
 fn a_peer_with_the_keys_of_another() {
     let mut setup = Setup::new(four());
@@ -169,7 +168,7 @@ fn a_peer_with_the_keys_of_another() {
     disputes(setup.show(0, &list), 3, "offered epoch keys that another node offered");
 }
 
-/// Half of another's keys shows only when the keys themselves are passed on.
+/// Reuse of one of another node's two keys is detectable only once the keys themselves are relayed.
 #[test]
 fn a_peer_with_half_the_keys_of_another() {
     let halves: [fn(&mut PublicKeys, &PublicKeys); 2] = [
@@ -232,8 +231,7 @@ fn other_keys_than_those_that_were_signed() {
     blames(with_peers(|peers| peers.context.0[0] ^= 1), aggregator, "another epoch");
 }
 
-/// In the complete graph there is nothing to toss for; whoever sends coins wants to
-/// choose the transcript.
+/// The complete graph uses no coins. Sending any is an attempt to choose the transcript.
 #[test]
 fn coins_in_the_complete_graph() {
     let words = "sent coins where the graph needs none";

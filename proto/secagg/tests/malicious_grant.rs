@@ -1,5 +1,5 @@
-//! A malicious aggregator from the grant to the upload, and a node's own program that calls
-//! out of turn: nothing leaves but one vector, once, after it was charged.
+//! A malicious aggregator between grant and upload, and out-of-order calls by a node's caller. A node releases only one
+//! vector, and only after the budget charge.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -30,8 +30,8 @@ fn grants_that_are_too_small_or_name_others() {
     refused(&outcome, "hold nodes (4) outside the set before");
 }
 
-/// The aggregator does not heed a complaint: the grant that names the dealer whose
-/// shares were refused is refused as well, so nothing is ever masked against it.
+/// If the aggregator ignores a complaint, the node rejects the grant that includes the accused dealer, and so never
+/// masks against it.
 #[test]
 fn a_grant_that_names_a_node_this_node_complained_about() {
     let mut cluster = roomy();
@@ -69,8 +69,7 @@ fn a_second_grant_after_the_first() {
     assert!(what.contains("two different UploadGrant messages in one context"), "{what}");
 }
 
-/// A grant again after the vector has left: the attempt is spent, and what was sent is
-/// all that is ever sent.
+/// A second grant after the upload: the attempt is spent, and the node sends nothing new.
 #[test]
 fn a_grant_again_after_the_attempt_is_spent() {
     let mut cluster = cluster();
@@ -90,7 +89,7 @@ fn a_grant_again_after_the_attempt_is_spent() {
     assert_eq!(evidence.verify(&cluster.roster).unwrap().0, Party::Aggregator);
 }
 
-/// The proof that the victim's machine holds.
+/// Returns the verdict of the evidence that the victim's state machine holds.
 fn proof(outcome: &common::Outcome) -> (Party, String) {
     let evidence = outcome.nodes[&VICTIM].evidence().expect("a proof");
     evidence.verify(&cluster().roster).unwrap()
@@ -115,8 +114,8 @@ fn a_turn_that_skips_chunks() {
     blames(node.handle(turn.into()), Party::Aggregator, "asked for chunk 2 of 1");
 }
 
-/// The node is there again while its program still writes the charge down, and the
-/// aggregator says once more whose turn it is: that is a repetition and no offence.
+/// The node reconnects while its charge is being persisted, and the aggregator repeats the turn. This is not a
+/// violation.
 #[test]
 fn a_turn_again_while_the_charge_is_written() {
     let mut cluster = cluster();
@@ -140,7 +139,7 @@ fn a_turn_before_the_grant() {
     blames(node.handle(turn.into()), Party::Aggregator, words);
 }
 
-/// Asked to upload again, a node gives out the same bytes and no others.
+/// A node that is asked to upload again sends identical bytes.
 #[test]
 fn a_second_turn_gives_the_identical_bytes() {
     let mut cluster = cluster();
@@ -158,8 +157,8 @@ fn a_second_turn_gives_the_identical_bytes() {
     assert_eq!(frames(node.handle(turn(1)).unwrap()), first[1..]);
 }
 
-/// A broken connection may cost a few uploads; an aggregator that asks again and again is
-/// refused, so that it cannot use up a node's line.
+/// A broken connection may need a few repeated uploads, but the node limits them, so that an aggregator cannot exhaust
+/// its bandwidth.
 #[test]
 fn the_seventeenth_turn() {
     let mut cluster = cluster();
@@ -177,8 +176,7 @@ fn the_seventeenth_turn() {
     assert_eq!(node.phase(), NodePhase::Faulted);
 }
 
-/// What was under way when the manifest was: turns and pieces of the sum that come late
-/// give nothing out and are no offence.
+/// Late turns and sum chunks release nothing and are not violations.
 #[test]
 fn late_turns_and_pieces_of_the_sum() {
     let mut cluster = cluster();
@@ -229,7 +227,7 @@ fn late_turns_and_pieces_of_the_sum() {
     blames(node.handle(chunk.into()), Party::Aggregator, words);
 }
 
-// ---- the node's own program, and the end of a machine
+// Misuse by the node's own driver, and finished state machines.
 
 #[test]
 fn a_second_vector_and_calls_out_of_turn() {
@@ -245,7 +243,7 @@ fn a_second_vector_and_calls_out_of_turn() {
     assert!(matches!(node.acknowledge_result(Digest::ZERO).unwrap_err(), Fault::Misuse { .. }));
 }
 
-/// Without the charge nothing leaves, however often the aggregator says it is time.
+/// No vector is sent before the budget charge, however often the aggregator requests it.
 #[test]
 fn nothing_leaves_before_the_charge() {
     let mut cluster = cluster();

@@ -1,6 +1,5 @@
-//! Nodes that cheat while an epoch's keys are set up: the aggregator refuses them by name
-//! and the others begin without them; where it is one word against another, the pair is
-//! left out.
+//! Nodes that cheat during epoch setup. The aggregator identifies and rejects them, and the other nodes continue. An
+//! unprovable dispute excludes both nodes.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -76,7 +75,7 @@ fn a_bad_key_confirmation_towards_many_puts_the_liar_out_alone() {
     assert_eq!(evicted, [(2, words)]);
 }
 
-/// The other way round: a node says about others' good confirmations that they are bad.
+/// The converse: a node falsely reports other nodes' valid confirmations as invalid.
 fn slander(against: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
     let setup = Setup::new(Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap());
     move |message| {
@@ -150,7 +149,7 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     blames(setup.server.handle(NodeIndex(1), second.into()), one, "two different epoch keys");
     let second = resigned(&setup, 1, |hello| hello.entry.coin.0[0] ^= 1);
     blames(setup.server.handle(NodeIndex(1), second.into()), one, "two different epoch keys");
-    // Somebody else's keys, either of the two.
+    // Reuse of either of another node's two keys.
     let zero = Party::Node(NodeIndex(0));
     let halves: [fn(&mut PublicKeys, &PublicKeys); 2] = [
         |keys, other| keys.x25519 = other.x25519,
@@ -188,7 +187,7 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
     refuse(&|kem| kem.transcript.0[0] ^= 1, "under another transcript");
     refuse(&|kem| *kem = kems[1].clone(), "for other nodes than its peers");
     refuse(&|kem| kem.parcels[1].from = NodeIndex(1), "bad signature");
-    // Taken once; another one afterwards is refused.
+    // The first message is accepted, and a different second one is rejected.
     assert!(setup.server.handle(zero, kems[0].clone().into()).unwrap().is_empty());
     assert!(setup.server.handle(zero, kems[0].clone().into()).unwrap().is_empty());
     let mut second = kems[0].clone();
@@ -246,7 +245,7 @@ fn messages_of_the_wrong_phase() {
     let words = "sent a Ready in an epoch";
     blames(setup.server.handle(zero, ready.into()), Party::Node(zero), words);
     assert_eq!(setup.server.waiting_for().len(), 4);
-    // A hello again when the roll is out is a repetition that changes nothing.
+    // A duplicate hello after the roll was sent has no effect.
     setup.list();
     let hello = setup.hellos[0].clone();
     assert!(setup.server.handle(zero, hello.into()).unwrap().is_empty());
@@ -272,7 +271,7 @@ fn deadlines_go_on_without_the_missing_or_abort() {
     let Some(ServerOutput::Aborted(abort)) = out.last() else { panic!("expected an abort") };
     assert_eq!((abort.reason, abort.have, abort.need), (AbortReason::TooFewInEpoch, 1, 3));
 
-    // One does not confirm: it is told, and the epoch is complete without it.
+    // One node fails to confirm. It is notified, and the epoch completes without it.
     let mut setup = Setup::new(four());
     for (node, (state, kems)) in (0u16..).zip(setup.kems()) {
         let (_, done) = state.on_kems(&kems).unwrap();

@@ -1,6 +1,6 @@
-//! Malicious nodes that acknowledge, reveal or attest something else than they must, or say
-//! things out of turn or in another's name: each is named, and the round goes on without
-//! it. Commitments are in `malicious_dealing.rs`, uploads in `malicious_upload.rs`.
+//! Malicious nodes that acknowledge, reveal or attest wrong values, or send messages out of turn or in another node's
+//! name. Each is blamed, and the round continues without it. Commitments are in `malicious_dealing.rs`, uploads in
+//! `malicious_upload.rs`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -86,7 +86,7 @@ fn shares_of_other_nodes_than_the_manifest_asks_for() {
     named(reveals(none(), |shares| shares.self_shares.swap(0, 1)), words, true);
     let twice = reveals(none(), |shares| shares.self_shares[1] = shares.self_shares[0]);
     named(twice, words, true);
-    // Both kinds for one node, of its own accord: nobody asked, nobody takes it.
+    // Unsolicited shares of both kinds for one node are rejected.
     let both = reveals(none(), |shares| {
         let (node, share) = shares.self_shares[3];
         let share = tributary_secagg::messages::RevealedEscrowShare(share.0);
@@ -131,7 +131,7 @@ fn another_state_from_the_same_sum() {
     named(other, "signed another sum or other survivors", true);
 }
 
-// ---- order, repetition, strangers
+// Message order, duplicates and unknown senders.
 
 #[test]
 fn repetitions_are_harmless() {
@@ -148,7 +148,7 @@ fn repetitions_are_harmless() {
         assert!(outcome.evicted.is_empty(), "{kind}: {outcome:?}");
         assert_eq!(outcome.node_certified.len(), 6);
     }
-    // A message of a phase that is over as well.
+    // The same holds for a message from a finished phase.
     let mut old = None;
     let (outcome, _) = cheat(Kind::Ready, |_, message| vec![message]);
     assert!(outcome.evicted.is_empty());
@@ -232,7 +232,7 @@ fn an_equivocating_or_unsigned_ready() {
     });
     let outcome = named(unsigned, "bad signature", false);
     assert!(outcome.evidence.is_empty());
-    // A second one that it did not sign proves nothing, though it is named.
+    // An unsigned second message is no evidence, although the node is still blamed.
     let one_signed = cheat(Kind::Ready, |_, message| {
         let NodeMessage::Ready(mut other) = message.clone() else { unreachable!() };
         other.relay = Digest::ZERO;
@@ -242,8 +242,7 @@ fn an_equivocating_or_unsigned_ready() {
     assert!(outcome.evidence.is_empty());
 }
 
-/// A ready says which relay its node works with. The aggregator sent one: with another,
-/// from whomever, this node must not be in the sum.
+/// A node whose `Ready` names a relay that the aggregator did not send must not be in the sum.
 #[test]
 fn a_ready_that_names_another_relay() {
     let words = "works with another relay than the one it was sent";
@@ -296,7 +295,7 @@ fn strangers_and_stale_messages_change_nothing() {
     let fault = server.handle(node, stale.into()).unwrap_err();
     assert!(matches!(&fault, Fault::Stale { what, .. } if what.contains("of another context")));
     assert_eq!(server.waiting_for(), before);
-    // Another node's commit in one's own name.
+    // A node submits another node's commit as its own.
     let out = server.handle(NodeIndex(1), commit.clone()).unwrap();
     assert!(out.iter().any(|output| matches!(
         output,
@@ -306,7 +305,7 @@ fn strangers_and_stale_messages_change_nothing() {
     assert!(matches!(server.handle(NodeIndex(1), commit.clone()), Err(Fault::Stale { .. })));
     assert!(server.handle(node, commit).unwrap().is_empty());
     assert_eq!(server.waiting_for(), six(&[2, 3, 4]));
-    // One more is too many, and everybody left is told.
+    // One more dropout aborts the attempt, and the remaining nodes are notified.
     let out = server.drop_node(NodeIndex(2));
     assert!(matches!(out.last(), Some(ServerOutput::Aborted(abort))
         if abort.reason == AbortReason::TooFewCommits && (abort.have, abort.need) == (3, 4)));

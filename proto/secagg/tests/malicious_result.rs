@@ -40,8 +40,8 @@ fn a_wrong_sum_or_sum_root() {
     refused(&outcome, "more than the 6 lanes");
 }
 
-/// A sum of its own for one node, with a valid signature: the node cannot tell
-/// alone, but no quorum ever certifies it, and the certificate exposes it.
+/// The aggregator sends one node a different, validly signed sum. The node cannot detect this alone, but no quorum
+/// certifies that sum, and the certificate exposes it.
 #[test]
 fn different_sums_to_different_nodes() {
     let mut cluster = cluster();
@@ -83,7 +83,7 @@ fn bad_result_certificates() {
     let roster = &cluster.roster;
     assert!(quorum.verify(roster).is_ok());
     assert_eq!(quorum.signatures.len(), 4, "as many as are needed");
-    // With the fifth signature as well it is refused: nobody looks at more than tau.
+    // A certificate with a fifth signature is rejected, because no party verifies more than tau.
     let all = ResultQc {
         signatures: (0u16..)
             .map(NodeIndex)
@@ -127,7 +127,7 @@ fn bad_result_certificates() {
     assert_ne!(ack_of(&good).statement(), other.statement());
 }
 
-/// What the signatures of a certificate are over, unsigned.
+/// Returns the unsigned `ResultAck` that a certificate's signatures cover.
 fn ack_of(certificate: &ResultQc) -> ResultAck {
     ResultAck {
         context: certificate.context,
@@ -139,8 +139,8 @@ fn ack_of(certificate: &ResultQc) -> ResultAck {
     }
 }
 
-/// More signatures than make a quorum are refused, wherever the certificate arrives: nobody
-/// is made to verify as many as somebody likes to send.
+/// A certificate with more signatures than a quorum is rejected, which bounds the verification work that a sender can
+/// cause.
 #[test]
 fn more_signatures_than_a_quorum() {
     let identities = cluster().identities;
@@ -174,7 +174,7 @@ fn a_certificate_that_arrives_before_the_nodes_own_state() {
         let outputs = machine.handle(result.clone().into()).unwrap();
         assert!(matches!(&outputs[..], [NodeOutput::Opened { sum: found, .. }]
             if words(found) == sum));
-        // Two nodes' signatures are made beside their machines, which stay behind.
+        // Two nodes' signatures are created outside their state machines, which therefore lag behind.
         let ack = match *node {
             node if node == slow || node == wrong => ResultAck {
                 context: result.context,

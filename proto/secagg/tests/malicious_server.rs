@@ -51,7 +51,7 @@ fn a_cohort_that_is_too_small() {
     refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2])), "fewer than u_min");
 }
 
-/// Another cohort than the one the others see is another context, in which no quorum is.
+/// A different cohort gives a different context, which has no quorum.
 #[test]
 fn another_cohort_for_one_node() {
     refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2, 3])), "context differs");
@@ -63,8 +63,7 @@ fn another_cohort_for_one_node() {
         start.context = context(&roster, &transcript, &start.view, &start.cohort);
         vec![start.signed_by(key).into()]
     });
-    // The victim is in a context of its own: what the round says to the others is none
-    // of its business, and what it says is none of theirs.
+    // The victim has a different context, so its messages and those of the others are mutually invalid.
     refused(&outcome, "of another context");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
@@ -98,7 +97,7 @@ fn duplicate_ids() {
 
 #[test]
 fn a_lowered_threshold_is_another_context() {
-    // No roster is made of weak thresholds ...
+    // A roster with weak thresholds cannot be created ...
     let honest = cluster().roster;
     let good = honest.thresholds;
     let members = honest.members.clone();
@@ -150,9 +149,8 @@ fn messages_not_signed_by_the_aggregator() {
 
 // ---- the relay of the shares
 
-/// What the aggregator alters on its way to one node, the node cannot tell from what
-/// the dealer did wrong: it complains, and would go on without the dealer. Its vector is not
-/// in the sum, and the signed commit and the signed relay convict the aggregator.
+/// A node cannot distinguish tampering by the aggregator from a bad dealer, so it complains and would continue without
+/// the dealer. Its vector is not in the sum, and the signed commit and relay convict the aggregator.
 #[test]
 fn swapped_or_altered_ciphertexts() {
     type Change = fn(&mut tributary_secagg::messages::ShareRelay);
@@ -181,8 +179,8 @@ fn swapped_or_altered_ciphertexts() {
         let [(by, dealer, why)] = outcome.complaints.as_slice() else { panic!("{outcome:?}") };
         assert_eq!((*by, *dealer), (VICTIM, NodeIndex(2)));
         assert!(why.contains(words), "{why}");
-        // The rest of the aggregator is honest and sent no such relay: it does not go on
-        // with a node that accepted it, and nobody else is put out for that.
+        // The aggregator's state machine is honest and sent no such relay, so it evicts the node that accepted it, and
+        // no other.
         let words = "works with another relay than the one it was sent";
         assert_eq!(outcome.evicted, BTreeMap::from([(VICTIM, words.to_owned())]));
         assert!(outcome.evidence.is_empty(), "nothing proves anything of the victim");
@@ -199,8 +197,7 @@ fn swapped_or_altered_ciphertexts() {
     }
 }
 
-/// So many that too few nodes would be left: then the node does not go on at all, and
-/// names both who may have done it.
+/// If too few dealers remain, the node stops and names both suspects.
 #[test]
 fn altered_ciphertexts_of_too_many_nodes() {
     let outcome = with_relay(|relay| {
@@ -224,7 +221,7 @@ fn parcels_of_or_for_other_nodes() {
     refused(&missing, "other shares than those of the nodes");
 }
 
-/// Shares of an earlier attempt open under no key of this one.
+/// Shares from an earlier attempt cannot be decrypted with this attempt's keys.
 #[test]
 fn ciphertexts_replayed_from_an_earlier_attempt() {
     let mut cluster = roomy();
@@ -295,7 +292,7 @@ fn a_first_quorum_with_forged_duplicated_or_missing_signers() {
         relay.parcels.truncate(2);
     });
     refused(&outcome, "fewer than u_min");
-    // Node 4 is not among those of whom the aggregator says that they committed.
+    // The aggregator's set of committed nodes omits node 4.
     let mut cluster = roomy();
     let outcome = with_relay_in(&mut cluster, |relay| {
         relay.committed.remove(NodeIndex(5));

@@ -112,7 +112,7 @@ fn too_many_altered_ciphertexts_leave_too_few_holders() {
     assert_eq!(fault.suspects(), [Party::Node(dealers[0]), Party::Aggregator]);
 }
 
-/// One complaint is borne: the pair goes, the others have their sum.
+/// One complaint is tolerated: the pair is evicted, and the other nodes get their sum.
 #[test]
 fn one_altered_ciphertext_separates_the_pair() {
     let mut cluster = cluster();

@@ -67,8 +67,8 @@ fn two_manifests_under_one_context() {
     assert!(what.contains("two different SurvivorManifest messages"), "{what}");
 }
 
-/// Whoever is in the sum is not opened as dropped as well: the set says one of the two,
-/// and the shares that leave follow it and are of different types.
+/// A node cannot be both a survivor and a dropout. The survivor set determines which of the two share types is
+/// revealed.
 #[test]
 fn a_peer_in_the_sum_and_dropped_at_once() {
     let mut cluster = cluster();
@@ -87,16 +87,15 @@ fn a_peer_in_the_sum_and_dropped_at_once() {
         let of_escrow: Vec<u16> = shares.escrow_shares.iter().map(|(node, _)| node.0).collect();
         assert_eq!((of_self.as_slice(), of_escrow.as_slice()), (&[0, 1, 2, 3][..], &[4][..]));
     }
-    // Both at once cannot even be said: a manifest that lists node 4's root beside the
-    // survivors' without naming it is refused.
+    // A manifest cannot claim both: one that lists node 4's root without listing it as a survivor is rejected.
     let both = with_manifest(|manifest| {
         manifest.survivors = nodes(&[0, 1, 2, 3]);
     });
     refused(&both, "other roots than those of the survivors");
 }
 
-/// The manifest does not reach a node that uploaded. Its vector is in the sum, for the
-/// others open its self mask; itself it reveals nothing and gets nothing.
+/// The manifest is withheld from a node that uploaded. Its vector stays in the sum, because the others reconstruct its
+/// self mask. The node itself reveals and receives nothing.
 #[test]
 fn the_manifest_withheld_from_a_node_that_uploaded() {
     let mut cluster = cluster();
@@ -189,8 +188,8 @@ fn forged_signers_in_a_quorum() {
     refused(&with_quorum(|quorum| quorum.signatures[1].1 = quorum.signatures[2].1), "forged");
 }
 
-/// Tau signatures are looked at and the rest is not counted, so a forged one can only
-/// stand where it changes nothing: in the place of one that is needed it is found.
+/// Only tau signatures are verified and counted. A forged one beyond them has no effect, and one among them is
+/// detected.
 #[test]
 fn a_forged_signer_beyond_the_quorum() {
     let outcome = with_quorum(|quorum| quorum.signatures[4].1[0] ^= 1);
@@ -262,7 +261,7 @@ fn wrong_tags_of_colluding_signers() {
     };
     let outcome = run(&mut cluster, &view, &vectors, script);
     assert!(outcome.faults.is_empty(), "seven are a quorum: {outcome:?}");
-    // With a third loss six are left to the victim. The others go on.
+    // After a third dropout, the victim has only six valid signers. The others continue.
     let view = cluster.view(1, 0, 3);
     let mut lost = lost;
     lost.insert(NodeIndex(8), Kind::SurvivorAck);

@@ -49,7 +49,7 @@ fn an_endless_upload() {
         [chunk.clone()].into_iter().chain(more).collect()
     });
     named(endless, "sent more than the 65540 lanes of the vector", false);
-    // Again and again the same chunk fills nothing.
+    // Repeating one chunk does not advance the upload.
     let again = second_chunk(|chunk| vec![chunk; 200]);
     assert!(again.0.evicted.is_empty());
     assert_eq!(again.0.node_certified.len(), 6);
@@ -81,7 +81,7 @@ fn two_different_chunks_or_another_root() {
     named(altered, "signed another root than that of the vector it sent", false);
 }
 
-/// Bits behind the last lane could carry what nobody looks at; they must be zero.
+/// Padding bits after the last lane must be zero, or they could carry unchecked data.
 #[test]
 fn bits_behind_the_last_lane() {
     let mut cluster = roomy();
@@ -141,8 +141,7 @@ fn the_end_of_an_upload_before_its_turn() {
     last_is_named(out_of_turn(done), "ended a vector before it was its turn");
 }
 
-/// What comes after the end adds nothing to the sum, whether it is new, or the same again
-/// because a connection broke just then; so nobody is put out for it either.
+/// Chunks after the end of an upload do not change the sum. A reconnect can cause them, so the sender is not evicted.
 #[test]
 fn an_upload_that_goes_on_after_its_end() {
     let upload = std::cell::RefCell::new(Vec::new());

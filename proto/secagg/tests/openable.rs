@@ -1,5 +1,5 @@
-//! Sets that can be summed up and opened: in the sparse graph everybody in them needs enough
-//! holders of its shares, from the epoch to the survivors. Beside it, who uploads when.
+//! Tests that every node in the sparse graph keeps enough share holders, from epoch setup to the survivor set, and
+//! tests of upload scheduling.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -18,8 +18,8 @@ use tributary_secagg::{
     ServerEpoch, ServerMessage, ServerOutput, ServerPhase, ServerRound,
 };
 
-/// The ring with five of node 0's twelve neighbours missing: seven hold its shares, eight
-/// open them.
+/// Returns the ring with five of node 0's twelve neighbours missing: seven hold its shares, but reconstruction needs
+/// eight.
 fn five_missing(cluster: &Cluster) -> (NodeSet, NodeSet) {
     let peers = cluster.epochs[0].graph().peers(VICTIM);
     let missing = NodeSet::of(16, peers.iter().take(5));
@@ -37,7 +37,7 @@ fn only_a_cohort_that_can_be_opened_is_invited() {
     assert!(matches!(fault, Fault::Misuse { .. }), "{fault}");
     let words = "a cohort in which a node has too few holders of its shares";
     assert!(fault.to_string().contains(words), "{fault}");
-    // What is left of it: everybody in it has its holders in it, and nobody else could.
+    // The openable subset: every member has enough share holders within it, and no other node could be added.
     let open = cluster.facts.openable(&cluster.roster, &left);
     let graph = Graph::of(&cluster.roster.thresholds, &cluster.facts.coin);
     assert!(open.is_subset(&left) && !open.contains(VICTIM));
@@ -45,7 +45,7 @@ fn only_a_cohort_that_can_be_opened_is_invited() {
     for node in open.iter() {
         assert!(graph.holders(node).intersection(&open).len() >= 8);
     }
-    // With four missing everybody can be opened, whoever they are.
+    // With any four nodes missing, every node's seeds can be reconstructed.
     let mut four = left;
     let back = graph.peers(VICTIM).iter().next().unwrap();
     four.insert(back);
@@ -53,7 +53,7 @@ fn only_a_cohort_that_can_be_opened_is_invited() {
     let vectors = cluster.vectors(3);
     let outcome = run_cohort(&mut cluster, &view, four.clone(), &vectors, Script::default());
     assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &four), four));
-    // Whoever is not a member of the epoch is not in it either.
+    // Non-members of the epoch are excluded too.
     let mut facts = cluster.facts.clone();
     facts.members.remove(NodeIndex(9));
     assert!(!facts.openable(&cluster.roster, &NodeSet::full(16)).contains(NodeIndex(9)));
@@ -79,8 +79,8 @@ fn a_survivor_with_too_few_holders_ends_the_upload() {
     assert!(left.iter().all(|node| acknowledged(&node) == tributary_secagg::NodePhase::Aborted));
 }
 
-/// Five neighbours of a node send no encapsulations. The node could only refuse the epoch:
-/// it is left out, and everybody whom that leaves with too few.
+/// Five neighbours of a node send no encapsulations. The node is excluded from the epoch, as is every node that then
+/// has too few peers.
 #[test]
 fn an_epoch_without_whom_it_would_leave_with_too_few_peers() {
     let cluster = Cluster::with(ring());
@@ -126,7 +126,7 @@ fn an_epoch_without_whom_it_would_leave_with_too_few_peers() {
     assert_eq!(told, NodeSet::full(16).difference(&expected));
 }
 
-/// An epoch that begins without a node: it is not asked, not waited for and not heard.
+/// A node excluded from an epoch is neither invited nor awaited, and its messages are not accepted.
 #[test]
 fn an_epoch_without_a_node() {
     let cluster = Cluster::new(6, 0.1, 0.34, 4);
@@ -150,8 +150,7 @@ fn an_epoch_without_a_node() {
     assert_eq!(server.waiting_for(), asked, "the others go on");
 }
 
-/// While uploading the aggregator waits for all, but only those with a turn hold it up; and
-/// it says how far each is.
+/// The aggregator awaits all uploads, but only nodes with a turn block it. It reports the progress of each.
 #[test]
 fn who_holds_up_the_uploads() {
     let mut cluster = common::attack::roomy();
@@ -214,7 +213,7 @@ fn who_holds_up_the_uploads() {
     assert_eq!(server.upload_progress(VICTIM), None);
     assert_eq!(server.holding_up(), six(&[1, 2]));
     assert_eq!(server.waiting_for(), six(&[1, 2, 3, 4, 5]));
-    // A chunk behind the end of a vector is in the sum already.
+    // A chunk that arrives after the vector is complete is already in the sum.
     assert!(server.handle(VICTIM, first).unwrap().is_empty());
     assert_eq!(server.holding_up(), six(&[1, 2]));
     server.drop_node(NodeIndex(1));

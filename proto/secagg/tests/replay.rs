@@ -1,5 +1,5 @@
-//! Replays, crashes and restored backups: a (round, attempt) is spent once, and what was
-//! committed to in it is the only thing that can ever leave in it.
+//! Replays, crashes and restored backups: each (round, attempt) is used once, and a node can send only what it
+//! committed to in that attempt.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -171,7 +171,7 @@ fn a_crash_between_durable_points_and_then_a_different_vector() {
     }
 }
 
-/// A machine takes one vector.
+/// A state machine accepts only one vector.
 #[test]
 fn a_second_vector_under_one_context() {
     let mut cluster = cluster();
@@ -183,7 +183,7 @@ fn a_second_vector_under_one_context() {
     assert!(fault.to_string().contains("the attempt is over"), "{fault}");
 }
 
-/// What says that the vector is there says nothing of the vector.
+/// `Ready` reveals nothing about the vector.
 #[test]
 fn no_bit_of_the_ready_depends_on_the_vector() {
     for vector in [vec![0, 0, 0], vec![1, u32::MAX, 77]] {
@@ -193,18 +193,16 @@ fn no_bit_of_the_ready_depends_on_the_vector() {
         let (statement, _) = relay.signed_statement().unwrap();
         let context = relay.context();
         assert_eq!(node.handle(relay).unwrap(), [NodeOutput::VectorNeeded]);
-        // Made without the vector, signature and all.
+        // This message, including its signature, can be built without the vector.
         let known = Ready { context, relay: statement, signature: [0; 64] }
             .signed_by(&cluster.identities[usize::from(VICTIM.0)]);
         assert_eq!(only_send(node.provide_vector(vector).unwrap()), known.into());
     }
 }
 
-/// What the crate cannot do: know that its own bytes are old. An older copy opens the
-/// attempt again; refusing it is the caller's part (book and anchored log). What the
-/// crate does even so: the seeds are fresh and the seal is randomised, so the two
-/// commits together say nothing, and the second one convicts the node at the aggregator
-/// instead of entering a sum.
+/// This crate cannot detect a rollback of its stored state. An older copy reopens the attempt, and the caller must
+/// prevent that with its budget ledger and anchored log. Even so, the seeds are fresh and the seal is randomised, so
+/// the two commits leak nothing. The second commit convicts the node of equivocation instead of entering a sum.
 #[test]
 fn a_restored_backup() {
     let mut cluster = cluster();
@@ -224,7 +222,7 @@ fn a_restored_backup() {
         cluster.epochs[0] = NodeEpoch::from_secret_bytes(&cluster.roster, &backup).unwrap();
     }
     let [first, second] = <[_; 2]>::try_from(commits).unwrap();
-    // The edges are the pair's own, the same again; all that depends on fresh seeds differs.
+    // The pairwise edges are the same again, while everything derived from fresh seeds differs.
     for (one, other) in first.entries.iter().zip(&second.entries) {
         assert_eq!(one.parcel.edge_tag, other.parcel.edge_tag);
         assert_ne!(one.sealed_edge, other.sealed_edge);

@@ -1,4 +1,4 @@
-//! Unfinished uploads in scratch space: whatever that does, half a vector is in no sum that is opened.
+//! Unfinished uploads in scratch space. No storage failure leaves a partial vector in an unmasked sum.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -40,7 +40,7 @@ fn a_dropout_leaves_the_sum_however_full_the_disk_is() {
     }
 }
 
-/// Takes everything, and gives back other bytes or an error.
+/// A medium that accepts all writes and returns corrupted bytes or an error.
 struct Damaged {
     says_so: bool,
 }

@@ -17,10 +17,10 @@ use tributary_secagg::{
     ServerPhase, ServerRound,
 };
 
-/// The agency whose line breaks.
+/// The agency whose connection fails.
 const UNLUCKY: NodeIndex = NodeIndex(3);
 
-/// Hands every node its one message and collects what the nodes want done.
+/// Delivers one message to each node and collects the nodes' outputs.
 fn deliver(
     nodes: &mut BTreeMap<NodeIndex, NodeRound>,
     messages: Vec<ServerOutput>,
@@ -62,14 +62,14 @@ fn five_nodes_and_one_dropout() {
     let vectors = cluster.vectors(10);
     let view = cluster.view(0, 0, 10);
 
-    // R0. The aggregator invites everybody to round 0, attempt 0.
+    // R0. The aggregator invites all nodes to round 0, attempt 0.
     let (mut server, invitations) =
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), NodeSet::full(5)).unwrap();
 
     // R1. A node compares the invitation with its own view - its own model hash,
     // parameters, round number - and computes the context itself. It draws two
     // seeds, b (its self mask) and z (the key to its escrowed edges), and deals
-    // shares of both to everybody. Its program stores the stepped epoch before
+    // shares of both to all nodes. Its program stores the stepped epoch before
     // the commit leaves.
     let mut nodes = BTreeMap::new();
     let mut commits = Vec::new();
@@ -84,13 +84,13 @@ fn five_nodes_and_one_dropout() {
     let relays = collect(&mut server, commits);
     assert_eq!(server.phase(), ServerPhase::Training);
 
-    // Everybody gets the shares that are for it, and proof that a quorum is in
+    // Each node receives its shares, and proof that a quorum is in
     // the same context. Bad shares would be found now. Then the machine asks for
     // the vector; in the real system training has been running meanwhile.
     let wanted = deliver(&mut nodes, relays);
     assert!(wanted.iter().all(|(_, output)| *output == NodeOutput::VectorNeeded));
 
-    // R2. The vectors are handed in. Nothing of them leaves.
+    // R2. The vectors are passed to the state machines. No vector data is sent yet.
     let mut ready = Vec::new();
     for (node, machine) in &mut nodes {
         let x = vectors[usize::from(node.0)].clone();
@@ -106,8 +106,8 @@ fn five_nodes_and_one_dropout() {
     let charges = deliver(&mut nodes, grants);
     assert_eq!(charges.len(), 4);
 
-    // Here the line of one agency breaks, for good. Everybody has masked against
-    // it, so its masks are still in the others' vectors.
+    // One agency now loses its connection permanently. All other nodes have masked against it, so those masks remain
+    // in their vectors.
     let mut uploads = Vec::new();
     for (node, output) in charges {
         assert!(matches!(output, NodeOutput::ChargeNeeded { .. }));
@@ -118,7 +118,7 @@ fn five_nodes_and_one_dropout() {
         let outputs = nodes.get_mut(&node).unwrap().release_upload().unwrap();
         uploads.extend(outputs.into_iter().map(|output| (node, output)));
     }
-    // What leaves has nothing to do with the vector any more.
+    // The uploaded bytes are masked and differ from the vector.
     for (node, output) in &uploads {
         let NodeOutput::Upload(upload) = output else { panic!("expected an upload") };
         for message in upload.clone() {
@@ -161,8 +161,8 @@ fn five_nodes_and_one_dropout() {
         assert_eq!(of, [UNLUCKY]);
     }
 
-    // With b it takes the survivors' self masks off, with z it opens the lost
-    // node's edges and takes off the masks that had nobody to cancel them.
+    // With b the aggregator removes the survivors' self masks. With z it opens the dropout's edges and removes the
+    // pairwise masks that did not cancel.
     let results = collect(&mut server, shares);
     let sum = results
         .iter()
@@ -176,7 +176,7 @@ fn five_nodes_and_one_dropout() {
         .unwrap();
     assert_eq!(sum, plain_sum(&vectors, &survivors));
 
-    // R6. Everybody gets the sum and computes the new state from it - here simply
+    // R6. Every survivor gets the sum and computes the new state from it - here simply
     // its hash. The aggregator does the same.
     let state = state_of(&sum);
     assert!(server.provide_state(state).is_empty());

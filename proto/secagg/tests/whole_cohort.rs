@@ -20,7 +20,7 @@ fn strict_cluster(aggregator_is_honest: bool) -> Cluster {
     cluster
 }
 
-/// Runs an attempt in which node 4 is gone before it sends this message. Also says whether any share was revealed.
+/// Runs an attempt in which node 4 drops out before sending this message. Also returns whether any share was revealed.
 fn with_dropout(cluster: &mut Cluster, before: Kind) -> (Outcome, bool) {
     let (vectors, view, tap) = (cluster.vectors(3), cluster.view(0, 0, 3), Tap::default());
     let dies_before = BTreeMap::from([(NodeIndex(4), before)]);

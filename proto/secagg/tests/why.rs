@@ -22,7 +22,7 @@ use tributary_secagg::{
     Party, Roster, ServerConfig, ServerMessage, Thresholds, hash,
 };
 
-/// The masked vector as it travelled: small ones are one chunk.
+/// Returns the masked vector as it was sent. Small vectors have one chunk.
 fn masked(tap: &Tap, node: u16, cluster: &Cluster, lanes: usize) -> Vec<u32> {
     let NodeMessage::MaskedChunk(chunk) = tap.said_by(node, Kind::MaskedChunk) else { panic!() };
     let bits = cluster.view(0, 0, 1).lane_bits;
@@ -36,10 +36,9 @@ fn commit_of(tap: &Tap, node: u16) -> RoundCommit {
     }
 }
 
-/// One kind of share per node and context. In an honest round everybody gives out a share
-/// of the victim's self seed, for it is in the sum. Four nodes that would answer once
-/// more - "and now as if it had dropped" - give the escrow key, with it the edges, and
-/// the victim's vector falls out of what it had uploaded.
+/// A node reveals one kind of share per node and context. In an honest round all nodes reveal shares of the victim's
+/// self seed. If four nodes then also answered as if the victim had dropped out, they would reveal its escrow key and
+/// edges, and its upload could be unmasked.
 #[test]
 fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     let mut cluster = cluster();
@@ -79,12 +78,12 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
         open_one(&ctx, VICTIM, &commit, &NodeSet::full(5), of_self, of_escrow, &y)
     };
     assert_eq!(open(&of_self, &of_escrow), vectors[0], "the victim's vector, every lane");
-    // With one share too few, or one kind only, nothing comes out.
+    // With one share too few, or shares of only one kind, the vector is not recovered.
     assert_ne!(open(&of_self, &of_escrow[..3]), vectors[0]);
     assert_ne!(open(&of_self[..3], &of_escrow), vectors[0]);
     assert_ne!(open(&of_self, &of_self), vectors[0]);
 
-    // The real machine: its shares leave once, and every way to ask again is refused.
+    // The real state machine reveals its shares once and rejects every further request.
     for ask in [ask_with_another_quorum, ask_with_another_manifest] {
         let mut cluster = self::cluster();
         let (mut outcome, quorum) = stopped_at(&mut cluster, Kind::SurvivorQc);
@@ -118,8 +117,7 @@ fn ask_with_another_manifest(
     (manifest.signed_by(&cluster.aggregator).into(), "two different SurvivorManifest")
 }
 
-/// Machines whose roster was put together by hand, past `Roster::new` that would have
-/// refused these thresholds. Everything else is the real thing.
+/// Creates real state machines with a hand-built roster, bypassing `Roster::new`, which would reject these thresholds.
 fn unchecked(thresholds: Thresholds) -> Cluster {
     assert!(thresholds.check().is_err(), "the check that is left out here");
     let safe = Thresholds::complete_graph(thresholds.n, 0.0, 0.25, 3).unwrap();
@@ -263,8 +261,8 @@ fn without_the_survivor_floor_the_sum_is_one_vector() {
     assert_eq!(survivors, NodeSet::of(4, [VICTIM]));
     assert_eq!(sum, vectors[0]);
 
-    // Sound thresholds end the attempt at the third loss; and a manifest that says so all
-    // the same is refused by the node that would be alone.
+    // Sound thresholds abort the attempt at the third dropout, and the last node rejects a manifest that lists it
+    // alone.
     let mut sound = Cluster::new(4, 0.0, 0.25, 3);
     let lost = Script { dies_before, ..Script::default() };
     let outcome = run(&mut sound, &view, &vectors, lost);

@@ -1,5 +1,5 @@
 //! The byte format: snapshots of every message (a change here breaks running
-//! deployments and needs a new protocol version), and decoders under fire.
+//! deployments and needs a new protocol version), and decoding of corrupted input.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -140,7 +140,7 @@ fn earlier_versions_of_the_protocol() {
 #[test]
 fn lane_widths_from_one_to_thirty_two() {
     let mut bytes = server_message(Kind::RoundStart).encode();
-    // Behind epoch, round, attempt, operation and vector length.
+    // The field follows epoch, round, attempt, operation and vector length.
     let at = HEAD + 4 + 4 + 2 + 1 + 4;
     assert_eq!(bytes[at], 26);
     for bits in 0..=u8::MAX {
@@ -169,7 +169,7 @@ fn flags_that_are_neither_zero_nor_one() {
             "{flag}"
         );
     }
-    // A flag that lies about what follows moves every field behind it.
+    // A wrong presence flag shifts all later fields.
     bytes[at] = 0;
     assert!(NodeMessage::decode(&bytes, &limits()).is_err());
 }

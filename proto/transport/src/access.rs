@@ -1,7 +1,7 @@
-//! Who may call what: one table, and the gate in front of every service that keeps to it.
+//! Access control for gRPC calls: one table of permissions, and the middleware that enforces it.
 //!
-//! The gate sees a call before any service does. A call that the table does not name is refused, so a
-//! new one that nobody thought about cannot be reached.
+//! The middleware runs before every service and denies by default, so a new call is unreachable until it is added to
+//! the table.
 
 use std::convert::Infallible;
 use std::task::{Context, Poll};
@@ -17,7 +17,7 @@ use crate::peer::{PeerIdentity, PeerInfo};
 /// Kinds of callers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
-    /// Nobody known: no certificate.
+    /// A client without a certificate.
     Anonymous,
     /// An agency's node.
     Agency,
@@ -30,7 +30,7 @@ use Role::{Auditor, Operator, Researcher};
 
 const ENROL: &str = "/tributary.v1.Enrolment/Enrol";
 
-/// Every call, and who may make it.
+/// Every gRPC method with the callers that may use it.
 pub const ACCESS: &[(&str, &[Caller])] = &[
     (ENROL, &[Anonymous, Agency, Person(Operator), Person(Researcher), Person(Auditor)]),
     ("/tributary.v1.Federation/Session", &[Agency]),
@@ -42,22 +42,22 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ("/tributary.v1.Control/SubmitJob", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ListJobs", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     ("/tributary.v1.Control/JobStatus", &[Person(Operator), Person(Researcher), Person(Auditor)]),
-    // A researcher ends own jobs only: the service looks at who submitted it.
+    // The service also checks that researchers cancel only their own jobs.
     ("/tributary.v1.Control/CancelJob", &[Person(Operator), Person(Researcher)]),
     (
         "/tributary.v1.Control/ListAgencies",
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
-    // No operator is made from afar: the service looks at whom the token is for.
+    // The service refuses to issue operator tokens remotely.
     ("/tributary.v1.Control/IssueToken", &[Person(Operator)]),
     ("/tributary.v1.Control/Revoke", &[Person(Operator)]),
     ("/tributary.v1.Control/FetchModel", &[Person(Operator), Person(Researcher)]),
-    // A researcher gets that of questions only, since the answer is made from it: the service looks at the job.
+    // The service gives researchers only the evidence of queries, from which the answer is computed.
     (
         "/tributary.v1.Control/FetchEvidence",
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
-    // A researcher arranges own jobs only, and puts none before those of others.
+    // Researchers may arrange only their own jobs, and may not move them ahead of other users' jobs.
     ("/tributary.v1.Control/ArrangeJob", &[Person(Operator), Person(Researcher)]),
     (
         "/tributary.v1.Control/SearchCatalogue",
@@ -65,26 +65,26 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ),
     ("/tributary.v1.Control/RequestAccess", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ListStudies", &[Person(Operator), Person(Researcher), Person(Auditor)]),
-    // A researcher closes own studies only: the service looks at who asked.
+    // The service also checks that researchers close only their own studies.
     ("/tributary.v1.Control/CloseStudy", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ShowLineage", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     ("/tributary.v1.Control/FetchRelease", &[Person(Operator), Person(Researcher)]),
-    // Into the pages that the caller's role may see.
+    // The portal shows only the pages that the caller's role may see.
     ("/tributary.v1.Control/OpenPortal", &[Person(Operator), Person(Researcher), Person(Auditor)]),
-    // Nobody lets out the model of an own job: the service looks at who submitted it.
+    // The service refuses a waiver from the user who submitted the job.
     ("/tributary.v1.Control/WaiveModel", &[Person(Operator)]),
-    // A researcher is told of own projects only, in this call and in all others.
+    // Researchers see only their own projects, in this call and in all others.
     (
         "/tributary.v1.Control/ListProjects",
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
     ("/tributary.v1.Control/ChangeProject", &[Person(Operator)]),
-    // Only the caller's own. Auditors submit nothing, so they have none.
+    // Callers see only their own notifications. Auditors submit nothing, so they have none.
     ("/tributary.v1.Control/Notifications", &[Person(Operator), Person(Researcher)]),
 ];
 
 impl Caller {
-    /// The kind of a peer.
+    /// Classifies a peer by its identity.
     pub fn of(identity: &PeerIdentity) -> Self {
         match identity {
             PeerIdentity::Anonymous => Self::Anonymous,
@@ -104,12 +104,12 @@ impl Caller {
     }
 }
 
-/// Who may make a call; `None` if there is no such call.
+/// Returns the permitted callers of a method, or `None` if the method is unknown.
 pub fn allowed(path: &str) -> Option<&'static [Caller]> {
     ACCESS.iter().find(|(known, _)| *known == path).map(|(_, callers)| *callers)
 }
 
-/// Decides about one call.
+/// Authorises one call.
 ///
 /// # Errors
 /// `UNAUTHENTICATED` for a caller without a certificate where one is needed (or on a connection that
@@ -119,14 +119,14 @@ pub fn check(path: &str, peer: Option<&PeerInfo>) -> Result<(), Status> {
     let Some(peer) = peer else {
         return Err(Status::unauthenticated("the connection has no identity"));
     };
-    // Whoever is revoked may enrol again, with a token.
+    // A revoked member may enrol again with a token.
     if path != ENROL {
         peer.check_live()?;
     }
     let caller = Caller::of(&peer.identity);
     let call = path.rsplit('/').next().unwrap_or(path);
     let Some(callers) = allowed(path) else {
-        // Strangers are not told what there is.
+        // Anonymous callers must not learn which methods exist.
         return Err(match caller {
             Anonymous => needs_certificate(),
             _ => Status::unimplemented("there is no such call; which side is newer?"),
@@ -151,7 +151,7 @@ fn needs_certificate() -> Status {
     Status::unauthenticated("this call needs a certificate: enrol this node first")
 }
 
-/// Asks [`check`] about every call, and puts the [`PeerIdentity`] into the request's extensions.
+/// Middleware that authorises every call with [`check`] and adds the [`PeerIdentity`] to the request's extensions.
 #[derive(Debug, Clone)]
 pub(crate) struct Gate<S>(pub(crate) S);
 
@@ -189,7 +189,7 @@ where
 mod tests {
     use super::*;
 
-    /// Every call of the schema has its line in the table, and the table no line too many.
+    /// The table has exactly one rule for every method in the schema.
     #[test]
     fn every_call_of_the_schema_has_a_rule() {
         let schema = include_str!("../../wire/proto/tributary.proto");

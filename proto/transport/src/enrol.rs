@@ -1,5 +1,5 @@
-//! Enrolment as the node does it: with nothing but a token it authenticates the aggregator, sends
-//! its request, and checks everything that comes back before it is worth storing.
+//! The client side of enrolment. Using only a token, the client authenticates the aggregator, sends its certificate
+//! request and validates the reply.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -24,13 +24,13 @@ use crate::pki::token::{EnrolmentToken, TokenError};
 use crate::pki::verify::store;
 use crate::services::enrolment_client;
 
-/// What a member has after enrolling; store it before using it.
+/// The result of enrolment. The caller must persist it before use.
 pub struct Enrolment {
     /// The key, certificate and authorities.
     pub credentials: NodeCredentials,
     /// Ed25519 key that signs the aggregator's protocol messages. Pin it.
     pub aggregator_signing_key: [u8; 32],
-    /// Who is enrolled.
+    /// The enrolled member.
     pub member: Member,
 }
 
@@ -42,36 +42,36 @@ pub struct OwnCertificate {
     pub key_pem: Zeroizing<String>,
 }
 
-/// Why a node is not enrolled. The token is still good unless the aggregator answered.
+/// An enrolment failure. The token remains valid unless the aggregator replied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EnrolError {
     /// The token has expired.
     #[error(transparent)]
     Token(#[from] TokenError),
-    /// No key or request.
+    /// The key or certificate request could not be generated.
     #[error(transparent)]
     Request(#[from] CaError),
-    /// No connection.
+    /// The connection failed.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// The aggregator said no.
+    /// The aggregator refused the request.
     #[error("the aggregator refused to enrol this node: {reason}")]
     Refused {
-        /// Its words.
+        /// The aggregator's message.
         reason: String,
     },
-    /// The reply breaks the format.
+    /// The reply is malformed.
     #[error(transparent)]
     Reply(#[from] WireError),
-    /// The reply does not fit what was asked for.
+    /// The reply does not match the request.
     #[error("the aggregator's reply is not acceptable: {0}; report this, and use a new token")]
     Unacceptable(&'static str),
 }
 
-/// Enrols a member: draws a key, shows the token, checks the reply. Nothing is stored here.
+/// Enrols a member: generates a key, presents the token and validates the reply. Nothing is persisted.
 ///
-/// `signing_key` is the public Ed25519 key of an agency's protocol messages, which is not the TLS
-/// key; a person has none. `software_version` is for people.
+/// `signing_key` is the public Ed25519 key for an agency's protocol messages, which is separate from the TLS key. A
+/// user has none. `software_version` is informational.
 ///
 /// # Errors
 /// Any [`EnrolError`].
@@ -116,8 +116,8 @@ pub async fn enrol_with_request(
     })
 }
 
-/// Enrols an agency that has a certificate of its own authority, which the aggregator must have been
-/// told of. Nothing is stored here.
+/// Enrols an agency with a certificate from its own CA, which must be registered at the aggregator. Nothing is
+/// persisted.
 ///
 /// # Errors
 /// Any [`EnrolError`].
@@ -140,7 +140,7 @@ pub async fn enrol_with(
     })
 }
 
-/// Shows the token and checks what does not depend on the certificate.
+/// Sends the enrolment request and validates the parts of the reply other than the certificate.
 async fn ask(
     channel: Channel,
     token: &EnrolmentToken,
@@ -166,8 +166,7 @@ async fn ask(
     let unacceptable = EnrolError::Unacceptable;
     let authorities = certificate::from_pem(&reply.ca_pem)
         .map_err(|_| unacceptable("the authority cannot be read"))?;
-    // Others may stand beside it while one authority replaces another: it is this one that vouches
-    // for them, by way of the connection.
+    // The reply may list further CAs during a rotation. They are trusted because this CA authenticated the connection.
     if !authorities.iter().any(|ca| Fingerprint::of(ca) == token.ca_fingerprint()) {
         return Err(unacceptable("the authority is not the one that the token names"));
     }
@@ -180,8 +179,7 @@ async fn ask(
     Ok(reply)
 }
 
-/// The certificate is for our key, our name, and good for TLS under these authorities; else what is
-/// wrong with it.
+/// Verifies that the issued certificate has the requested key and member name, and is valid for TLS under these CAs.
 pub(crate) fn check_chain(
     chain_pem: &str,
     ca_pem: &str,

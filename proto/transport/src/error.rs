@@ -1,7 +1,7 @@
-//! Why two parties do not reach each other, in words for the one who has to fix it.
+//! Connection errors, with remedies for the administrator.
 //!
-//! In TLS 1.3 a client only learns afterwards, from an alert, that the server refused its
-//! certificate; the classification of both directions is here and nowhere else.
+//! In TLS 1.3 a client learns only after the handshake, from an alert, that the server rejected its certificate. This
+//! module classifies the certificate failures of both sides.
 
 use std::error::Error;
 use std::io;
@@ -23,25 +23,25 @@ pub enum Step {
     Handshake,
 }
 
-/// Why there is no connection. `endpoint` is `host:port`, with the addresses that were tried for a name
-/// where none could be reached.
+/// A connection failure. `endpoint` is `host:port`, followed by the IP addresses that were tried if a host name was
+/// unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs)] // the fields are named after what they hold
+#[allow(missing_docs)] // The field names are self-explanatory.
 pub enum TransportError {
     /// The address cannot be used.
     #[error("{endpoint:?} is not an address of an aggregator: {problem}; write https://host:port")]
     Endpoint { endpoint: String, problem: &'static str },
-    /// Our own files cannot be used.
+    /// The local credentials are unusable.
     #[error("own credentials: {0}")]
     Credentials(#[from] CredentialsError),
-    /// Nobody listens there.
+    /// The TCP connection was refused.
     #[error("{endpoint}: connection refused; is the aggregator running, is the port right?")]
     ConnectionRefused { endpoint: String },
-    /// No way there.
+    /// The host is unreachable.
     #[error("{endpoint}: cannot be reached ({problem}); check the name, the network and the proxy")]
     Unreachable { endpoint: String, problem: String },
-    /// The proxy cannot be reached, or does not let us through.
+    /// The proxy is unreachable or refuses the tunnel.
     #[error(
         "{endpoint}: cannot be reached through the proxy {proxy}: {problem}; check `proxy` in the \
          configuration, HTTPS_PROXY and NO_PROXY, and ask for this address to be allowed"
@@ -58,14 +58,14 @@ pub enum TransportError {
     NameMismatch { endpoint: String, problem: String },
     /// The server's certificate is not from the federation's authority.
     #[error(
-        "{endpoint}: the server's certificate does not come from the federation's authority; \
-         somebody may be intercepting the connection, or the aggregator has a new authority"
+        "{endpoint}: the server's certificate does not come from the federation's authority; an attacker may be \
+         intercepting the connection, or the aggregator has a new authority"
     )]
     ForeignServer { endpoint: String },
     /// The server does not show the authority that the enrolment token names.
     #[error(
-        "{endpoint}: the server does not show the authority {expected} that the enrolment token \
-         names; the token is for another aggregator, or somebody is intercepting the connection"
+        "{endpoint}: the server does not show the authority {expected} that the enrolment token names; the token is \
+         for another aggregator, or an attacker is intercepting the connection"
     )]
     WrongFingerprint { endpoint: String, expected: String },
     /// The server's certificate has expired.
@@ -80,7 +80,7 @@ pub enum TransportError {
          probably wrong: check the clock", when(*not_before)
     )]
     ServerCertificateNotYetValid { endpoint: String, not_before: Option<SystemTime> },
-    /// The server is somebody of the federation, but not the aggregator.
+    /// The server's certificate belongs to the federation, but not to the aggregator.
     #[error("{endpoint}: not the aggregator: {source}")]
     NotTheAggregator { endpoint: String, source: IdentityError },
     /// The server says that our certificate has expired.
@@ -95,22 +95,22 @@ pub enum TransportError {
          this aggregator"
     )]
     OwnCertificateForeign { endpoint: String },
-    /// The server cannot tell from our certificate who we are.
+    /// The client's certificate does not identify a member.
     #[error("{endpoint}: our certificate names no agency of this federation; enrol again")]
     OwnCertificateNotAnAgency { endpoint: String },
     /// The member or its certificate is revoked.
     #[error(
-        "{endpoint}: this agency, or this certificate of it, is revoked; talk to the people who run \
-         the aggregator: a new token lets it in again"
+        "{endpoint}: this agency, or this certificate of it, is revoked; ask an operator of the aggregator for a new \
+         token and enrol again"
     )]
     Revoked { endpoint: String },
-    /// The other side hung up.
+    /// The peer closed the connection.
     #[error("{endpoint}: the other side closed the connection; it may be full or stopping")]
     Closed { endpoint: String },
-    /// A server for browsers.
+    /// The port serves web pages or another protocol.
     #[error(
-        "{endpoint}: this is a port of web pages, or of something else that members do not talk to. Theirs is in `listen` \
-         of the aggregator's configuration: 7443 unless somebody has changed it"
+        "{endpoint}: this port serves web pages or another protocol. Use the port in `listen` of the aggregator's \
+         configuration: 7443 by default"
     )]
     WebPages { endpoint: String },
     /// Any other failure of the handshake.
@@ -125,15 +125,15 @@ pub enum TransportError {
 }
 
 impl TransportError {
-    /// The transport error behind another error (a [`tonic::Status`], say), if there is one. A
-    /// channel reconnects by itself, so this is how the reason of a later failure is found.
+    /// Finds a transport error in the source chain of another error, such as a [`tonic::Status`]. A channel reconnects
+    /// automatically, so later connection failures surface only in this way.
     pub fn behind(error: &(dyn Error + 'static)) -> Option<Self> {
         let mut next = Some(error);
         while let Some(error) = next {
             if let Some(found) = error.downcast_ref::<Self>() {
                 return Some(found.clone());
             }
-            // An io::Error hides what it was made of from `source`.
+            // `io::Error::source` skips the wrapped error, so unwrap it explicitly.
             next = match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
                 Some(inner) => Some(inner),
                 None => error.source(),
@@ -142,7 +142,7 @@ impl TransportError {
         None
     }
 
-    /// Whether trying again later, unchanged, can help.
+    /// Returns whether a later retry may succeed without any change.
     pub fn is_transient(&self) -> bool {
         matches!(
             self,
@@ -156,7 +156,7 @@ impl TransportError {
         )
     }
 
-    /// What several attempts said. A reason that waiting does not mend says most.
+    /// Combines the errors of several attempts. A permanent error takes precedence, because it is the most informative.
     pub(crate) fn of_all(errors: Vec<Self>) -> Self {
         let lasting = errors.iter().find(|error| !error.is_transient());
         let mut each = Vec::new();
@@ -181,7 +181,7 @@ impl TransportError {
         }
     }
 
-    /// Classifies a failed handshake, as the client sees it. `own` is the end of our certificate.
+    /// Classifies a failed handshake, as the client sees it. `own` is the expiry of the client's certificate.
     pub(crate) fn from_handshake(
         endpoint: &str,
         error: &io::Error,
@@ -193,7 +193,7 @@ impl TransportError {
         match tls {
             Some(rustls::Error::InvalidCertificate(fault)) => Self::from_certificate(name, fault),
             Some(rustls::Error::AlertReceived(alert)) => Self::from_alert(name, *alert, own),
-            // What answers without TLS.
+            // The server replied without TLS.
             Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
                 Self::WebPages { endpoint }
             }
@@ -208,7 +208,7 @@ impl TransportError {
         }
     }
 
-    /// What we hold against the server's certificate.
+    /// Classifies the client's rejection of the server's certificate.
     fn from_certificate(endpoint: &str, fault: &CertificateError) -> Self {
         let endpoint = endpoint.to_owned();
         let time = |t: &rustls_pki_types::UnixTime| {
@@ -246,7 +246,7 @@ impl TransportError {
         }
     }
 
-    /// What the server holds against our certificate.
+    /// Classifies a TLS alert from the server.
     fn from_alert(endpoint: &str, alert: AlertDescription, own: Option<SystemTime>) -> Self {
         let endpoint = endpoint.to_owned();
         match alert {
@@ -258,7 +258,7 @@ impl TransportError {
             }
             AlertDescription::AccessDenied => Self::OwnCertificateNotAnAgency { endpoint },
             AlertDescription::CertificateRevoked => Self::Revoked { endpoint },
-            // Browsers are not spoken to as members are.
+            // A web port offers different ALPN protocols than the members' port.
             AlertDescription::NoApplicationProtocol => Self::WebPages { endpoint },
             AlertDescription::ProtocolVersion => Self::Handshake {
                 endpoint,

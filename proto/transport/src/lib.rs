@@ -1,10 +1,9 @@
-//! How a node and the aggregator reach each other: mutual TLS 1.3 with a post-quantum key
-//! exchange, identities in certificates, enrolment, revocation, limits and errors that say what to
-//! do.
+//! The transport between members and the aggregator: mutual TLS 1.3 with post-quantum key exchange, certificate
+//! identities, enrolment, revocation, resource limits and actionable errors.
 //!
-//! It knows sockets, certificates and the generated gRPC services. It must not know jobs, rounds,
-//! budgets, databases or what is inside a frame. No claim of the secure-aggregation protocol rests
-//! on this layer: TLS keeps outsiders out, signatures keep the aggregator honest.
+//! This crate handles sockets, certificates and the generated gRPC services. It must not depend on jobs, rounds,
+//! budgets, databases or frame contents. No guarantee of secure aggregation relies on this layer: TLS keeps outsiders
+//! out, and signatures protect against the aggregator.
 
 pub mod access;
 pub mod client;

@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection, as handlers see it.
+//! The authenticated peer of a connection, for use by request handlers.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -8,25 +8,25 @@ use tributary_wire::{AgencyName, Member};
 
 use crate::pki::revocation::{PeerCertificate, RevocationList};
 
-/// The other end, by its certificate.
+/// A peer's identity, taken from its certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerIdentity {
     /// A member with a valid certificate.
     Member(Member),
-    /// A client that showed no certificate. It may enrol and nothing else.
+    /// A client that presented no certificate. It may enrol and nothing else.
     Anonymous,
 }
 
-/// What is known about a connection; in the extensions of every request on it.
+/// Connection metadata, available in the extensions of every request.
 #[derive(Debug, Clone)]
 pub struct PeerInfo {
-    /// Who it is.
+    /// The peer's identity.
     pub identity: PeerIdentity,
-    /// The certificate that it showed.
+    /// The certificate that the peer presented.
     pub certificate: Option<PeerCertificate>,
-    /// Where it comes from.
+    /// The peer's socket address.
     pub remote: SocketAddr,
-    /// The negotiated key exchange group, for people.
+    /// The negotiated key exchange group, for display.
     pub key_exchange: &'static str,
     pub(crate) revocations: RevocationList,
 }
@@ -75,7 +75,7 @@ pub fn require_member<T>(request: &Request<T>) -> Result<(Member, PeerCertificat
     }
 }
 
-/// Where a request comes from, for people; `None` on a connection that this crate did not accept.
+/// Returns the peer's address for display, or `None` on a connection that this crate did not accept.
 pub fn remote_of<T>(request: &Request<T>) -> Option<SocketAddr> {
     request.extensions().get::<PeerInfo>().map(|peer| peer.remote)
 }

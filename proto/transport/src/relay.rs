@@ -1,8 +1,8 @@
-//! Sessions that one process of an aggregator passes on to another, over mutual TLS on a port of its own.
+//! Forwarding of node sessions between the processes of an aggregator cluster, over mutual TLS on a dedicated port.
 //!
-//! Both ends derive one authority from a secret that every process of the federation has, and trust no other: no certificate
-//! of a member gets in, and a change of the members' authority does not concern it. The receiver believes what the sender
-//! says of whose session it is. Knows nothing of what is in a frame.
+//! Both ends derive a CA from a secret that all processes share, and trust only that CA. Member certificates are
+//! therefore rejected, and rotating the members' CA has no effect here. The receiver trusts the agency identity that
+//! the sender reports. Frames are opaque.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,32 +38,32 @@ use crate::sessions::{Federation, FederationServer};
 /// The name in every process's certificate.
 const NAME: &str = "relay.tributary.invalid";
 
-/// Headers: whose session it is, and where it comes from.
+/// Headers that carry the session's agency and the node's address.
 const AGENCY: &str = "tributary-agency";
 const ADDRESS: &str = "tributary-address";
 
-/// An Ed25519 key in PKCS#8 up to its seed (RFC 8410, section 7).
+/// The PKCS#8 prefix that precedes the seed of an Ed25519 key (RFC 8410, section 7).
 const BEFORE_SEED: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
-/// For a connection up to the end of TLS. The processes are near each other.
+/// Timeout for connecting, including the TLS handshake. It is short because the processes are close to each other.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Between two pings, and for the answer to one.
+/// Interval between keep-alive pings, and the timeout for a reply.
 const PING: Duration = Duration::from_secs(20);
 
-/// Handshakes at a time.
+/// Maximum number of concurrent handshakes.
 const HANDSHAKES: usize = 256;
 
-/// A session that another process passes on; in the extensions of its request.
+/// The origin of a forwarded session, available in its request's extensions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relayed {
-    /// Whose it is, by the certificate that the other process has checked.
+    /// The agency, whose certificate the forwarding process verified.
     pub agency: AgencyName,
-    /// Where its node connects from.
+    /// The node's remote address.
     pub address: String,
 }
 
-/// Both ends.
+/// The client and server of the relay.
 #[derive(Debug, Clone)]
 pub struct Relay {
     server: Arc<ServerConfig>,
@@ -71,7 +71,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// For the processes that have this secret.
+    /// Creates a relay that trusts the processes that share `secret`.
     ///
     /// # Errors
     /// If the cryptographic library fails.
@@ -84,7 +84,7 @@ impl Relay {
         let (federation, places) = (Arc::new(federation), Arc::new(Semaphore::new(HANDSHAKES)));
         while let Ok(place) = places.clone().acquire_owned().await {
             let Ok((socket, from)) = listener.accept().await else {
-                // Out of descriptors, as a rule.
+                // This usually means that file descriptors are exhausted.
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };
@@ -100,14 +100,14 @@ impl Relay {
                 let mut server = http2::Builder::new(TokioExecutor::new());
                 server.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PING);
                 let service = hyper::service::service_fn(call);
-                // A broken connection ends its session, which says so.
+                // A broken connection ends its session, which reports the error.
                 let _ = server.serve_connection(TokioIo::new(stream), service).await;
             });
         }
     }
 
-    /// Passes a session on to the process at `to` (`host:port`); returns what that sends to the node. Each has a connection
-    /// of its own, so that a slow node holds up no other.
+    /// Forwards a session to the process at `to` (`host:port`) and returns that process's frames for the node. Each
+    /// session has its own connection, so that a slow node blocks no other.
     ///
     /// # Errors
     /// `UNAVAILABLE` if that process does not answer, and its own refusal.
@@ -118,7 +118,7 @@ impl Relay {
         frames: impl Stream<Item = NodeFrame> + Send + 'static,
     ) -> Result<Streaming<ServerFrame>, Status> {
         let away = |error: &dyn std::fmt::Debug| {
-            tracing::warn!(process = %to, ?error, "a session cannot be passed on");
+            tracing::warn!(process = %to, ?error, "cannot forward a session");
             Status::unavailable("the process that has this agency's jobs does not answer yet")
         };
         let (tls, target) = (TlsConnector::from(self.client.clone()), to.to_owned());
@@ -171,7 +171,8 @@ impl Relay {
     }
 }
 
-/// With what its headers say of it. One that says nothing has no identity, and is refused for that.
+/// Adds the session's origin from the headers to the extensions. A request without these headers has no identity and is
+/// later rejected.
 fn named(request: http::Request<Incoming>) -> http::Request<Body> {
     let mut request = request.map(Body::new);
     let header = |name: &str| request.headers().get(name)?.to_str().ok();
@@ -190,7 +191,7 @@ mod tests {
     use super::*;
     use crate::NodeFrames;
 
-    /// Answers a node's first frame with whose session it is.
+    /// Replies to a node's first frame with the session's identity.
     struct Echo;
 
     #[tonic::async_trait]
@@ -218,7 +219,7 @@ mod tests {
         let expected = ToNode::Idle { text: Text::clipped("nih at 10.0.0.7:5") };
         assert_eq!(frames.message().await.unwrap(), Some(expected.into()));
         assert!(pass(Relay::new(b"theirs").unwrap()).await.is_err());
-        // A stranger who believes us, and shows a certificate of its own or none.
+        // An outside client that trusts this relay, and presents its own certificate or none.
         let (ours, theirs) = (Relay::new(b"ours").unwrap(), Relay::new(b"theirs").unwrap());
         let bare = ClientConfig::builder_with_provider(tls::provider());
         let bare = bare.with_safe_default_protocol_versions().unwrap();

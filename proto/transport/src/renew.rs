@@ -1,6 +1,5 @@
-//! Renewal as a member does it: over its authenticated connection it asks for a certificate of a fresh
-//! key, and checks everything that comes back before it is worth storing. The old certificate stays
-//! valid until its own end, so a reply that is lost costs nothing.
+//! The client side of certificate renewal. Over its authenticated connection a member requests a certificate for a
+//! fresh key, and validates the reply. The old certificate stays valid until it expires, so a lost reply is harmless.
 
 use std::time::Duration;
 
@@ -17,42 +16,42 @@ use crate::pki::credentials::{CredentialsError, NodeCredentials, authority_finge
 use crate::pki::request::CertificateRequest;
 use crate::services::membership_client;
 
-/// How long one exchange may take.
+/// Timeout of one request.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Why nothing was renewed. What is in use stays as it is.
+/// A renewal failure. The current credentials are unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RenewError {
-    /// Our own files cannot be used.
+    /// The local credentials are unusable.
     #[error("own credentials: {0}")]
     Credentials(#[from] CredentialsError),
-    /// No key or request.
+    /// The key or certificate request could not be generated.
     #[error(transparent)]
     Request(#[from] CaError),
-    /// No connection.
+    /// The connection failed.
     #[error(transparent)]
     Transport(#[from] TransportError),
     /// No answer in time.
     #[error("the aggregator did not answer within {PATIENCE:?}")]
     TimedOut,
-    /// The aggregator said no.
+    /// The aggregator refused the request.
     #[error("the aggregator refused: {reason}")]
     Refused {
-        /// Its words.
+        /// The aggregator's message.
         reason: String,
     },
-    /// The reply breaks the format.
+    /// The reply is malformed.
     #[error(transparent)]
     Reply(#[from] WireError),
-    /// The reply does not fit what was asked for.
+    /// The reply does not match the request.
     #[error("the aggregator's reply is not acceptable: {0}; report this")]
     Unacceptable(&'static str),
 }
 
-/// What the aggregator says about what is in use.
+/// The aggregator's report on a member's current credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refreshed {
-    /// The authorities to trust from now on, PEM, if they are others than those in use.
+    /// The CAs to trust from now on, as PEM, if they have changed.
     pub ca_pem: Option<String>,
     /// The certificate should be renewed now, whatever its age.
     pub renew_now: bool,
@@ -78,7 +77,7 @@ pub async fn renew(
     Ok(NodeCredentials { ca_pem: reply.ca_pem, chain_pem, key_pem: request.key_pem })
 }
 
-/// Asks whether the authorities are still those, and whether to renew before the time.
+/// Asks the aggregator whether the trusted CAs have changed, and whether to renew early.
 ///
 /// # Errors
 /// Any [`RenewError`].
@@ -113,8 +112,8 @@ async fn ask(
     if offered.len() > MAX_AUTHORITIES {
         return Err(RenewError::Unacceptable("there are too many authorities"));
     }
-    // An authority follows another while both are trusted: a set without one of ours would lock this
-    // member out, or hand it over.
+    // Old and new CAs overlap during a rotation. A set without any currently trusted CA would lock this member out or
+    // let another party take it over.
     if !offered.iter().any(|fingerprint| trusted.contains(fingerprint)) {
         return Err(RenewError::Unacceptable(
             "none of the authorities is one that is trusted here",

@@ -1,4 +1,4 @@
-//! The gRPC services with their limits, and their clients. Who may call what is [`crate::access`]'s.
+//! The gRPC services and clients, with their message size limits. [`crate::access`] handles authorisation.
 
 /// Generated from `proto/wire/proto/tributary.proto` by the program in `proto/wire/generate/`; never edited by hand.
 #[allow(missing_docs, unused_qualifications, clippy::all)]
@@ -38,15 +38,15 @@ pub fn routes(enrolment: impl Enrolment, federation: impl Federation) -> Routes 
         .add_service(FederationServer(Arc::new(federation)))
 }
 
-/// Adds the services with which members keep their certificates and people do their work.
+/// Adds the membership service, for certificate renewal, and the control service, for users.
 pub fn with_control(routes: Routes, membership: impl Membership, control: impl Control) -> Routes {
     routes
         .add_service(limited!(MembershipServer::new(membership)))
         .add_service(limited!(ControlServer::new(control)))
 }
 
-/// The service for people alone, for those whom something else than a certificate names: `name` says in a request's
-/// extensions who makes it.
+/// Returns the control service alone, for callers that authenticate without a certificate. `interceptor` must put the
+/// caller's identity into the request's extensions.
 pub fn control_server<I: Interceptor>(
     control: impl Control,
     name: I,
@@ -59,7 +59,8 @@ pub fn membership_client(channel: Channel) -> MembershipClient<Channel> {
     MembershipClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// A client of the control service with the federation's message limit. `name` may say in a request's metadata who makes it.
+/// Returns a control client with the federation's message limit. `interceptor` may add the caller's identity to the
+/// request's metadata.
 pub fn control_client<I: Interceptor>(
     channel: Channel,
     name: I,

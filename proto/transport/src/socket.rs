@@ -1,4 +1,4 @@
-//! TCP settings of both ends: small frames leave at once, and a dead peer is noticed below HTTP/2.
+//! TCP settings for both ends: small frames are sent immediately, and keepalive detects a dead peer below HTTP/2.
 
 use std::io;
 use std::time::Duration;

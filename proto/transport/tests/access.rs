@@ -1,4 +1,4 @@
-//! Every call by every kind of caller: the table says who gets through, and nobody else does.
+//! Tests every method with every kind of caller against the access table.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
@@ -61,7 +61,7 @@ async fn every_call_by_every_kind_of_caller() {
         for (path, allowed) in ACCESS {
             let status = call(channel(&world, caller).await, path).await;
             if allowed.contains(&caller) {
-                // Control says so itself; the others complain about the empty message.
+                // The control service reports that it was reached; the other services reject the empty message.
                 let reached = matches!(
                     status.code(),
                     Code::DataLoss | Code::Ok | Code::InvalidArgument | Code::Internal
@@ -111,7 +111,7 @@ async fn a_member_has_a_bounded_number_of_connections() {
     let second = Session::open(world.connect("north").await).await.unwrap();
     let full = world.refusal(&world.node("north")).await;
     assert_eq!(full, TransportError::Closed { endpoint: world.address() });
-    // Others are not affected, and a place that is given back can be taken.
+    // Other members are unaffected, and a released connection slot can be reused.
     Session::open(world.connect("south").await).await.unwrap();
     first.receive().await.unwrap();
     drop(second);

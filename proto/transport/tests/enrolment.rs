@@ -22,7 +22,7 @@ async fn a_token_becomes_an_identity() {
     let enrolment = attempt(&world, &token).await.unwrap();
     assert_eq!(enrolment.member, agency("north").into());
     assert_eq!(enrolment.aggregator_signing_key, [8; 32]);
-    // Through the files, as after a restart.
+    // Save and reload the credentials, as after a restart.
     let folder = tempfile::tempdir().unwrap();
     enrolment.credentials.save(folder.path()).unwrap();
     let credentials = NodeCredentials::load(folder.path()).unwrap();

@@ -1,4 +1,5 @@
-//! An aggregator with several addresses, behind one of which a process is frozen: it takes connections and stays mute.
+//! Tests an aggregator with several addresses, one of which leads to a frozen process that accepts connections but
+//! never responds.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
@@ -22,13 +23,13 @@ use tributary_wire::v1::NodeFrame;
 const NAP: Duration = Duration::from_millis(20);
 const SILENCE: Duration = Duration::from_millis(1200);
 
-/// A way to the server.
+/// A TCP forwarder to the server, which can freeze or throttle connections.
 #[derive(Default)]
 struct Way {
     connections: AtomicUsize,
-    /// So many of the first connections pass nothing.
+    /// Number of initial connections that forward nothing.
     frozen: AtomicUsize,
-    /// Towards the server 4 kB pass in a nap.
+    /// Whether traffic to the server is limited to 4 kB per `NAP`.
     is_slow: AtomicBool,
 }
 
@@ -72,7 +73,7 @@ impl Way {
     }
 }
 
-/// Nothing but the watch for silence ends a wait.
+/// Returns options under which only silence detection ends a wait.
 fn options() -> ClientOptions {
     ClientOptions { handshake_timeout: HOUR, silence_limit: SILENCE, ..ClientOptions::default() }
 }
@@ -115,7 +116,7 @@ async fn an_error_names_every_address_unless_one_of_them_knows_better() {
     let text = error.to_string();
     assert!(error.is_transient() && text.contains(&format!("{mute}: the TLS handshake")), "{text}");
     assert!(text.contains(&format!("{deserted}: connection refused")), "{text}");
-    // Another federation's server is no reason to stay away from one's own.
+    // An address of another federation's server does not prevent connecting to the right one.
     let (other, north) = (World::start().await, world.node("north"));
     let options = ClientOptions::default();
     let endpoint = format!("https://{deserted},{}", other.endpoint);
@@ -134,7 +135,7 @@ async fn after_a_silence_the_other_address_comes_first() {
     assert!(timeout(2 * SILENCE, answers.message()).await.is_err(), "idle is not silent");
     second.frozen.store(0, SeqCst);
     let before = second.connections.load(SeqCst);
-    // The connection that stands, and no later one: the first address would win again.
+    // Freeze only the existing connection, so that a new one to the first address would succeed.
     first.frozen.store(1, SeqCst);
     timeout(SOON, answers.message()).await.unwrap().unwrap_err();
     session(&world, &endpoint, &options).await;

@@ -1,4 +1,4 @@
-//! What does not work, and the words for it: each way to be refused has its own error.
+//! Tests that each kind of connection failure produces its own error.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
@@ -168,7 +168,7 @@ async fn a_certificate_that_names_no_agency() {
         let expected = TransportError::OwnCertificateNotAnAgency { endpoint: endpoint.clone() };
         assert_eq!(error, expected);
     }
-    // A server's certificate is no client's, whatever its name; and the control gets in.
+    // A server certificate is not valid for a client, whatever its name. The valid control certificate is accepted.
     assert!(matches!(world.refusal(&server).await, TransportError::Handshake { .. }));
     connect(&world.endpoint, &good, &ClientOptions::default()).await.unwrap();
 }
@@ -227,7 +227,7 @@ async fn nobody_there_and_nobody_answering() {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let attempt = async |to: &str| connect(to, &credentials, &options).await.unwrap_err();
-    // The kernel accepts; nobody speaks TLS.
+    // The kernel accepts the connection, but no server answers the TLS handshake.
     let error = attempt(&format!("https://{address}")).await;
     let limit = options.handshake_timeout;
     let expected =

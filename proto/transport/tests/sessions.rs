@@ -1,4 +1,4 @@
-//! What works: mutual TLS with identities, limits, revocation and shutdown of live connections.
+//! Tests of established sessions: mutual TLS with identities, limits, revocation and shutdown of live connections.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
@@ -78,7 +78,7 @@ async fn revocation_ends_a_live_session_and_forbids_the_next() {
         world.refusal(&credentials).await,
         TransportError::Revoked { endpoint: world.address() }
     );
-    // Nobody else is affected, and a pardon works.
+    // Other agencies are unaffected, and lifting the revocation restores access.
     south.send(ping(1)).await;
     assert!(matches!(south.receive().await.unwrap(), ToNode::Secagg(_)));
     world.revocations.replace([]);
@@ -169,7 +169,7 @@ async fn credentials_can_be_replaced_while_serving() {
     let world = World::start().await;
     let mut old = Session::open(world.connect("north").await).await.unwrap();
     old.receive().await.unwrap();
-    // Another authority for everything.
+    // Replace the authority for both server and clients.
     let next = authority();
     let credentials = next.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     world.tls.replace(&credentials, next.certificate_pem()).unwrap();

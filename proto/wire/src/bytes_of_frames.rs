@@ -1,4 +1,4 @@
-//! The frames of a session as the aggregator reads and writes them: what is long stays in the memory that it is in.
+//! Zero-copy encoding and decoding of session frames at the aggregator.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -14,15 +14,15 @@ impl NodeFrame {
     /// Reads one message; a protocol frame in it shares these bytes.
     ///
     /// # Errors
-    /// What protobuf has against them.
+    /// The protobuf decoding error, as text.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, String> {
         Self::decode(bytes).map_err(|error| error.to_string())
     }
 }
 
 impl ServerFrame {
-    /// Its bytes in two parts. The second is the protocol frame in it, if there is one, and no copy: one sum goes to
-    /// every node at once.
+    /// Encodes the message as a header and a payload. The payload is the secure-aggregation frame, if any. It is shared
+    /// rather than copied, because the same sum goes to every node.
     #[must_use]
     pub fn into_bytes(self) -> (Vec<u8>, Bytes) {
         match self.frame {
@@ -39,7 +39,7 @@ impl ServerFrame {
     }
 }
 
-/// What stands before the `length` bytes of a field.
+/// Writes the key and length prefix of a length-delimited field.
 fn begin(field: u32, length: usize, out: &mut Vec<u8>) {
     encode_key(field, WireType::LengthDelimited, out);
     encode_varint(length as u64, out);

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use crate::members::Member;
 use crate::text::Text;
 
-/// Somebody with a token asks to become a member.
+/// A request to enrol with a one-time token.
 pub struct Enrol {
     /// The protocol version it speaks; compare with [`crate::PROTOCOL_VERSION`].
     pub protocol_version: u32,
@@ -17,20 +17,20 @@ pub struct Enrol {
     pub certificate_request: Option<Vec<u8>>,
     /// Ed25519 public key that will sign the agency's protocol messages; none from a person.
     pub signing_key: Option<[u8; 32]>,
-    /// The node's software version, for people.
+    /// The client's software version, for display.
     pub software_version: Text,
 }
 
 /// The aggregator's answer.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Enrolled {
-    /// The member's certificate and what links it to the authority, leaf first, if it asked.
+    /// The member's certificate chain, leaf first, if a certificate was requested.
     pub certificate_chain_pem: Option<String>,
     /// The authorities the member trusts from now on.
     pub ca_pem: String,
     /// Ed25519 public key that signs the aggregator's protocol messages.
     pub aggregator_signing_key: [u8; 32],
-    /// Who is enrolled.
+    /// The enrolled member.
     pub member: Member,
 }
 

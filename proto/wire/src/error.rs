@@ -1,4 +1,4 @@
-//! Why bytes from a peer are not a frame.
+//! Errors in decoding or validating a peer's message.
 
 /// A message that breaks the wire format. It names the field in the schema's dotted notation;
 /// nothing of the content is quoted, so the error may be logged and sent.
@@ -40,7 +40,7 @@ pub enum WireError {
     Invalid {
         /// The field.
         field: &'static str,
-        /// What is wrong.
+        /// Description of the defect.
         problem: &'static str,
     },
 }

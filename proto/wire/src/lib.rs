@@ -1,10 +1,9 @@
-//! What travels between a node and the aggregator: protobuf messages with their generated code, and
+//! The wire format between members and the aggregator: protobuf messages with their generated code, and
 //! the validated domain types everything else works with.
 //!
-//! This is the only crate that knows prost. It knows no sockets, certificates or files, and treats
-//! secure-aggregation frames, manifests and certificates as opaque bytes. Parse once here
-//! ([`session::FromNode`], [`session::ToNode`], [`enrolment`], [`renewal`], [`control`]); past this crate an invalid value
-//! cannot exist.
+//! This is the only crate that depends on prost. It does no IO, and treats secure-aggregation frames, manifests and
+//! certificates as opaque bytes. Parse once here ([`session::FromNode`], [`session::ToNode`], [`enrolment`],
+//! [`renewal`], [`control`]); past this crate an invalid value cannot exist.
 
 mod bytes_of_frames;
 pub mod control;

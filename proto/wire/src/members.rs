@@ -7,18 +7,18 @@ use crate::error::WireError;
 use crate::limits::MAX_NAME_CHARS;
 use crate::names::{AgencyName, NameError, PersonName};
 
-/// What a person may do at the aggregator.
+/// A user's role at the aggregator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Role {
-    /// Runs the service: lets members in and out, ends jobs.
+    /// Administers the service: admits and revokes members, and cancels jobs.
     Operator,
-    /// Writes jobs, follows them and takes their models.
+    /// Submits and monitors jobs, and fetches their models.
     Researcher,
-    /// Looks at everything and changes nothing.
+    /// Has read-only access.
     Auditor,
 }
 
-/// Whoever can hold a certificate of the federation, besides the aggregator.
+/// An agency or user that can hold a client certificate of the federation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Member {
     /// An agency. Written as its name.
@@ -27,10 +27,10 @@ pub enum Member {
     Person(Role, PersonName),
 }
 
-/// Text that names no member.
+/// An error in parsing a member.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
-    /// The name breaks the alphabet.
+    /// The name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
     /// A role that does not exist.

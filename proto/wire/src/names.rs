@@ -6,7 +6,7 @@ use std::str::FromStr;
 use crate::error::WireError;
 use crate::limits::MAX_NAME_CHARS;
 
-/// Not a name.
+/// The error for an invalid name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a name has 1 to {MAX_NAME_CHARS} characters of a-z, 0-9 and -")]
 pub struct NameError;

@@ -12,7 +12,7 @@ pub struct Renew {
 /// The aggregator's answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Renewed {
-    /// The fresh certificate and what links it to its authority, leaf first.
+    /// The new certificate chain, leaf first.
     pub certificate_chain_pem: Option<String>,
     /// The authorities to trust from now on.
     pub ca_pem: String,

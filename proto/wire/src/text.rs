@@ -1,18 +1,18 @@
-//! Bounded text for people: reasons, versions.
+//! Length-limited text for display, such as reasons and versions.
 
 use std::fmt;
 
 use crate::error::WireError;
 use crate::limits::MAX_TEXT_CHARS;
 
-/// At most [`MAX_TEXT_CHARS`] characters, none of them a control character: what a peer says can
+/// At most [`MAX_TEXT_CHARS`] characters, none of them a control character: a peer's text can
 /// neither fill a disk nor forge a second log line.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub struct Text(String);
 
 impl Text {
-    /// Shortens (marked by `...`) and replaces control characters by spaces: for our own words,
-    /// where a cut message is better than none.
+    /// Truncates the text, marking the cut with `...`, and replaces control characters with spaces. Use this where a
+    /// shortened message is better than an error.
     pub fn clipped(text: impl fmt::Display) -> Self {
         let text = text.to_string();
         let clean = text.chars().map(|c| if c.is_control() { ' ' } else { c });

@@ -1,4 +1,4 @@
-//! All integration tests of this crate as one program: each program more is linked by itself.
+//! This crate's integration tests as one binary, to save link time.
 
 mod common;
 mod generate;

@@ -1,4 +1,4 @@
-//! The committed Rust code belongs to the `.proto` file: neither was changed alone.
+//! Checks that the committed Rust code is in sync with the `.proto` file.
 
 #![allow(clippy::unwrap_used, missing_docs)]
 

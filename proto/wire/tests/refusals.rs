@@ -1,4 +1,4 @@
-//! Each bound of the format, broken once: the error names the field.
+//! Violates each limit of the wire format once, and checks that the error names the field.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 

@@ -1,4 +1,4 @@
-//! What is sent is what arrives, and nothing that arrives can panic the process.
+//! Tests that frames survive encoding and decoding, and that no input causes a panic.
 
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
@@ -456,7 +456,7 @@ fn a_fetched_file_cannot_lead_out_of_its_folder() {
     }
     let long = v1::FileChunk { data: vec![0; 1024 * 1024 + 1], ..v1::FileChunk::default() };
     assert!(control::FileChunk::try_from(v1::FileChunk { path: "a".into(), ..long }).is_err());
-    // An older aggregator says nothing of all files together.
+    // An older aggregator does not send the total size.
     for total_bytes in [None, Some(7)] {
         let first = control::FileChunk { total_bytes, ..chunk("a").unwrap() };
         let wire = v1::FileChunk::from(first.clone());

@@ -2,7 +2,7 @@
 //!
 //! The distributions are tilted by `e^(theta loss)` before the transform, with theta at the saddle
 //! point of the wanted delta, and back afterwards: so the part of the composed distribution that
-//! decides about delta is where the transform is exact, however small delta is. A transform of finite
+//! determines delta is where the transform is exact, however small delta is. A transform of finite
 //! length wraps around; mass that wraps is only ever added somewhere, and mass above the window is
 //! bounded by Chernoff's inequality and added to delta.
 
@@ -16,15 +16,15 @@ type Uses = [(LossMechanism, u32)];
 
 /// Relative error of epsilon that the grid is chosen for.
 const GRID_ERROR: f64 = 1e-3;
-/// Share of delta that everything which is cut off may take.
+/// Share of delta allowed for all truncated tails.
 const CUT_OFF: f64 = 1e-7;
 /// Points of the coarse grid that finds the saddle point.
 const COARSE: f64 = 4096.0;
-/// Most points of a grid or a window.
+/// Maximum number of points in a grid or window.
 const MAX_POINTS: f64 = (1 << 22) as f64;
-/// Half the window in standard deviations of the tilted sum, to begin with.
+/// Initial half-width of the window, in standard deviations of the tilted sum.
 const DEVIATIONS: f64 = 10.0;
-/// What rounding in f64 may do to epsilon, relatively.
+/// Relative allowance for f64 rounding in epsilon.
 const ROUNDING: f64 = 1e-7;
 
 /// Epsilon of a composition in one direction.
@@ -57,17 +57,17 @@ pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f
     Err(DpError::parameter("noise_multiplier", "too small", "large enough for an estimate"))
 }
 
-/// Losses of the sum that are looked at.
+/// The range of composed losses that is evaluated.
 struct Window {
     low: f64,
     high: f64,
 }
 
-/// Grids of one step with the number of times each is used.
+/// Grids with a common spacing, each with its number of uses.
 struct Composition(Vec<(LossGrid, f64)>);
 
 impl Composition {
-    /// Cumulant function of the sum with two derivatives.
+    /// Returns the cumulant generating function of the sum and its first two derivatives.
     fn cumulant(&self, theta: f64) -> [f64; 3] {
         let mut total = [0.0; 3];
         for (grid, count) in &self.0 {
@@ -112,7 +112,7 @@ impl Composition {
         let size = points.next_power_of_two();
         let sum = self.tilted_sum(theta, size)?;
         let [k, ..] = self.cumulant(theta);
-        // From the top: delta grows by (1 - e^-step) times what lies above, discounted.
+        // Scan from the highest loss downwards: delta grows by (1 - e^-step) times the discounted mass above.
         let gain = -(-step).exp_m1();
         let mut discounted = 0.0;
         for index in (first..first + size as i64).rev() {

@@ -1,8 +1,8 @@
-//! A fast Fourier transform of a power of two of complex numbers: all that composing needs.
+//! A radix-2 complex fast Fourier transform, as needed for composition.
 //!
-//! Forwards the frequencies come out in bit-reversed order, backwards they are taken in that order; what is
-//! done to each frequency alone does not mind. A general transform of a library has code for every length,
-//! and compiling that takes longer than all the rest of this crate.
+//! The forward transform produces frequencies in bit-reversed order, and the backward transform expects that order,
+//! which does not affect pointwise operations. A general FFT library supports every length and takes longer to compile
+//! than the rest of this crate.
 
 use std::ops::{Add, Mul, Sub};
 
@@ -22,7 +22,7 @@ pub(super) struct Fourier {
 }
 
 impl Fourier {
-    /// For `size` numbers, a power of two.
+    /// Prepares a transform of `size` values, which must be a power of two.
     pub fn new(size: usize) -> Self {
         let half = size / 2;
         let turn = |j: usize| {
@@ -39,7 +39,7 @@ impl Fourier {
         Self { stages }
     }
 
-    /// Numbers to frequencies.
+    /// Applies the forward transform in place.
     pub fn forward(&self, values: &mut [Complex]) {
         for turns in &self.stages {
             for block in values.chunks_exact_mut(turns.len() * 2) {
@@ -51,7 +51,7 @@ impl Fourier {
         }
     }
 
-    /// Frequencies to numbers, without the division by the length.
+    /// Applies the inverse transform in place, without dividing by the length.
     pub fn backward(&self, values: &mut [Complex]) {
         for turns in self.stages.iter().rev() {
             for block in values.chunks_exact_mut(turns.len() * 2) {
@@ -71,7 +71,7 @@ impl Complex {
         Self { re, im: 0.0 }
     }
 
-    /// The product of so many of it, by squaring.
+    /// Raises the number to an integer power by repeated squaring.
     pub fn power(self, mut exponent: u32) -> Self {
         let (mut square, mut out) = (self, Self::real(1.0));
         while exponent > 0 {
@@ -118,7 +118,7 @@ mod tests {
         (0..size).map(|i| Complex { re: value(i), im: value(i + 5) }).collect()
     }
 
-    /// By definition, in f64: the frequency at each place of the bit-reversed order.
+    /// Compares with the definition of the discrete Fourier transform in f64, in bit-reversed order.
     #[test]
     fn frequencies_are_those_of_the_definition() {
         for size in [1, 2, 8, 64] {
@@ -150,7 +150,7 @@ mod tests {
         for (value, expected) in values.iter().zip(numbers(size)) {
             assert!((value.re / size as f64 - expected.re).abs() < 1e-14);
         }
-        // Three throws of a coin.
+        // Three coin tosses.
         let mut coin = vec![Complex::real(0.0); 8];
         coin[..2].fill(Complex::real(0.5));
         let transform = Fourier::new(8);

@@ -1,15 +1,15 @@
-//! A privacy-loss distribution on an equidistant grid that dominates what was put into it.
+//! A privacy-loss distribution on an equidistant grid, which dominates the distribution that it discretises.
 
 /// Masses at the losses `(first + i) * step`, and at infinity.
 #[derive(Debug, Clone)]
 pub(super) struct LossGrid {
-    /// Distance of two losses (nats).
+    /// The grid spacing, in nats.
     pub step: f64,
     /// Grid index of the first entry.
     pub first: i64,
     /// Mass at each grid point.
     pub mass: Vec<f64>,
-    /// Mass of what is counted as a complete loss.
+    /// Mass at infinite loss.
     pub infinity: f64,
 }
 
@@ -23,7 +23,7 @@ impl LossGrid {
     }
 
     /// Adds mass at a loss: shared between the two grid points around it so that the mass under both
-    /// data sets stays what it was (`m = a + b` and `m e^-l = a e^-l1 + b e^-l2`). The result
+    /// data sets is preserved (`m = a + b` and `m e^-l = a e^-l1 + b e^-l2`). The result
     /// dominates, since `e^-l` is spread and its mean kept (Doroshenko, Ghazi, Kamath, Kumar,
     /// Manurangsi, "Connect the dots", 2022).
     pub fn add(&mut self, loss: f64, mass: f64) {
@@ -40,7 +40,7 @@ impl LossGrid {
                 self.mass[i] += mass - upper;
                 self.mass[i + 1] += upper;
             }
-            // Below the grid: rounded up into it. Above: a complete loss.
+            // Mass below the grid is rounded up to its first point. Mass above it counts as infinite loss.
             Err(_) => self.mass[0] += mass,
             Ok(_) => self.infinity += mass,
         }

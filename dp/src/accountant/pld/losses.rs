@@ -1,9 +1,9 @@
-//! The privacy loss of one release, put on a grid.
+//! Discretises the privacy loss of one release.
 
 use super::grid::LossGrid;
 use super::mechanism::{Direction, LossMechanism};
 
-/// Most pieces that a continuous output is cut into.
+/// Maximum number of intervals into which a continuous output is divided.
 const MAX_PIECES: f64 = (1 << 19) as f64;
 /// Nodes and weights of Gauss-Legendre quadrature with three points on [0, 1].
 const NODES: [(f64, f64); 3] = [
@@ -36,7 +36,7 @@ pub(super) fn range(mechanism: &LossMechanism, direction: Direction, tail: f64) 
 }
 
 /// Puts the loss of one release on a grid of the given step. Outputs of probability at most `tail`
-/// on each side are counted as a complete loss, or as the lowest loss on the grid.
+/// on each side are counted as infinite loss, or as the lowest loss on the grid.
 pub(super) fn discretise(
     mechanism: &LossMechanism,
     direction: Direction,
@@ -87,7 +87,7 @@ pub(super) fn discretise(
     grid
 }
 
-/// How many pieces make the loss change by at most a third of a step in each.
+/// Returns the number of intervals for which the loss changes by at most a third of a step in each.
 fn pieces(spread: f64, step: f64) -> f64 {
     (3.0 * spread / step).clamp(1.0, MAX_PIECES).ceil()
 }
@@ -147,13 +147,13 @@ impl Mixture {
             LossMechanism::SampledGroup { sampling_rate, noise_multiplier, group } => {
                 (sampling_rate, noise_multiplier, group)
             }
-            // The other mechanisms are no mixtures and never come here; this is no loss at all.
+            // Unreachable, because the other mechanisms are not mixtures. These values give zero loss.
             _ => (1.0, 1.0, 0),
         };
         Self { direction, sigma, group, weights: binomial(q, group) }
     }
 
-    /// The outputs that count, for a Gaussian tail on each side.
+    /// Returns the output range that omits at most `tail` probability on each side.
     fn support(&self, tail: f64) -> (f64, f64) {
         let reach = deviations(tail) * self.sigma;
         let furthest = match self.direction {

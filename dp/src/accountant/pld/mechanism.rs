@@ -1,11 +1,12 @@
-//! The mechanisms whose privacy loss is known here, and the domains of their parameters.
+//! The supported mechanisms and the domains of their parameters.
 
 use crate::accountant::{MAX_NOISE_MULTIPLIER, MIN_NOISE_MULTIPLIER};
 use crate::error::{DpError, in_range};
 
-/// Most records of a group.
+/// Maximum number of records in a group.
 const MAX_GROUP: u16 = 1024;
-/// Widest discrete Gaussian that is taken atom by atom; above, the continuous one is the same.
+/// Maximum sigma of a discrete Gaussian, whose atoms are enumerated. Above it, the continuous Gaussian gives the same
+/// result.
 const MAX_DISCRETE_SIGMA: f64 = 1e5;
 
 /// One release of a mechanism. Sensitivities are 1 unless stated.
@@ -23,14 +24,14 @@ pub enum LossMechanism {
         /// Standard deviation of the noise over the sensitivity.
         noise_multiplier: f64,
     },
-    /// As `SampledGaussian`, for somebody with several units, each sampled independently and clipped
-    /// singly: a mixture of Gaussians with binomial weights.
+    /// Like `SampledGaussian`, for a group of units that are sampled independently and clipped separately: a mixture of
+    /// Gaussians with binomial weights.
     SampledGroup {
         /// Probability that a unit is in the sample, in (0, 1].
         sampling_rate: f64,
         /// Standard deviation of the noise over the sensitivity to one unit.
         noise_multiplier: f64,
-        /// Units that belong together, 1 to 1024.
+        /// Number of units in the group, 1 to 1024.
         group: u16,
     },
     /// Discrete Gaussian noise on one integer.
@@ -57,14 +58,14 @@ pub enum LossMechanism {
 /// Which of two neighbouring data sets produced the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {
-    /// The one with the unit; the loss is against the one without.
+    /// The dataset with the unit. The loss is measured against the dataset without it.
     Remove,
-    /// The one without the unit.
+    /// The dataset without the unit.
     Add,
 }
 
 impl LossMechanism {
-    /// The noise multiplier if this is a plain Gaussian, sampled or not.
+    /// Returns the noise multiplier if this is a Gaussian mechanism without sampling or with sampling rate 1.
     pub(super) fn as_plain_gaussian(&self) -> Option<f64> {
         match *self {
             Self::Gaussian { noise_multiplier } => Some(noise_multiplier),
@@ -80,7 +81,7 @@ impl LossMechanism {
         !matches!(self, Self::SampledGaussian { .. } | Self::SampledGroup { .. })
     }
 
-    /// Refuses what no number can be given for.
+    /// Checks that all parameters are within their domains.
     pub(super) fn validate(&self) -> Result<(), DpError> {
         let noise = |z: f64| {
             let (low, high) = (MIN_NOISE_MULTIPLIER, MAX_NOISE_MULTIPLIER);

@@ -1,8 +1,8 @@
-//! Privacy-loss distributions: prices for accounts whose jobs are chosen one after the other, and a numerical
-//! ESTIMATE of epsilon that stands beside the Renyi bound.
+//! Privacy-loss distributions: prices for accounts with adaptively chosen jobs, and a numerical
+//! ESTIMATE of epsilon that accompanies the Renyi bound.
 //!
 //! The loss of one release is put on a grid so that the result dominates it: every rounding goes towards
-//! more loss. What follows for an account is in `filter`, with proofs, and may be charged.
+//! more loss. `filter` derives the prices for an account, with proofs; these may be charged.
 //!
 //! For the estimate releases are composed by fast Fourier transform, and epsilon is read off the composed
 //! distribution. Discretisation, truncation and aliasing all push the result upwards; what makes it an
@@ -10,7 +10,7 @@
 //! a distributed discrete Gaussian is accounted as its continuous analogue. It must never be charged: it holds
 //! for releases that were all fixed before the first, and is not a filter.
 //!
-//! It knows formulas only: no clip norm, scale, cohort or node.
+//! This module is independent of clip norms, scales, cohorts and nodes.
 
 mod compose;
 mod filter;
@@ -25,7 +25,7 @@ pub use mechanism::LossMechanism;
 use crate::error::{DpError, in_range};
 use mechanism::Direction;
 
-/// How every number from here is labelled wherever it is shown.
+/// The label that must accompany the estimate wherever it is displayed.
 pub const PLD_LABEL: &str = "estimate";
 
 /// Epsilon at `delta` of a composition: each mechanism with the number of times that it is used,
@@ -53,7 +53,7 @@ pub fn pld_epsilon(uses: &[(LossMechanism, u32)], delta: f64) -> Result<f64, DpE
     Ok(remove.max(compose::epsilon(&uses, Direction::Add, delta)?))
 }
 
-/// Drops what is used 0 times and composes the plain Gaussians in closed form: their noise
+/// Drops unused mechanisms and composes the plain Gaussians in closed form: their noise
 /// multipliers add like `1/z^2`.
 fn merge(uses: &[(LossMechanism, u32)]) -> Vec<(LossMechanism, u32)> {
     let (mut precision, mut rest) = (0.0, Vec::new());

@@ -1,4 +1,4 @@
-//! Against dp-accounting, against closed forms, and refusals.
+//! Tests against dp-accounting and closed forms, and tests of invalid parameters.
 
 use super::LossMechanism::{
     DiscreteGaussian, DiscreteLaplace, Gaussian, Laplace, SampledGaussian, SampledGroup,
@@ -55,7 +55,7 @@ fn compositions_of_different_mechanisms() {
         pld_epsilon(&three, 1e-5).unwrap(),
         pld_epsilon(&[(Gaussian { noise_multiplier: 1.0 }, 1)], 1e-5).unwrap()
     );
-    // Two groups of the same steps are the steps.
+    // Splitting identical steps into two groups does not change epsilon.
     let apart = pld_epsilon(&[(sampled(0.1, 1.5), 60), (sampled(0.1, 1.5), 40)], 1e-6).unwrap();
     let together = pld_epsilon(&[(sampled(0.1, 1.5), 100)], 1e-6).unwrap();
     assert!((apart / together - 1.0).abs() < 1e-9, "{apart} {together}");

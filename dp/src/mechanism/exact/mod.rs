@@ -1,22 +1,22 @@
-//! Exact integer encoding: sums of whole numbers, for counts and for values that are rounded one by one.
+//! Exact integer encoding: sums of integers, for counts and for values that are rounded one by one.
 //!
-//! A unit adds whole numbers. What it counts adds `steps`, and a value within [-1, 1] is rounded, by itself, to one of
+//! A unit contributes integers. A count adds `steps`, and a value within [-1, 1] is rounded individually to one of
 //! the two multiples of `1 / steps` around it. No sum is rounded and none is a floating-point number, so the
 //! sensitivity has neither the wide encoding's `sqrt(d)` nor a bound on summation: it is `D = steps * clip_norm`, where
 //! `clip_norm` bounds the L2 norm of what one unit adds if a count adds 1.
 //!
 //! # Why it is private
 //!
-//! Let one data set have a unit that the other lacks, and let an adversary see the randomness of every rounding beside
-//! the noisy sum; who does not see it learns less. Each value is rounded with randomness of its own, whose law is the
-//! same in both cases. Given that randomness the two sums differ by exactly what the one unit adds: whole numbers of L2
-//! norm at most D, because [`Grid::round`] never leaves `[-steps, steps]`, whatever the value. Between two discrete
-//! Gaussians that are a vector of whole numbers of norm D apart the Renyi divergence is that of the accountant, in both
-//! directions (see `accountant/gaussian.rs`). As this holds for every outcome of the randomness, it holds for all
-//! together, and for whoever sees the sum alone.
+//! Let one data set have a unit that the other lacks, and let an adversary see the randomness of every rounding in
+//! addition to the noisy sum; an adversary that does not see it learns less. Each value is rounded with its own
+//! randomness, whose distribution is the same in both cases. Given that randomness the two sums differ by exactly what
+//! the one unit adds: integers of L2 norm at most D, because [`Grid::round`] never leaves `[-steps, steps]`, whatever
+//! the value. Between two discrete Gaussians that are a vector of integers of norm D apart the Renyi divergence is that
+//! of the accountant, in both directions (see `accountant/gaussian.rs`). As this holds for every outcome of the
+//! randomness, it holds for the joint distribution, and for an adversary that sees only the sum.
 //!
-//! The clamp comes before the noise and moves no two whole numbers apart; the reduction modulo 2^b comes after it. So
-//! neither has a part in the argument. Where they bite, an answer is wrong.
+//! The clamp comes before the noise and never increases the distance between two integers; the reduction modulo 2^b
+//! comes after it. Neither therefore affects the argument, but an answer is wrong if either changes a value.
 
 use rand_core::{CryptoRng, RngCore};
 
@@ -27,13 +27,13 @@ use super::release::{MIN_SIGMA_LOCAL, Release, SLACK, kappa};
 use super::tau::discrete_sum_tau;
 use crate::error::DpError;
 
-/// Most steps between 0 and 1 of a private release: far finer than its noise.
+/// Maximum number of steps between 0 and 1 in a private release, which is far finer than its noise.
 const MOST_STEPS: f64 = 1_048_576.0;
 
-/// Largest parameter that the noise sampler serves.
+/// Maximum sigma that the noise sampler supports.
 const MOST_SIGMA: f64 = 268_435_456.0;
 
-/// Most steps at which products and rests of [`Grid::round`] are exact enough to be worth it.
+/// Maximum number of steps at which the products and remainders in [`Grid::round`] are accurate enough to be useful.
 const FINEST: u64 = 1 << 48;
 
 /// The multiples of `1 / steps` that values are rounded to, as whole numbers of steps.
@@ -41,21 +41,20 @@ const FINEST: u64 = 1 << 48;
 pub struct Grid(u64);
 
 impl Grid {
-    /// The finest grid on which so many values fit into a sum of 64 bits. For sums without noise.
+    /// Returns the finest grid on which the sum of `values` values fits into 64 bits. Used for sums without noise.
     pub fn finest(values: u64) -> Self {
         let room = (1_u64 << 62) / values.max(1);
         let steps: u64 = if room == 0 { 1 } else { 1 << room.ilog2() };
         Self(steps.min(FINEST))
     }
 
-    /// Steps between 0 and 1: what a count adds.
+    /// Returns the number of steps between 0 and 1, which is the amount that a count adds.
     pub fn steps(self) -> i64 {
         self.0 as i64
     }
 
-    /// A value as a whole number of steps: one of the two next to it, so that the mean is the value (to 2^-32 of a
-    /// step). Outside of [-1, 1] the nearer end counts, and NaN is 0. Draws as much randomness whatever
-    /// the value is.
+    /// Stochastically rounds a value to one of the two adjacent integer step counts, without bias (to 2^-32 of a step).
+    /// The value is clamped to [-1, 1], and NaN becomes 0. The amount of randomness drawn does not depend on the value.
     #[inline]
     pub fn round<R: RngCore + ?Sized>(self, value: f64, rng: &mut R) -> i64 {
         let steps = self.0 as f64;
@@ -69,7 +68,7 @@ impl Grid {
 }
 
 impl Release {
-    /// What values are rounded to before they are summed; `None` unless the encoding is exact.
+    /// Returns the grid to which values are rounded before summation, or `None` unless the encoding is exact.
     pub fn grid(&self) -> Option<Grid> {
         self.parameters.exact.then_some(Grid(self.scale as u64))
     }
@@ -79,8 +78,8 @@ impl Release {
         sums.iter_mut().for_each(|sum| *sum = (*sum).clamp(-self.clamp, self.clamp));
     }
 
-    /// [`Release::clamp_sums`], this node's noise share, and the lanes that are masked. The caller charges the budget
-    /// before they leave.
+    /// Applies [`Release::clamp_sums`], adds this node's noise share, and returns the lanes to mask. The caller must
+    /// charge the budget before sending them.
     ///
     /// # Errors
     /// If the encoding is not exact, or there are not `dimension` sums.
@@ -102,7 +101,7 @@ impl Release {
     }
 }
 
-/// Whether the parameters that other encodings have are those of this one.
+/// Checks that the other parameters are compatible with exact encoding.
 pub(super) fn check(p: &ReleaseParameters) -> Result<(), DpError> {
     if p.compact.is_some() || p.count_noise.is_some() || p.sampling_rate < 1.0 {
         let requirement =
@@ -116,8 +115,8 @@ pub(super) fn check(p: &ReleaseParameters) -> Result<(), DpError> {
     Ok(())
 }
 
-/// Derives a release in exact encoding: the largest power of two as steps at which `max_units_per_node` rows in one
-/// coordinate at every node, and the noise, fit into 31 bits. Rows beyond are counted as far as there is room.
+/// Derives a release in exact encoding. The number of steps is the largest power of two at which `max_units_per_node`
+/// rows in one coordinate at every node, plus the noise, fit into 31 bits. Additional rows are counted up to the clamp.
 pub(super) fn derive(p: &ReleaseParameters) -> Result<Release, DpError> {
     let honest_survivors = p.honest_survivors()?;
     let (n, rows) = (f64::from(p.cohort), p.max_units_per_node as f64);

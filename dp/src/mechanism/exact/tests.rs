@@ -1,4 +1,4 @@
-//! Tests of exact encoding: rounding, sensitivity, what fits, and that older releases know nothing of it.
+//! Tests of exact encoding: rounding, sensitivity, lane capacity, and unchanged serialisation of other releases.
 
 use proptest::prelude::*;
 
@@ -7,7 +7,7 @@ use crate::lanes::from_lanes;
 use crate::mechanism::Compact;
 use crate::rng::SecretRng;
 
-/// Counts of ten agencies, of which a row adds 1 in two places.
+/// Parameters for counts from ten agencies, where each row adds 1 to two coordinates.
 fn parameters() -> ReleaseParameters {
     ReleaseParameters {
         clip_norm: 2.0_f64.sqrt().next_up(),
@@ -41,7 +41,7 @@ fn the_sensitivity_is_the_norm_alone() {
     assert_eq!(release.scale, 4096.0, "2^31 over 500,000 declared rows is 4294");
     let norm = release.scale * 2.0_f64.sqrt();
     assert!(release.sensitivity >= norm && release.sensitivity < norm * (1.0 + 1e-12));
-    // What the design promises: a count beside a mean is exact to plus or minus 72.
+    // The design target: a count released together with a mean is accurate to plus or minus 72.
     let sum = release.sigma_local * 10.0_f64.sqrt() / release.scale;
     assert!((1.96 * sum - 71.6).abs() < 0.2, "{sum}");
     let z = release.noise_multiplier_with(6).unwrap();
@@ -142,8 +142,7 @@ fn a_sum_without_noise_never_overflows() {
 }
 
 proptest! {
-    /// Whatever a unit's values are and however they are rounded, the sums with and without it are as far apart as the
-    /// release says, at most.
+    /// For any values and any rounding, the sums with and without a unit differ by at most the release's sensitivity.
     #[test]
     fn one_unit_moves_the_sums_by_no_more_than_the_sensitivity(
         seed: [u8; 32], values in prop::collection::vec(-2.0..2.0_f64, 1..12), rows in 1..1_000_000_u64,

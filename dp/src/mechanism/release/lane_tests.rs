@@ -1,5 +1,4 @@
-//! Tests of clamp and lane width of a private release: the sum fits, barely, and privacy knows
-//! neither.
+//! Tests of a private release's clamp and lane width: the sum fits with no spare bit, and privacy depends on neither.
 
 use proptest::prelude::*;
 
@@ -41,7 +40,7 @@ fn privacy_knows_neither_clamp_nor_lane_width() {
     assert_eq!(narrow.rdp().unwrap(), wide.rdp().unwrap());
 }
 
-/// Of a thousand nodes each may add as much to its own coordinates as they may add to a common one together.
+/// Each of a thousand nodes may add as much to its own coordinates as all of them together may add to a shared one.
 #[test]
 fn a_node_may_fill_the_lanes_of_its_own_coordinates() {
     let release = |apart| {
@@ -52,12 +51,12 @@ fn a_node_may_fill_the_lanes_of_its_own_coordinates() {
     let (common, own) = (release(false), release(true));
     assert!(own.clamp / common.clamp >= 999, "{} {}", own.clamp, common.clamp);
     assert!(own.clamp as f64 + own.noise_tail < 2.0_f64.powi(i32::from(own.lane_bits) - 1));
-    // Privacy knows nothing of it.
+    // Sensitivity and noise are unaffected.
     assert_eq!((own.sensitivity, own.sigma_local), (common.sensitivity, common.sigma_local));
     assert_eq!(own.rdp().unwrap(), common.rdp().unwrap());
 }
 
-/// A coarser scale makes room for what every node is said to have, and costs what the usual one does.
+/// A coarser scale fits every node's declared magnitude at the same privacy cost.
 #[test]
 fn nothing_that_there_is_room_for_is_clamped() {
     let release = |cohort: u16, apart, room| {
@@ -95,7 +94,7 @@ fn nothing_that_there_is_room_for_is_clamped() {
     assert!([0.0, f64::NAN, f64::INFINITY].into_iter().all(|room| with(room).is_err()));
 }
 
-/// A noisy sum beyond the lanes opens as another number, which depends on the noisy sum alone.
+/// A noisy sum that overflows the lanes decodes to a different number, which depends only on the noisy sum.
 #[test]
 fn a_wrap_only_harms_utility() {
     let p = ReleaseParameters { dimension: 1, max_units_per_node: 1, ..parameters() };

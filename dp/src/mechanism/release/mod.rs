@@ -1,5 +1,5 @@
-//! One private release, derived. Nobody types a sensitivity: it follows from the clip norm, the
-//! scale and the rounding, and a release that is read from a file is derived again and compared.
+//! Derives the mechanism of one private release. The sensitivity is never an input: it is computed from the clip norm,
+//! the scale and the rounding. A deserialised release is derived again and compared.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,13 +13,13 @@ use crate::error::DpError;
 use crate::noise::DiscreteGaussian;
 use crate::rotation::Rotation;
 
-/// Smallest noise share at which a sum of discrete Gaussians is as good as one.
+/// Minimum noise share, at which a sum of discrete Gaussians is practically a single discrete Gaussian.
 pub(super) const MIN_SIGMA_LOCAL: f64 = 3.0;
 
-/// What a few correctly rounded operations may lose, relatively.
+/// Relative error allowance for a few correctly rounded operations.
 pub(super) const SLACK: f64 = 8.0 * f64::EPSILON;
 
-/// What a node's own sum in f64 may be too large by, relatively: more than any `float_error` of a job.
+/// Relative headroom for f64 error in a node's own sum. It exceeds any job's `float_error`.
 const ROOM_ROUNDING: f64 = 1.0 / 1024.0;
 
 /// Variance of the noise that rounding a continuous Gaussian to integers may take: see
@@ -32,7 +32,7 @@ const ROUNDED: f64 = 4.0;
 #[serde(try_from = "Stated")]
 #[non_exhaustive]
 pub struct Release {
-    /// What it was derived from.
+    /// The parameters from which the release is derived.
     pub parameters: ReleaseParameters,
     /// Integer units per real unit: `s = 100 sqrt(d) / C`, or less where that leaves no
     /// [`room`](ReleaseParameters::room); in compact encoding `resolution sqrt(d) / C`, in exact encoding the
@@ -45,21 +45,21 @@ pub struct Release {
     /// L2 sensitivity in integer units: `D = s C (1 + eta) + sqrt(d)`; with a count
     /// `M + sqrt(d)`, `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. In compact encoding the smaller of
     /// that and `sqrt(M'^2 + d/4 + sqrt(2 ln 10^15) (M' + sqrt(d)/2))`, `M' = M + sqrt(d) 2^-16`, which
-    /// holds but for a chance of 10^-15 a release. In exact encoding `D = s C`.
+    /// holds except with probability 10^-15 per release. In exact encoding `D = s C`.
     pub sensitivity: f64,
     /// Parameter of one node's discrete Gaussian: `z D / sqrt(h)`, rounded up, at least 3.
     pub sigma_local: f64,
-    /// h = t - c: honest survivors assumed, whatever survives in fact.
+    /// h = t - c: the assumed number of honest survivors, regardless of how many actually survive.
     pub honest_survivors: u16,
     /// Bound L of a node's coordinate before noise, in integer units.
     pub clamp: i64,
     /// Loss tau of h noise shares against one discrete Gaussian (per coordinate).
     pub tau: f64,
-    /// Bound of the sum's noise in every coordinate, broken with probability at most 1e-6 per
+    /// Bound of the sum's noise in every coordinate, exceeded with probability at most 1e-6 per
     /// release, when all n nodes survive. In integer units.
     pub noise_tail: f64,
     /// Bits b of a lane of secure aggregation: the smallest in 8..=32 with
-    /// `n L + noise_tail < 2^(b-1)`, so that the sum opens modulo 2^b as itself unless the noise
+    /// `n L + noise_tail < 2^(b-1)`, so that the sum is recovered exactly from its value modulo 2^b unless the noise
     /// exceeds its tail.
     pub lane_bits: u8,
 }
@@ -68,22 +68,20 @@ impl Release {
     /// Derives a release.
     ///
     /// A coarser scale, where [`room`](ReleaseParameters::room) asks for it, adds noise in real units, because a
-    /// rounding weighs more: `D / s = C (1 + eta) + sqrt(d) / s`. What it costs is the same.
+    /// rounding weighs more: `D / s = C (1 + eta) + sqrt(d) / s`. The privacy cost is unchanged.
     ///
-    /// The clamp is the smaller of what a batch can reach at most (`s C (1 + eta)
-    /// max_units_per_node`) and of the largest L with `n L + kappa sigma_local sqrt(n) < 2^31`,
-    /// `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case nothing is ever clamped; in the second
-    /// it takes `L / (s C)` units that point along one coordinate. A clamp below both would trade
-    /// truth for bandwidth, and how much can only be said by looking at data; so lanes are narrow
-    /// exactly where `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a
-    /// generous cap. In compact encoding the first is `kappa s C (1 + eta) m / sqrt(block)`, m the most
-    /// units that sampling at the rate q draws: what the rotation leaves in a coordinate of the sum,
-    /// but for one chance in a million. Where each coordinate is a node's own, L stands in the place of
-    /// `n L`.
+    /// The clamp is the smaller of what a batch can reach at most (`s C (1 + eta) max_units_per_node`) and of the
+    /// largest L with `n L + kappa sigma_local sqrt(n) < 2^31`, `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case
+    /// nothing is ever clamped; in the second it takes `L / (s C)` units that point along one coordinate. A clamp below
+    /// both would trade accuracy for bandwidth, by an amount that depends on the data; so lanes are narrow exactly
+    /// where `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a generous cap. In compact
+    /// encoding the first is `kappa s C (1 + eta) m / sqrt(block)`, m the most units that sampling at the rate q draws:
+    /// this bounds a coordinate of the rotated sum except with probability 1e-6. If each coordinate belongs to a single
+    /// node, L replaces `n L`.
     ///
     /// Privacy depends on neither clamp nor lane width, and the accountant reads neither. The clamp is
     /// 1-Lipschitz and comes before the noise, so the sensitivity holds with any; the reduction
-    /// modulo 2^b comes after the noise and is a function of the noisy sum. A wrap is a wrong number
+    /// modulo 2^b comes after the noise and is a function of the noisy sum. Wraparound only causes a wrong number
     /// in a coordinate.
     ///
     /// # Errors
@@ -107,12 +105,12 @@ impl Release {
         }
     }
 
-    /// Whether a node's coordinate may come to so much, in real units, without being clamped.
+    /// Whether a node's coordinate can reach this value, in real units, without being clamped.
     pub fn holds(&self, coordinate: f64) -> bool {
         self.clamp as f64 >= self.scale * coordinate
     }
 
-    /// With so many integer units per root-mean-square coordinate of a clipped unit.
+    /// Derives a release with `resolution` integer units per root-mean-square coordinate of a clipped unit.
     fn at(resolution: f64, p: &ReleaseParameters) -> Result<Self, DpError> {
         let honest_survivors = p.honest_survivors()?;
         let eta = p.effective_float_error()?;
@@ -130,7 +128,7 @@ impl Release {
         let joint = (one_unit * one_unit + count * count).sqrt() * (1.0 + SLACK);
         let certain = (joint + rounding) * (1.0 + SLACK);
         let sensitivity = match p.compact {
-            // The product's rounding moves what is rounded; it counts before.
+            // Floating-point error in the product changes the input of stochastic rounding, so it is added first.
             Some(_) => {
                 let product = root_d * 2.0_f64.powi(-20);
                 certain.min(rounded_distance(joint + product, p.dimension as f64))
@@ -163,7 +161,7 @@ impl Release {
         })
     }
 
-    /// Chance that the sensitivity does not hold in one release: 0 in wide encoding.
+    /// Returns the probability that the sensitivity bound fails in one release, which is 0 in wide encoding.
     pub fn rounding_failure(&self) -> f64 {
         self.parameters.compact.map_or(0.0, |_| BETA)
     }
@@ -171,7 +169,7 @@ impl Release {
     /// Curve of one release in the worst case that is charged: h honest shares.
     ///
     /// # Errors
-    /// If the fields were changed to nonsense.
+    /// If the fields were changed to invalid values.
     pub fn rdp(&self) -> Result<RdpCurve, DpError> {
         self.rdp_with_honest(self.honest_survivors)
     }
@@ -201,24 +199,25 @@ impl Release {
     /// [`Self::continuous_with`] the honest shares of the worst case that is charged.
     ///
     /// # Errors
-    /// If the fields were changed to nonsense.
+    /// If the fields were changed to invalid values.
     pub fn continuous(&self) -> Result<SampledNoise, DpError> {
         self.continuous_with(self.honest_survivors)
     }
 
-    /// Continuous Gaussian noise from which everything that this release says can be made, with so many noise shares
-    /// that the adversary does not know: so no bound of a loss for continuous noise is broken by it.
+    /// Returns a continuous Gaussian mechanism from which this release can be obtained by post-processing, given
+    /// `honest` noise shares that the adversary does not know. Privacy-loss bounds for that mechanism therefore hold
+    /// for the release.
     ///
     /// Let x be Gaussian around an integer with variance `v - r`, and y an integer with probability
     /// proportional to `exp(-(y-x)^2 / 2r)`. Its normalisation is constant in x up to a factor in `1 +- e`,
     /// `e = 2 sum_n exp(-2 pi^2 n^2 r)` (Poisson summation), so y is the discrete Gaussian of variance v around the
     /// same integer up to `(1+e)/(1-e)` in every probability (Peikert, "An efficient and parallel Gaussian
     /// sampler for lattices", 2010, theorem 3.1). With r = 4 that is 1 + 1e-33. Together with
-    /// [`discrete_sum_tau`] for the shares, which are at least 3 wide, a vector of 2^40 coordinates is off by less
+    /// [`discrete_sum_tau`] for the shares, whose sigma is at least 3, a vector of 2^40 coordinates is off by less
     /// than 1e-20, which the rounding of prices covers.
     ///
     /// # Errors
-    /// If `honest` is 0, or the fields were changed to nonsense.
+    /// If `honest` is 0, or the fields were changed to invalid values.
     pub fn continuous_with(&self, honest: u16) -> Result<SampledNoise, DpError> {
         let variance = self.sigma_local * self.sigma_local * f64::from(honest);
         let kept = (1.0 - ROUNDED / variance).sqrt() * (1.0 - SLACK);
@@ -229,13 +228,13 @@ impl Release {
     /// The sampler of one node's noise share. Building it takes milliseconds: keep it for the job.
     ///
     /// # Errors
-    /// If the fields were changed to nonsense.
+    /// If the fields were changed to invalid values.
     pub fn sampler(&self) -> Result<DiscreteGaussian, DpError> {
         DiscreteGaussian::new(self.sigma_local)
     }
 }
 
-/// A release as read; the derived part is only compared.
+/// A deserialised release. Its derived fields are only compared with recomputed values.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stated {
@@ -273,8 +272,8 @@ impl TryFrom<Stated> for Release {
     }
 }
 
-/// What a coordinate of a node's sum can reach before noise, in integer units, where `one_unit` is what
-/// a clipped unit can: at least what there has to be room for.
+/// Returns the largest value that a coordinate of a node's sum can reach before noise, in integer units, allowing for
+/// at least the required `room`. `one_unit` is the largest contribution of a clipped unit.
 fn reachable(p: &ReleaseParameters, one_unit: f64, count_scale: Option<f64>) -> f64 {
     let room = p.room.map_or(0.0, |room| room / p.clip_norm);
     let units = room.max(p.max_units_per_node as f64);

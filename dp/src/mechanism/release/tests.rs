@@ -190,8 +190,8 @@ proptest! {
     }
 }
 
-/// The split between count and gradient: the count's noise is what was asked for, and both together
-/// cost what the noise multiplier says.
+/// Tests the split between count and gradient: the count has the requested noise, and their joint cost matches the
+/// noise multiplier.
 #[test]
 fn a_count_of_units_shares_the_sensitivity() {
     let plain = Release::derive(&parameters()).unwrap();
@@ -237,7 +237,7 @@ fn compact_encoding_trades_bytes_for_noise() {
         let compact = resolution.map(|resolution| Compact { resolution });
         Release::derive(&ReleaseParameters { compact, ..wide.clone() }).unwrap()
     };
-    // What a unit weighs against the noise, relative to no rounding at all.
+    // The sensitivity relative to that without rounding.
     let widened = |r: &Release| r.sensitivity / (r.scale * r.parameters.clip_norm * 1.00025);
     let plain = of(None);
     assert_eq!((plain.lane_bits, plain.rounding_failure()), (32, 0.0));
@@ -263,7 +263,7 @@ fn compact_encoding_trades_bytes_for_noise() {
     }
 }
 
-/// What the guide says: where tables are large, compact encoding saves next to nothing and adds noise.
+/// Checks the guide's claim that for large tables, compact encoding saves almost nothing and adds noise.
 #[test]
 fn large_tables_have_no_use_for_compact_encoding() {
     let of = |units: u64| {

@@ -16,7 +16,7 @@ const SQUARES_SHARE: f64 = 0.15;
 /// Exact sums are multiplied by this, so that rounding them for secure aggregation loses less.
 const EXACT_SCALE: f64 = 256.0;
 
-/// The most values in a vector.
+/// Maximum length of a vector.
 const MAX_LENGTH: usize = 1 << 19;
 
 /// How a block of cells is scaled in the vector.

@@ -1,14 +1,14 @@
-//! Columns whose values are told apart, and the groups that their combinations form.
+//! Grouping columns (factors), and the groups that the combinations of their levels form.
 
 use serde::{Deserialize, Serialize};
 
 use super::{find_variable, read_cell};
 use crate::{AnalysisError, Context, VariableKind};
 
-/// The most groups that an analysis compares.
+/// Maximum number of groups that an analysis compares.
 pub const MAX_GROUPS: usize = 60;
 
-/// The most levels of one factor.
+/// Maximum number of levels of one factor.
 pub const MAX_LEVELS: usize = 1000;
 
 /// A column with a public list of levels.
@@ -61,7 +61,7 @@ impl FactorReader<'_> {
     }
 }
 
-/// The most columns by which rows are grouped.
+/// Maximum number of columns by which rows are grouped.
 const MAX_FACTORS: usize = 6;
 
 /// Assigns rows to the combinations of some factors' levels. The last factor varies fastest.

@@ -9,7 +9,7 @@ use super::factor::{Factor, FactorReader, GroupReader, describe_groups};
 use super::{distinct_names, find_number, read_cell};
 use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape};
 
-/// The most characteristics in one table.
+/// Maximum number of characteristics in one table.
 pub const MAX_CHARACTERISTICS: usize = 200;
 
 /// The sums of a Table 1. The block has one part for each group and, if there are factors, one more for the records
@@ -20,7 +20,7 @@ pub struct Summary {
     /// The columns whose combinations are compared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Factor>,
-    /// What is summarised.
+    /// The columns to summarise.
     pub characteristics: Vec<Characteristic>,
     /// The column of survey weights.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -7,10 +7,10 @@ use super::factor::{Factor, GroupReader, describe_groups};
 use super::{distinct_names, find_number, find_variable, read_cell};
 use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape};
 
-/// The most intervals with noise, which every interval adds to.
+/// Maximum number of intervals with noise. Each interval increases the total noise.
 pub const MAX_NOISY_INTERVALS: usize = 200;
 
-/// The most intervals without noise.
+/// Maximum number of intervals without noise.
 pub const MAX_EXACT_INTERVALS: usize = 40_000;
 
 /// An interval has three cells. An event adds 1 to the first. A record that is censored after the fraction `f` of the

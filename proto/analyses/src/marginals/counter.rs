@@ -138,7 +138,7 @@ impl RoundProgram for Counter {
     }
 }
 
-/// Returns the most rows of one unit.
+/// Returns the maximum number of rows of one unit.
 pub(super) fn rows_per_unit(context: &Context) -> f64 {
     context.records_per_person.map_or(1.0, f64::from)
 }

@@ -8,13 +8,13 @@ use crate::VariableKind;
 /// Numbers with more decimal places than this are treated as continuous.
 pub const MAX_DECIMALS: u8 = 4;
 
-/// The most cells of equal width in the first grid.
+/// Maximum number of cells of equal width in the first grid.
 const EVEN_CELLS: f64 = 128.0;
 
 /// The first grid has nine cells in each of this many powers of ten below its even width, for skewed numbers.
 const DECADES: i32 = 5;
 
-/// The most cells that refinement adds to a column.
+/// Maximum number of cells that refinement adds to a column.
 const MAX_ADDED_CELLS: usize = 1000;
 
 /// A cell is split so that its parts have, on average, at least this many standard deviations of rows.

@@ -29,13 +29,13 @@ pub use self::grid::{MAX_DECIMALS, lattice_range};
 use self::stages::Stages;
 use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape, VariableKind};
 
-/// The most columns of one measurement. The noise in each count grows in proportion to their number.
+/// Maximum number of columns of one measurement. The noise in each count grows in proportion to their number.
 pub const MAX_COLUMNS: usize = 40;
 
-/// The most distinct numbers that a column may list, as a card's list of codes may.
+/// Maximum number of distinct numbers that a column may list, as a card's list of codes may.
 const MAX_LISTED_NUMBERS: usize = 1000;
 
-/// The most values of a category, as on a dataset's card.
+/// Maximum number of values of a category, as on a dataset's card.
 const MAX_CATEGORY_VALUES: usize = 1000;
 
 /// The settings of a measurement. Settings of the synthetic rows are not among them, so changing those costs nothing.

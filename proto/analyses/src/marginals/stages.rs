@@ -17,22 +17,23 @@ const JOINT_ROUNDS: usize = 8;
 /// How many of those count triples, if there is a target.
 const TRIPLE_ROUNDS: usize = 3;
 
-/// The most bins of a column. Tables with many columns get fewer, so that all pairs fit into [`MAX_PAIR_CELLS`].
+/// Maximum number of bins of a column. Tables with many columns get fewer, so that all pairs fit into
+/// [`MAX_PAIR_CELLS`].
 const MAX_BINS: usize = 64;
 
 /// The pairs of the widest table fit with this many bins in each column.
 const MIN_BINS: usize = 8;
 
-/// The most cells of all pairs together.
+/// Maximum number of cells of all pairs together.
 const MAX_PAIR_CELLS: usize = 60_000;
 
-/// The most cells of all triples together.
+/// Maximum number of cells of all triples together.
 const MAX_TOTAL_TRIPLE_CELLS: usize = 30_000;
 
 /// Persons with more rows than this are counted as having this many.
 const MAX_PERSON_SIZE: u32 = 50;
 
-/// What is known before the first round.
+/// The schedule of rounds, derived from public information before the first round.
 pub(super) struct Stages<'a> {
     settings: &'a Marginals,
     context: &'a Context,
@@ -41,7 +42,7 @@ pub(super) struct Stages<'a> {
     triple_rounds: usize,
 }
 
-/// What the first round shows about one column.
+/// One column's refined grid, derived from the first round.
 struct Refinement {
     counts: CountTable,
     decimals: Option<u8>,
@@ -50,7 +51,7 @@ struct Refinement {
     parts: Vec<usize>,
 }
 
-/// What the first two rounds show about one column.
+/// The estimates for one column after the first two rounds.
 struct Column {
     grid: Grid,
     binning: Binning,
@@ -168,7 +169,7 @@ impl<'a> Stages<'a> {
             .map(|(grid, column)| grid.max_refined_cells(column.is_whole))
     }
 
-    /// Returns the most bins that each column can have, whatever the data.
+    /// Returns the maximum number of bins that each column can have, whatever the data.
     fn bin_limits(&self) -> Vec<usize> {
         self.cell_limits().map(|cells| cells.min(MAX_BINS)).collect()
     }

@@ -2,10 +2,10 @@
 
 use super::CountTable;
 
-/// The most triples for each column of the table.
+/// Maximum number of triples for each column of the table.
 pub(super) const TRIPLES_PER_COLUMN: usize = 2;
 
-/// The most cells in the table of one triple.
+/// Maximum number of cells in the table of one triple.
 pub(super) const MAX_TRIPLE_CELLS: usize = 4000;
 
 /// The mean of sqrt(max(z² - 1, 0)) for a standard normal z: what noise alone adds to a cell's dependence.

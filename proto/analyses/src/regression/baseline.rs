@@ -6,7 +6,7 @@
 use super::design::{Design, Observation};
 use super::time_grid::{TimeBin, TimeGrid};
 
-/// The most intervals with a hazard of their own.
+/// Maximum number of intervals with a hazard of their own.
 pub(super) const MAX_INTERVALS: usize = 16;
 
 /// Returns the grid of the histogram, which spans 20 octaves.

@@ -5,13 +5,13 @@ use super::spec::{Factor, Family, Quantity, Regression};
 use crate::linear_algebra::Matrix;
 use crate::{AnalysisError, Context};
 
-/// The most terms of a model with noise, besides the intercept.
+/// Maximum number of terms of a model with noise, besides the intercept.
 pub const MAX_NOISY_TERMS: usize = 60;
 
-/// The most terms of a model without noise, besides the intercept.
+/// Maximum number of terms of a model without noise, besides the intercept.
 pub const MAX_EXACT_TERMS: usize = 100;
 
-/// The most factors in one interaction.
+/// Maximum number of factors in one interaction.
 pub const MAX_INTERACTION_ORDER: usize = 4;
 
 /// The name of the intercept in results.

@@ -87,7 +87,7 @@ pub(super) struct Scorer {
     whitened_intervals: Matrix,
 }
 
-/// What a unit adds up besides its score and information.
+/// A unit's sums other than its score and information.
 #[derive(Default)]
 struct Totals {
     residual: f64,

@@ -105,7 +105,7 @@ pub enum Transformation {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Input {
-    /// Where it comes from.
+    /// The source column and its transformations.
     pub quantity: Quantity,
     /// The levels of a category, beginning with the reference; empty for a number. Rows with other values are left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -1,14 +1,14 @@
 //! Recalibration: the last training rounds of a private job fit a scale and a shift of the model's scores.
 //!
 //! Gradient clipping shortens the gradients of the rare class more than those of the common class, so a trained model
-//! underestimates the rare class. Noise and short training make it too bold or too timid. The correction is
-//! `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs for support vector machines"), and
-//! with several classes temperature scaling with a bias per class.
+//! underestimates the rare class. Noise and short training make it overconfident or underconfident. The correction is
+//! `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs for support vector machines"),
+//! and with several classes temperature scaling with a bias per class.
 //!
 //! A calibration round is a training round to the accountant, the budget ledger and the protocol: it has the same
-//! sampling rate, clip norm, vector length and noise. Only the function of a record that is summed differs ([`Statistic`]).
-//! The parameters stay fixed until the last round folds the correction into the output layer, so a released model needs
-//! no extra step. This module knows no records.
+//! sampling rate, clip norm, vector length and noise. Only the function of a record that is summed differs
+//! ([`Statistic`]). The parameters stay fixed until the last round folds the correction into the output layer, so a
+//! released model needs no extra step. This module does not access records.
 
 mod fit;
 mod output_layer;
@@ -21,10 +21,10 @@ pub use fit::Adjustment;
 use fit::Fit;
 pub use output_layer::OutputLayer;
 
-/// Fewest calibration rounds: one counts the labels, and one measures the residuals.
+/// Minimum number of calibration rounds: one counts the labels, and one measures the residuals.
 const MIN_ROUNDS: u32 = 2;
 
-/// Most calibration rounds that a job gets by default.
+/// Maximum number of calibration rounds that a job gets by default.
 const MAX_DEFAULT_ROUNDS: u32 = 12;
 
 /// Weight of the residual in a [`Statistic::Slope`] round.
@@ -39,7 +39,7 @@ pub const DERIVATIVE_GAIN: f64 = 3.0;
 /// Standard deviations of a numeric label that make a residual of 1. Larger residuals are cut off.
 pub const NUMBER_RANGE: f64 = 4.0;
 
-/// What a model's scores mean.
+/// The interpretation of a model's scores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Response {
     /// One score: the log-odds of the positive class.
@@ -52,7 +52,8 @@ pub enum Response {
     Rate,
 }
 
-/// What one record adds in a calibration round, in units of the clip norm. Each vector has an L2 norm of at most 1.
+/// One record's contribution in a calibration round, in units of the clip norm. Each vector has an L2 norm of at
+/// most 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Statistic {
     /// The label: 1 for its class, 1 for a number, and a count or an event limited to 1.
@@ -117,24 +118,24 @@ impl Calibration {
         Some(Self { response, first_round: spec.training.fitting_rounds(), rounds, output_layer })
     }
 
-    /// What the model's scores mean.
+    /// Returns the interpretation of the model's scores.
     #[must_use]
     pub fn response(&self) -> Response {
         self.response
     }
 
-    /// What a training round (counted from 0) sums that starts from `state`; `None` if it is an ordinary one. Everything
-    /// else needs the labels' totals, so these are counted again if their round stayed empty.
+    /// Returns the statistic for a training round (counted from 0) that starts from `state`; `None` for an ordinary
+    /// round. The other statistics need the label totals, so these are counted again after an empty round.
     #[must_use]
     pub fn statistic(&self, training_round: u32, state: &ModelState) -> Option<Statistic> {
         let scheduled = self.scheduled_statistic(training_round)?;
         Some(if self.has_totals(training_round, state) { scheduled } else { Statistic::Totals })
     }
 
-    /// What a training round sums if no round stays empty.
+    /// Returns the statistic for a training round, assuming no empty rounds.
     ///
-    /// Scale and shift are correlated, so they are fitted in alternate rounds (Gauss-Seidel). The shift comes first because
-    /// it may be far off, and has the second half to itself because the mean prediction matters most.
+    /// Scale and shift are correlated, so they are fitted in alternate rounds (Gauss-Seidel). The shift comes first
+    /// because it may be far off, and has the second half to itself because the mean prediction matters most.
     pub(crate) fn scheduled_statistic(&self, training_round: u32) -> Option<Statistic> {
         Some(match training_round.checked_sub(self.first_round)? {
             0 => Statistic::Totals,
@@ -164,7 +165,7 @@ impl Calibration {
         self.keep(&fit, training_round, state);
     }
 
-    /// Passes over a training round that stayed empty.
+    /// Skips an empty training round.
     pub(crate) fn skip(&self, training_round: u32, state: &mut ModelState) {
         if self.has_totals(training_round, state) {
             self.keep(&self.fit(training_round, state), training_round, state);
@@ -237,7 +238,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     found.end()
 }
 
-/// What a job's calibration would correct, or why it cannot have one.
+/// Returns the response type and output layer to recalibrate, or the reason why the job does not support it.
 fn supported(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str> {
     let (privacy, training) = (&spec.privacy, &spec.training);
     if !privacy.mode.is_private() {

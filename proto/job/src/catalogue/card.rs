@@ -13,90 +13,91 @@ use crate::serde_defaults::is_default;
 use crate::spec::{Mistakes, check_line, check_name};
 use tributary_settings::SettingsError;
 
-/// Largest card, bytes of canonical JSON.
+/// Maximum size of a card's canonical JSON, in bytes.
 pub const MAX_CARD_BYTES: usize = 128 * 1024;
 
-/// Longest title and name of a contact, characters.
+/// Maximum characters in a title or contact name.
 const MAX_TITLE_CHARS: usize = 120;
 
-/// Longest description and the like, characters.
+/// Maximum characters in a description or other free text.
 pub(super) const MAX_WORDS_CHARS: usize = 2000;
 
-/// Most keywords, and the longest, characters.
+/// Maximum number of keywords, and maximum characters in each.
 const MAX_KEYWORDS: (usize, usize) = (50, 64);
 
-/// What an agency publishes about one dataset. Every text is one line of printable characters.
+/// An agency's public description of one dataset. Every text is one line of printable characters.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DatasetCard {
-    /// What the dataset is, in a few words: at most 120 characters.
+    /// A short title of at most 120 characters.
     pub title: String,
-    /// What its records are about: at most 2000 characters.
+    /// A description of the records, of at most 2000 characters.
     pub description: String,
-    /// Words under which people look for it: at most 50.
+    /// Up to 50 search keywords.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keywords: Vec<String>,
-    /// First and last day that the records are about, `YYYY-MM-DD`; only the first one if records are still added.
+    /// First and last date that the records cover, as `YYYY-MM-DD`. Give only the first if records are still being
+    /// added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub period: Vec<String>,
     /// Where the records come from, and how they were collected.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub collected: String,
-    /// What was done to them since.
+    /// Processing applied to the records since collection.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub changed: String,
-    /// What they lack, and what they cannot be used for.
+    /// Known gaps in the records, and uses for which they are unsuitable.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub limits: String,
-    /// How the agency marks them, as in `CUI//SP-PRVCY`.
+    /// The agency's handling marking, such as `CUI//SP-PRVCY`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub marking: String,
-    /// Who answers questions about them.
+    /// The contact for questions about the dataset.
     pub contact: Contact,
-    /// What they may be used for.
+    /// The terms of use.
     pub terms: Terms,
-    /// Columns by the names that jobs use; one that is not here is not described.
+    /// Column descriptions, keyed by the names that jobs use. Unlisted columns are not described.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, ColumnCard>,
-    /// What the agency's program fills in. No file has it.
+    /// Registration details that the node fills in; not allowed in the card file.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
     pub facts: Facts,
 }
 
-/// Who answers questions.
+/// The contact for questions about a dataset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Contact {
     /// A person or an office.
     pub name: String,
-    /// An address that somebody reads: `data@nih.example`.
+    /// A monitored email address, such as `data@nih.example`.
     pub email: String,
 }
 
-/// What the agency's program knows of a dataset by its registration.
+/// The details that a node adds to a card from the dataset's registration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Facts {
     /// The agency.
     pub agency: String,
-    /// Its name for the dataset.
+    /// The dataset's name.
     pub dataset: String,
     /// The declared, public number of records.
     pub records: u64,
-    /// Whose presence its budget hides, in a word.
+    /// The privacy unit of the dataset's budget.
     pub unit: String,
-    /// Number of this card among those of the dataset, from 1.
+    /// Version of the dataset card, starting at 1.
     pub version: u32,
-    /// The day of this card, `YYYY-MM-DD`.
+    /// Date of this version, `YYYY-MM-DD`.
     pub date: String,
 }
 
 impl DatasetCard {
-    /// Reads the file that a person has written, and fills in the rest.
+    /// Parses and validates a card file, and adds the registration details.
     ///
     /// # Errors
-    /// All mistakes of the file; keys that are not known with the nearest one that is.
+    /// All mistakes in the file, with a suggestion for each unknown key.
     pub fn from_toml(text: &str, facts: Facts) -> Result<Self, CardError> {
         let (card, mut found) = match tributary_settings::via_json::parse::<Self>(text) {
             Ok(card) => (Some(card), Mistakes::default()),
@@ -121,7 +122,7 @@ impl DatasetCard {
         Ok(card)
     }
 
-    /// The file that a person would write for this card.
+    /// Serialises the card as an editable file, without the registration details.
     ///
     /// # Errors
     /// If it cannot be expressed in TOML.
@@ -130,10 +131,10 @@ impl DatasetCard {
         toml::to_string(&own).map_err(|error| CardError::new("card", "the card", error.to_string()))
     }
 
-    /// Canonical bytes: what is hashed, signed, stored and sent.
+    /// Returns the canonical JSON, which is hashed, signed, stored and sent.
     ///
     /// # Errors
-    /// If they are more than [`MAX_CARD_BYTES`].
+    /// If it exceeds [`MAX_CARD_BYTES`].
     pub fn to_canonical(&self) -> Result<String, CardError> {
         let text = canonical_json(self);
         let text = text.map_err(|error| CardError::new("card", "the card", error.to_string()))?;
@@ -147,7 +148,7 @@ impl DatasetCard {
     /// Parses and checks canonical bytes.
     ///
     /// # Errors
-    /// What is wrong with them. The words may repeat what they hold.
+    /// If the card is invalid. The message may quote untrusted input.
     pub fn from_canonical(text: &str) -> Result<Self, CardError> {
         let card = serde_json::from_str::<Self>(text);
         let card = card.map_err(|error| CardError::new("card", "the card", error.to_string()))?;
@@ -161,7 +162,7 @@ impl DatasetCard {
         Ok(card)
     }
 
-    /// Everything that is wrong with what a person has written.
+    /// Collects all mistakes in the user-written fields.
     fn look(&self, found: &mut Mistakes) {
         said(found, "title", &self.title, MAX_TITLE_CHARS);
         said(found, "description", &self.description, MAX_WORDS_CHARS);
@@ -207,19 +208,19 @@ impl Facts {
     }
 }
 
-/// What a node names in its hello and signs: the hash of a card's canonical bytes.
+/// Returns the hash of a card's canonical JSON, which a node signs and sends in its hello.
 pub fn card_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/card/v1", &[canonical])
 }
 
-/// A line that has to say something.
+/// Checks that a text is a non-empty printable line within the length limit.
 pub(super) fn said(found: &mut Mistakes, field: &str, text: &str, most: usize) {
     if found.check(check_line(field, text, most)) {
         found.unless(!text.trim().is_empty(), field, "is empty");
     }
 }
 
-/// Puts stand-ins where something is missing, so that a gap hides no other mistake.
+/// Inserts placeholders for missing required fields, so that the other mistakes are still reported.
 fn fill_gaps(rest: &mut toml::Table) {
     for (name, text) in [("title", "-"), ("description", "-")] {
         rest.entry(name).or_insert_with(|| text.into());
@@ -234,7 +235,7 @@ fn fill_gaps(rest: &mut toml::Table) {
     }
 }
 
-/// Whether a text is a day of the calendar, `YYYY-MM-DD`.
+/// Whether a text is a valid date in the form `YYYY-MM-DD`.
 pub(super) fn is_day(text: &str) -> bool {
     let place = |(at, byte): (usize, u8)| match at {
         4 | 7 => byte == b'-',
@@ -243,7 +244,7 @@ pub(super) fn is_day(text: &str) -> bool {
     text.len() == 10 && text.bytes().enumerate().all(place) && Moment::parse(text).is_some()
 }
 
-/// Whether a text is an address as DCAT-US takes it.
+/// Whether a text is an email address that DCAT-US accepts.
 fn is_email(text: &str) -> bool {
     let of_name = |c: char| c.is_ascii_alphanumeric() || "_~!$&'()*+,;=:.-".contains(c);
     let of_host = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');

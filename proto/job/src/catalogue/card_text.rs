@@ -1,9 +1,9 @@
-//! What a card says, for people: pairs of a word and a text.
+//! Renders a dataset card as labelled text fields.
 
 use super::DatasetCard;
 
 impl DatasetCard {
-    /// What its author says besides title and columns. Some texts may be empty.
+    /// Returns the user-written fields other than title and columns, as (label, text). Texts may be empty.
     #[must_use]
     pub fn in_words(&self) -> Vec<(&'static str, String)> {
         let period = match self.period.as_slice() {

@@ -1,4 +1,4 @@
-//! Columns of a card: what they say, and the public bounds or values that questions about them use.
+//! Column descriptions in a dataset card, with the public bounds or values that queries use.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,41 +8,41 @@ use tributary_value::calendar::Moment;
 use super::card::{is_day, said};
 use crate::spec::{Mistakes, check_line};
 
-/// Most columns of a card.
+/// Maximum number of columns in a card.
 pub const MAX_COLUMNS: usize = 500;
 
-/// Most values of a category.
+/// Maximum number of values of a categorical column.
 pub const MAX_VALUES: usize = 1000;
 
-/// Longest name of a column and longest value of a category, characters.
+/// Maximum characters in a column name or category value.
 pub(super) const MAX_NAME_CHARS: usize = 256;
 
-/// Longest description of a column, characters.
+/// Maximum characters in a column description.
 const MAX_ABOUT_CHARS: usize = 500;
 
-/// Longest name of a unit, characters.
+/// Maximum characters in a unit name.
 const MAX_UNIT_CHARS: usize = 32;
 
-/// Values that [`ColumnCard::range`] names.
+/// Maximum number of values that [`ColumnCard::range`] lists.
 const SHOWN: usize = 5;
 
-/// One column: a number, a date, a category or hidden. Without any of these the card only says what it is about.
+/// One column: a number, a date, a category or hidden. With none of these, the column has only a description.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnCard {
-    /// What it is about, in a few words.
+    /// A short description of the column.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
     /// For a column of numbers: `{ min = -30, max = 180, unit = "min" }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<NumberCard>,
-    /// For a column of days: `{ min = "2013-01-01", max = "2013-12-31" }`.
+    /// For a date column: `{ min = "2013-01-01", max = "2013-12-31" }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub date: Option<DateCard>,
-    /// For a column of codes: `{ values = ["EWR", "JFK", "LGA"] }`.
+    /// For a categorical column: `{ values = ["EWR", "JFK", "LGA"] }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub category: Option<CategoryCard>,
-    /// Whether nobody outside the agency may use it.
+    /// Whether the column is closed to use from outside the agency.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hidden: bool,
 }
@@ -51,16 +51,16 @@ pub struct ColumnCard {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NumberCard {
-    /// The smallest number that counts as it is; smaller ones count as this one.
+    /// Lower bound. Smaller values are clamped to it.
     pub min: f64,
-    /// The largest number that counts as it is.
+    /// Upper bound. Larger values are clamped to it.
     pub max: f64,
-    /// What is counted: `min`, `kg`, `USD`.
+    /// The unit of measurement, such as `min`, `kg` or `USD`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub unit: String,
 }
 
-/// Public bounds of a column of days: from public knowledge, never from the records.
+/// Public bounds of a date column: from public knowledge, never from the records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DateCard {
@@ -68,16 +68,16 @@ pub struct DateCard {
     pub min: String,
     /// The last day.
     pub max: String,
-    /// Whether the time of the day stands beside it, and may be asked for.
+    /// Whether values include a time of day that queries may use.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub time: bool,
 }
 
-/// Public values of a column of codes: from a code book, never from the records.
+/// Public values of a categorical column: from a code book, never from the records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CategoryCard {
-    /// The values, each once: at most 1000.
+    /// Up to 1000 distinct values.
     pub values: Vec<String>,
 }
 
@@ -129,13 +129,13 @@ impl ColumnCard {
             }
             let distinct: std::collections::BTreeSet<&str> =
                 values.iter().map(|value| value.trim()).collect();
-            found.unless(distinct.len() == values.len(), &field, "each value once");
+            found.unless(distinct.len() == values.len(), &field, "values must be distinct");
         }
     }
 }
 
 impl DateCard {
-    /// The first and the last day; `None` if they are none, or in another order.
+    /// Parses the bounds; `None` if they are not dates or are in the wrong order.
     #[must_use]
     pub fn days(&self) -> Option<(Moment, Moment)> {
         let day = |text: &str| is_day(text).then(|| Moment::parse(text))?;

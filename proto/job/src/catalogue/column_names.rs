@@ -1,5 +1,5 @@
-//! Names of columns, and which of those that a job reads are among them. To look one up takes no longer where there are very
-//! many: a study may name thousands, and agencies ask before every round.
+//! An index of column names for matching against the columns that a job reads. Lookups must be fast: a study may name
+//! thousands of columns, and nodes check before every round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,25 +7,25 @@ use tributary_value::matching::fold;
 
 use crate::spec::{ColumnRead, numbered};
 
-/// Names, as a table takes them for the same.
+/// A set of column names, compared as table headers are.
 #[derive(Debug, Default)]
 pub(super) struct ColumnNames {
-    /// As [`fold`] has them.
+    /// The names, normalised by [`fold`].
     keys: BTreeSet<String>,
-    /// Those that end in a number, by what stands before it.
+    /// The numeric suffixes of numbered names, by prefix.
     numbers: BTreeMap<String, Numbers>,
 }
 
-/// Numbers behind the same name.
+/// The numeric suffixes that occur after one prefix.
 #[derive(Debug, Default)]
 struct Numbers {
     least: u32,
-    /// How many there are from 0 on without a gap.
+    /// Number of consecutive suffixes starting at 0.
     from_zero: u32,
 }
 
 impl ColumnNames {
-    /// Of these columns.
+    /// Indexes the given names.
     pub(super) fn new<'a>(names: impl IntoIterator<Item = &'a String>) -> Self {
         let keys: BTreeSet<String> = names.into_iter().map(|name| fold(name)).collect();
         let mut all: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
@@ -43,7 +43,7 @@ impl ColumnNames {
         Self { keys, numbers }
     }
 
-    /// Whether one of the columns that are read is among them.
+    /// Whether the set contains any column of `read`.
     pub(super) fn has_any_of(&self, read: &ColumnRead<'_>) -> bool {
         match read.numbers() {
             None => self.keys.contains(&read.key()),
@@ -53,7 +53,7 @@ impl ColumnNames {
         }
     }
 
-    /// Whether all of them are.
+    /// Whether the set contains all columns of `read`.
     pub(super) fn has_all_of(&self, read: &ColumnRead<'_>) -> bool {
         match read.numbers() {
             None => self.keys.contains(&read.key()),

@@ -1,7 +1,7 @@
-//! The limits that an agency chooses to publish for a dataset, and the ones that a job would break.
+//! The limits that an agency chooses to publish for a dataset, and the check of a job against them.
 //!
-//! They are advice for researchers. A node never reads them back: it checks every offer against its own policy and budget
-//! book. That is why they are not signed, and why fields and words of newer software are ignored.
+//! The limits are advice for researchers. A node never reads them back: it checks every offer against its own policy
+//! and budget ledger. They are therefore unsigned, and unknown fields and values from newer software are ignored.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use tributary_dp::account::{AccountTerms, Spent};
 use crate::spec::check_name;
 use crate::{JobSpec, Plan};
 
-/// Most words in one list of modes, families or operations.
+/// Maximum number of entries in a list of modes, families or operations.
 const MAX_WORDS: usize = 32;
 
 /// What an agency's policy allows on one dataset. The fields are those of `policy.toml`.
@@ -33,19 +33,19 @@ pub struct Limits {
     pub max_epsilon_per_year: f64,
     /// Largest delta of a job.
     pub max_delta: f64,
-    /// Fewest agencies whose sum may be opened.
+    /// Minimum number of agencies in a sum that may be unmasked.
     pub min_survivors: u16,
-    /// Fewest colluding agencies that a job must allow for.
+    /// Minimum number of colluding agencies that a job must tolerate.
     pub min_colluders: u16,
-    /// The same as a share of the job's agencies.
+    /// Minimum fraction of colluding agencies that a job must tolerate.
     pub min_corrupt_fraction: f64,
-    /// Most secure rounds of a job.
+    /// Maximum number of secure rounds of a job.
     pub max_rounds: u32,
-    /// Most parameters of a model.
+    /// Maximum number of parameters of a model.
     pub max_parameters: u64,
-    /// Most local passes over the records between two rounds.
+    /// Maximum number of local passes over the records between two rounds.
     pub max_local_epochs: u32,
-    /// Most sums of a question.
+    /// Maximum number of sums in a query.
     pub max_cells: u32,
     /// Whether a statistical analysis may run without noise.
     #[serde(default)]
@@ -58,14 +58,14 @@ pub struct Limits {
     pub budget: Option<Budget>,
 }
 
-/// The privacy budget that a dataset pays from.
+/// The privacy budget to which a dataset's jobs are charged.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Budget {
     /// Largest epsilon of all jobs together.
     pub epsilon: f64,
     /// The delta at which the agency counts this budget, studies and projects.
     pub delta: f64,
-    /// What is left, if the agency publishes that and the reader may see it.
+    /// The remaining budget, if the agency publishes that and the reader may see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining: Option<Remaining>,
 }
@@ -74,11 +74,11 @@ pub struct Budget {
 /// which their epsilons do not.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Remaining {
-    /// After the jobs that are over.
+    /// The share that remains after finished jobs.
     pub share: f64,
-    /// After the reservations of running jobs, too.
+    /// The share that remains after also deducting the reservations of running jobs.
     pub unreserved_share: f64,
-    /// Whether other datasets of the agency pay from the same budget.
+    /// Whether other datasets of the agency are charged to the same budget.
     pub is_shared: bool,
 }
 
@@ -203,7 +203,7 @@ impl Limits {
         found
     }
 
-    /// The colluding agencies that a job of so many agencies has to allow for.
+    /// Returns the number of colluders that a job with this many agencies must tolerate.
     #[must_use]
     pub fn colluders(&self, agencies: u16) -> u16 {
         // The same tolerance as the node's, so that a tenth of 30 is 3.
@@ -234,7 +234,7 @@ impl Limits {
 }
 
 impl Budget {
-    /// How a new account with this limit counts; `None` if no account can have it.
+    /// Returns the accounting terms of a new account with this limit, or `None` if the limit is invalid.
     #[must_use]
     pub fn terms(&self) -> Option<AccountTerms> {
         AccountTerms::new(self.epsilon, self.delta)

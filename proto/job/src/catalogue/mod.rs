@@ -1,8 +1,7 @@
-//! The catalogue's cards: what an agency publishes about a dataset, so that others can find it. And studies, by which
-//! somebody asks for access to it.
+//! Dataset cards, which agencies publish in the catalogue, and studies, which request access to a dataset.
 //!
-//! A person writes a card, and the agency's program adds what it knows of the dataset by its registration. Nothing of
-//! a card is read from records: bounds and categories are public knowledge, as in a job. Knows no file, store or wire.
+//! A person writes the card, and the node adds the dataset's registration details. Nothing on a card is derived from
+//! records: bounds and categories are public knowledge, as in a job. This module does no I/O.
 
 mod card;
 mod card_text;
@@ -27,13 +26,13 @@ pub use shown::Unshown;
 pub use study::{Asked, Research, Study, study_digest};
 pub use terms::{Terms, Use};
 
-/// Why a card or a study is refused: everything that is wrong with it.
+/// All validation errors of a dataset card or study.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{what}: {}", lines(.mistakes))]
 pub struct CardError {
-    /// Which of the two.
+    /// The document type: `card` or `study`.
     what: &'static str,
-    /// At least one.
+    /// The errors; never empty.
     pub mistakes: Vec<Mistake>,
 }
 
@@ -42,7 +41,7 @@ impl CardError {
         Self::of(what, vec![Mistake { field: field.to_owned(), problem: problem.into() }])
     }
 
-    /// What is wrong with a card, at least one.
+    /// Creates a dataset card error from at least one mistake.
     #[must_use]
     pub fn of_card(mistakes: Vec<Mistake>) -> Self {
         Self::of("card", mistakes)
@@ -52,7 +51,7 @@ impl CardError {
         Self { what, mistakes }
     }
 
-    /// An error, if anything was found.
+    /// Returns an error if any mistake was collected.
     fn end(what: &'static str, found: Mistakes) -> Result<(), Self> {
         found.end().map_err(|error| Self::of(what, error.mistakes()))
     }

@@ -1,5 +1,4 @@
-//! What a job reads, held against a dataset's card and against the columns that a study names. Names count as the same
-//! where a table would take them for the same.
+//! Checks the columns that a job reads against a dataset card and a study. Names are compared as table headers are.
 
 use std::collections::BTreeSet;
 
@@ -11,24 +10,24 @@ use super::{DatasetCard, Study};
 use crate::JobSpec;
 use crate::spec::{ColumnRead, numbered, printable};
 
-/// The columns of a job or a study that a card does not show.
+/// The columns of a job or a study that a dataset card does not list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Unshown {
-    /// Those that the card hides.
+    /// Columns that the card marks as hidden.
     pub hidden: Vec<String>,
-    /// Those that are not on it: all others without a card.
+    /// Columns that the card does not list; all columns if there is no card.
     pub not_on_card: Vec<String>,
 }
 
 impl Unshown {
-    /// Of a job. `persons` is the column by which the dataset's agency tells persons apart: a job may read it for that,
-    /// whatever the card says, as it is then told of nobody.
+    /// Finds a job's unpublished columns. `persons` is the dataset's person identifier column. A job may always use it
+    /// to group records by person, because its values are then never released.
     #[must_use]
     pub fn of(spec: &JobSpec, card: Option<&DatasetCard>, persons: Option<&str>) -> Self {
         Self::among(&read_by(spec, persons), card)
     }
 
-    /// Of the columns that a study names.
+    /// Finds the unpublished columns that a study names.
     #[must_use]
     pub fn of_study(study: &Study, card: Option<&DatasetCard>) -> Self {
         Self::among(&study.named(), card)
@@ -43,7 +42,7 @@ impl Unshown {
         let (hidden, shown) = (on_card(true), on_card(false));
         let mut unshown = Self::default();
         for read in columns {
-            // Two names on a card may be the same to a table: then the column is hidden if one of them is.
+            // If two names on a card match the same column, it is hidden if either is.
             let list = if hidden.has_any_of(read) {
                 &mut unshown.hidden
             } else if shown.has_all_of(read) {
@@ -56,7 +55,7 @@ impl Unshown {
         unshown
     }
 
-    /// Whether the card shows all of them.
+    /// Whether the card shows all the columns.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.hidden.is_empty() && self.not_on_card.is_empty()
@@ -71,7 +70,7 @@ impl Study {
             return Vec::new();
         }
         let names = ColumnNames::new(&self.columns);
-        // `px*`: whatever their number.
+        // `px*` covers every numeric suffix.
         let all_of = self.named().into_iter().filter_map(|named| Some(named.numbers()?.0));
         let all_of: BTreeSet<String> = all_of.collect();
         let is_one_of_all = |read: &ColumnRead<'_>| match read.numbers() {
@@ -83,7 +82,7 @@ impl Study {
         beside.map(|read| shown_name(&read)).collect()
     }
 
-    /// The columns that it names. `px*` are all that begin so and go on with a number.
+    /// Returns the study's columns. `px*` matches the prefix followed by any number.
     fn named(&self) -> Vec<ColumnRead<'_>> {
         self.columns.iter().map(|name| named(name)).collect()
     }
@@ -96,7 +95,7 @@ fn named(name: &str) -> ColumnRead<'_> {
     }
 }
 
-/// What a job reads, each column once, but for that by which the agency tells persons apart.
+/// Returns the distinct columns that a job reads, except the person identifier.
 fn read_by<'a>(spec: &'a JobSpec, persons: Option<&str>) -> Vec<ColumnRead<'a>> {
     let persons = persons.map(fold);
     let is_for_persons = |read: &ColumnRead<'_>| {
@@ -108,7 +107,7 @@ fn read_by<'a>(spec: &'a JobSpec, persons: Option<&str>) -> Vec<ColumnRead<'a>> 
     columns
 }
 
-/// Somebody else's text, and on its way to a terminal.
+/// Sanitises an untrusted column name for display in a terminal.
 fn shown_name(read: &ColumnRead<'_>) -> String {
     printable(&read.to_string())
 }
@@ -119,7 +118,7 @@ mod tests {
     use super::*;
     use crate::spec::FeatureSpec;
 
-    /// As studies were signed before they could name columns: agencies have approved its hash.
+    /// A study signed before `columns` existed keeps its hash, which agencies have approved.
     #[test]
     fn a_study_of_before_is_the_same_study() {
         let text = r#"{"asked":{"by":"researcher/ada","on":"2026-01-01"},"commercial":false,"dataset":"d","epsilon":1.0,"operations":["training"],"purpose":"p","research":"general","title":"t","until":"2999-01-01"}"#;
@@ -144,7 +143,7 @@ mod tests {
         let block = FeatureSpec::Block { prefix: "Px".into(), count: 784, min: 0.0, max: 1.0 };
         spec.data.features.push(block);
         assert_eq!(study(&upper).columns_beside(&spec, None), ["Px0 to Px783"]);
-        // A column that is called like the numbered ones stands for none of them.
+        // A single column with the name of a block of numbered columns does not match any of them.
         let block = spec.data.features.pop().unwrap();
         let decoy =
             FeatureSpec::Category { column: "Px0 to Px783".into(), values: vec!["a".into()] };
@@ -160,7 +159,7 @@ mod tests {
         }
     }
 
-    /// With a look at each name for each column this would take hours.
+    /// A quadratic comparison would take hours here.
     #[test]
     fn very_many_columns_are_looked_up_one_by_one() {
         let most = 100_000;

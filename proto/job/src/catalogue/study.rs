@@ -1,10 +1,11 @@
-//! A study: who wants to do what with which datasets, for which purpose and until when. Approved once, for many jobs.
+//! A study: a data access request that states the researcher, dataset, purpose and end date. It is approved once for
+//! many jobs.
 //!
-//! A person writes it; the aggregator adds who asks and when. Its hash is its identity: a job names it, and approvals
-//! are signed for it. Whether it fits a dataset's terms is told by [`super::fit`].
+//! A researcher writes it, and the aggregator adds the requester and date. Jobs and approvals refer to it by hash.
+//! [`super::fit`] checks it against a dataset's terms of use.
 //!
-//! A project reaches agencies in the same form, as one *charter* for each of its datasets: to approve that is to join the
-//! project with this dataset.
+//! A project reaches agencies in the same format, as one *charter* per dataset. Approving a charter joins the project
+//! with that dataset.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,76 +20,76 @@ use crate::serde_defaults::is_default;
 use crate::spec::{Mistakes, check_line, check_name};
 use tributary_settings::SettingsError;
 
-/// Most agencies that a study may name.
+/// Maximum number of agencies in a study.
 const MAX_AGENCIES: usize = 1000;
 
-/// Longest title, document and name, characters.
+/// Maximum characters in a title, ethics reference or requester name.
 const MAX_TITLE_CHARS: usize = 120;
 
-/// Epsilon above which nothing is promised that anybody could rely on.
+/// Maximum epsilon; larger values give no meaningful guarantee.
 const MOST_EPSILON: f64 = 100.0;
 
 /// A study.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Study {
-    /// What it is called: at most 120 characters.
+    /// A title of at most 120 characters.
     pub title: String,
-    /// What shall be found out, and what for, in words that a data steward can judge: at most 2000 characters.
+    /// The research question and its purpose, in terms that a data steward can assess; at most 2000 characters.
     pub purpose: String,
     /// The dataset, by the name that all agencies use for it.
     pub dataset: String,
-    /// Columns that its jobs read, whatever for; `px*` are all that begin so and go on with a number. Left out: those that
-    /// the dataset's card shows.
+    /// Columns that the study's jobs may read for any purpose. `px*` matches `px` followed by any number. Defaults to
+    /// the columns that the dataset card shows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<String>,
-    /// Agencies that are asked. Left out: all that have the dataset.
+    /// Agencies that receive the request. Defaults to all that have the dataset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agencies: Vec<String>,
     /// Kind of research: `general`, `health`, `disease:MONDO:0005148` (with its number in MONDO), `ancestry` or
     /// `methods`.
     #[serde(default = "general")]
     pub research: String,
-    /// Whether anybody earns money with the results.
+    /// Whether the results are used commercially.
     #[serde(default)]
     pub commercial: bool,
-    /// The approval of an ethics committee, by its number, if there is one.
+    /// Reference number of an ethics committee's approval, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub ethics: String,
-    /// What its jobs may compute. Left out: everything but `fairness`, `direction` and `attribution`.
+    /// Operations that the study's jobs may run. Defaults to all except `fairness`, `direction` and `attribution`.
     #[serde(default = "Operation::usual")]
     pub operations: Vec<Operation>,
-    /// The most that all jobs of the study together may take of each dataset's budget.
+    /// Maximum total epsilon that the study's jobs may spend from each dataset's budget.
     pub epsilon: f64,
-    /// Its last day, `YYYY-MM-DD`.
+    /// The study's last day, as `YYYY-MM-DD`.
     pub until: String,
-    /// The project that it belongs to, by its name.
+    /// Name of the project to which the study belongs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Whether it is that project's charter, which no job names as its study. No file has it.
+    /// Whether this is the project's charter, which jobs cannot name as their study. Not allowed in a study file.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
     pub charter: bool,
-    /// What the aggregator fills in. No file has it.
+    /// The requester and date, filled in by the aggregator. Not allowed in a study file.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
     pub asked: Asked,
 }
 
-/// Who asks, and when.
+/// The requester and submission date of a study.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Asked {
-    /// Role and name, as in `researcher/ada`, or `local` for somebody on the aggregator's own machine.
+    /// Role and name, as in `researcher/ada`, or `local` for a command on the aggregator's host.
     pub by: String,
-    /// The day, `YYYY-MM-DD`.
+    /// The date, `YYYY-MM-DD`.
     pub on: String,
 }
 
-/// Kinds of research, as data use terms tell them apart.
+/// The kinds of research that data use terms distinguish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Research<'a> {
-    /// Anything.
+    /// General research.
     General,
     /// Health, medicine and biomedicine.
     Health,
@@ -101,7 +102,7 @@ pub enum Research<'a> {
 }
 
 impl Study {
-    /// Reads the file that a person has written, and fills in the rest.
+    /// Parses and validates a study file, and adds the requester and date.
     ///
     /// # Errors
     /// All mistakes of the file.
@@ -115,14 +116,14 @@ impl Study {
             "asked",
             "is filled in by the program: leave it out",
         );
-        found.unless(!study.charter, "charter", "is for the program: leave it out");
+        found.unless(!study.charter, "charter", "is reserved for the program: leave it out");
         let study = Self { asked, ..study };
         study.look(&mut found);
         CardError::end("study", found)?;
         Ok(study)
     }
 
-    /// Canonical bytes: what is hashed, signed, stored and sent.
+    /// Returns the canonical JSON, which is hashed, signed, stored and sent.
     ///
     /// # Errors
     /// If a number cannot be written.
@@ -134,7 +135,7 @@ impl Study {
     /// Parses and checks canonical bytes.
     ///
     /// # Errors
-    /// What is wrong with them. The words may repeat what they hold.
+    /// If the study is invalid. The message may quote untrusted input.
     pub fn from_canonical(text: &str) -> Result<Self, CardError> {
         let refuse = |problem: String| CardError::new("study", "the study", problem);
         let study: Self = serde_json::from_str(text).map_err(|error| refuse(error.to_string()))?;
@@ -147,19 +148,19 @@ impl Study {
         Ok(study)
     }
 
-    /// The project whose charter it is, if it is one.
+    /// Returns the project's name if this is a charter.
     #[must_use]
     pub fn charter_of(&self) -> Option<&str> {
         self.project.as_deref().filter(|_| self.charter)
     }
 
-    /// What people call it: `study` or `project`.
+    /// Returns the noun for messages: `study` or `project`.
     #[must_use]
     pub fn word(&self) -> &'static str {
         if self.charter { "project" } else { "study" }
     }
 
-    /// Its kind of research; `None` if that is no kind.
+    /// Parses the kind of research; `None` if it is invalid.
     #[must_use]
     pub fn kind(&self) -> Option<Research<'_>> {
         match self.research.as_str() {
@@ -182,7 +183,7 @@ impl Study {
         found.check(check_name("dataset", &self.dataset));
         match &self.project {
             Some(project) => _ = found.check(check_name("project", project)),
-            None => found.unless(!self.charter, "project", "a charter names one"),
+            None => found.unless(!self.charter, "project", "is required in a charter"),
         }
         found.unless(self.agencies.len() <= MAX_AGENCIES, "agencies", "at most 1000");
         for agency in self.agencies.iter().take(MAX_AGENCIES) {
@@ -201,12 +202,12 @@ impl Study {
         found.unless(is_day(&self.until), "until", "a day, YYYY-MM-DD");
         said(found, "asked.by", &self.asked.by, MAX_TITLE_CHARS);
         found.unless(is_day(&self.asked.on), "asked.on", "a day, YYYY-MM-DD");
-        // Days in this form are in the order of their letters.
-        found.unless(self.until >= self.asked.on, "until", "is over already");
+        // ISO dates sort lexicographically.
+        found.unless(self.until >= self.asked.on, "until", "is in the past");
     }
 }
 
-/// The study's identity: what jobs name, agencies approve and the aggregator signs.
+/// Returns the study's hash, which jobs name, agencies approve and the aggregator signs.
 pub fn study_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/study/v1", &[canonical])
 }

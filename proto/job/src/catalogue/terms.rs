@@ -1,4 +1,4 @@
-//! What a dataset may be used for, in codes of the GA4GH Data Use Ontology (DUO).
+//! A dataset's terms of use, as codes of the GA4GH Data Use Ontology (DUO).
 
 use std::collections::BTreeSet;
 
@@ -8,17 +8,17 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{Mistakes, check_line};
 use tributary_settings::nearest::nearest;
 
-/// Longest detail behind a code, characters.
+/// Maximum characters in a code's argument.
 const MAX_DETAIL_CHARS: usize = 64;
 
 /// A dataset's terms.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Terms {
-    /// What for: `GRU` (general research), `HMB` (health and medicine), `DS:MONDO:0005148` (research on this
+    /// The permitted use: `GRU` (general research), `HMB` (health and medicine), `DS:MONDO:0005148` (research on this
     /// disease), `POA` (populations and ancestry) or `NRES` (anything).
     pub permission: String,
-    /// On which conditions: `NCU` (no commercial use), `IRB` (with an ethics committee's approval), `TS:12` (for 12
+    /// Additional conditions: `NCU` (no commercial use), `IRB` (with an ethics committee's approval), `TS:12` (for 12
     /// months) and the others of the ontology.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub modifiers: Vec<String>,
@@ -27,15 +27,15 @@ pub struct Terms {
 /// One code of a dataset's terms.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Use {
-    /// As it is written: `TS:12`.
+    /// The code as written, such as `TS:12`.
     pub code: String,
     /// Its identifier in the ontology: `DUO:0000025`.
     pub term: String,
-    /// In words.
+    /// A human-readable description.
     pub words: String,
 }
 
-/// What may stand behind a code and a colon.
+/// The type of argument that may follow a code after a colon.
 #[derive(Clone, Copy)]
 enum Detail {
     None,
@@ -43,11 +43,11 @@ enum Detail {
     Months,
     /// An identifier of the disease ontology MONDO.
     Disease,
-    /// Anything, or nothing.
+    /// Optional free text.
     Words,
 }
 
-/// Code, number in the ontology, meaning, what may stand behind it.
+/// Code, DUO number, description and argument type.
 type Code = (&'static str, u32, &'static str, Detail);
 
 static PERMISSIONS: [Code; 5] = [
@@ -87,7 +87,7 @@ impl Terms {
         codes.filter_map(|(written, known)| meaning(written, known)).collect()
     }
 
-    /// All of it in words.
+    /// Describes all terms in one line.
     pub fn words(&self) -> String {
         self.uses().into_iter().map(|one| one.words).collect::<Vec<_>>().join("; ")
     }
@@ -95,18 +95,18 @@ impl Terms {
     pub(super) fn look(&self, found: &mut Mistakes) {
         check("terms.permission", &self.permission, &PERMISSIONS, found);
         let free = self.permission != "NRES" || self.modifiers.is_empty();
-        let problem = "NRES says that there are none: take GRU";
+        let problem = "NRES allows no modifiers: use GRU";
         found.unless(free, "terms.modifiers", problem);
         let mut seen = BTreeSet::new();
         for written in self.modifiers.iter().take(2 * MODIFIERS.len()) {
             check("terms.modifiers", written, &MODIFIERS, found);
             let new = seen.insert(split(written).0);
-            found.unless(new, "terms.modifiers", "each code once");
+            found.unless(new, "terms.modifiers", "codes must be distinct");
         }
     }
 }
 
-/// A code and what stands behind it.
+/// Splits a code from its optional argument.
 pub(super) fn split(written: &str) -> (&str, Option<&str>) {
     match written.split_once(':') {
         Some((code, detail)) => (code, Some(detail)),
@@ -130,9 +130,9 @@ fn check(field: &str, written: &str, known: &[Code], found: &mut Mistakes) {
     let Some((.., kind)) = known.iter().find(|(name, ..)| *name == code) else {
         let names = || known.iter().map(|(name, ..)| *name);
         let problem = match nearest(code, names()) {
-            Some(meant) => format!("there is no code {code:?} here, is {meant} meant?"),
+            Some(meant) => format!("unknown code {code:?}; did you mean {meant}?"),
             None => format!(
-                "there is no code {code:?} here, there are {}",
+                "unknown code {code:?}; the valid codes are {}",
                 names().collect::<Vec<_>>().join(", ")
             ),
         };
@@ -142,7 +142,7 @@ fn check(field: &str, written: &str, known: &[Code], found: &mut Mistakes) {
         (1..=most).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit())
     };
     let (fine, problem) = match kind {
-        Detail::None => (detail.is_none(), "takes nothing after it"),
+        Detail::None => (detail.is_none(), "takes no argument"),
         Detail::Months => {
             (detail.is_some_and(|d| is_number(d, 4)), "needs a number of months, as in TS:12")
         }

@@ -1,4 +1,4 @@
-//! Cards: what is refused is refused all at once, and what is published reads back.
+//! Tests that all mistakes in a dataset card are reported together and that published cards round-trip.
 
 use super::*;
 
@@ -62,7 +62,7 @@ fn a_card_is_published_as_it_was_written_and_reads_back() {
     assert!(card.columns["tail_number"].hidden);
     let text = card.to_canonical().unwrap();
     assert_eq!(DatasetCard::from_canonical(&text).unwrap(), card);
-    // The same file again is the same card, and every field counts.
+    // The card round-trips through TOML, and a change to any field makes it a different card.
     let again = DatasetCard::from_toml(&card.to_toml().unwrap(), facts()).unwrap();
     assert_eq!(again, card);
     let later = DatasetCard::from_toml(CARD, Facts { version: 4, ..facts() }).unwrap();
@@ -84,16 +84,16 @@ fn all_mistakes_are_said_at_once() {
         ("hidden = true", "hidden = true\ncategory = { values = [\"a\"] }"),
     ]);
     let expected = [
-        "titel: unknown field `titel`, is `title` meant?",
+        "titel: unknown field `titel`, did you mean `title`?",
         "title: is empty",
         "period: the first day and the last one, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; \
          only the first one if records are still added",
         "contact.email: an address like data@nih.example",
-        "terms.permission: there is no code \"GRV\" here, is GRU meant?",
+        "terms.permission: unknown code \"GRV\"; did you mean GRU?",
         "terms.modifiers: TS needs a number of months, as in TS:12",
-        "terms.modifiers: each code once",
+        "terms.modifiers: codes must be distinct",
         "columns.dep_delay.number: min must be less than max, both finite",
-        "columns.origin.category.values: each value once",
+        "columns.origin.category.values: values must be distinct",
         "columns.tail_number: one of number, date, category and hidden, or none of them",
     ];
     assert_eq!(mistakes(&text), expected);

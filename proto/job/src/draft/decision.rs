@@ -1,9 +1,9 @@
-//! What the commands that draft a job report to the user, and what they ask when a guess is too risky.
+//! The decisions that drafting commands report to the user, and the questions that they ask when a guess is too risky.
 
 use serde::Serialize;
 use tributary_value::terminal::printable;
 
-/// What a [`Decision`] is about.
+/// The subject of a [`Decision`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Topic {
@@ -38,7 +38,7 @@ pub enum Topic {
 /// One choice that was made for the user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Decision {
-    /// What it is about.
+    /// The subject of the decision.
     pub topic: Topic,
     /// The column concerned, if there is one.
     pub column: Option<String>,

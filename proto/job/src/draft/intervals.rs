@@ -1,9 +1,9 @@
-//! Intervals for times to an event, where a job's author has chosen none yet.
+//! Default time intervals for time-to-event models.
 
-/// Shares of the events that lie before the ends. Few come so late that nobody asks for them.
+/// Quantiles of the event times that become interval ends. The few latest events are left out.
 const SHARES: [f64; 10] = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.98];
 
-/// Ends between which equally many events lie, where these are known, in any order. Empty without an event after the beginning.
+/// Returns interval ends at quantiles of the unsorted event times. Empty if no event has a positive time.
 #[must_use]
 pub fn between_events(mut times: Vec<f64>) -> Vec<f64> {
     times.retain(|time| time.is_finite() && *time > 0.0);
@@ -12,14 +12,14 @@ pub fn between_events(mut times: Vec<f64>) -> Vec<f64> {
     rising(SHARES.into_iter().filter_map(at))
 }
 
-/// Ends up to the longest time that can be. Most things happen early, and later intervals are longer.
+/// Returns interval ends up to the maximum duration. Later intervals are longer, because most events occur early.
 #[must_use]
 pub fn up_to(longest: f64) -> Vec<f64> {
     let ends = (1..=10).map(|at| longest * f64::from(at * at) / 100.0);
     rising(ends.filter(|end| end.is_finite() && *end > 0.0))
 }
 
-/// Rounded upwards to two digits, each once.
+/// Rounds the ends up to two significant digits and removes duplicates.
 fn rising(ends: impl Iterator<Item = f64>) -> Vec<f64> {
     let mut ends: Vec<f64> = ends.map(rounded).collect();
     ends.dedup();
@@ -28,7 +28,7 @@ fn rising(ends: impl Iterator<Item = f64>) -> Vec<f64> {
 
 fn rounded(end: f64) -> f64 {
     let unit = 10f64.powf(end.log10().floor() - 1.0);
-    // 7 times 0.1 is a little more than 0.7, and has to stay there.
+    // 7 times 0.1 is slightly above 0.7, and must not be rounded up further.
     let up = (end / unit - 1e-9).ceil() * unit;
     format!("{up:.1e}").parse().unwrap_or(end)
 }

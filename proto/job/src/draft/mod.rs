@@ -1,6 +1,6 @@
-//! A job file to begin with: what somebody would write by hand, with a comment where they should look.
+//! Generates a starter job file, with comments on the settings that the user should review.
 //!
-//! Whoever has found out what columns hold fills a [`Draft`]: from a table, or from the cards of agencies. Knows neither.
+//! Callers fill in a [`Draft`] from a table or from dataset cards; this module reads neither.
 
 mod decision;
 mod intervals;
@@ -22,27 +22,27 @@ pub use self::tuning::{Texts, TuningDraft};
 pub use self::usual::{name_of, usual_delta};
 use crate::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 
-/// Families that a draft can have: those that read columns. `mlp` learns every label but times to an event, and `cox` these
-/// alone.
+/// The tabular model families that a draft can use. `mlp` supports every label except time to event, and `cox` only
+/// that.
 pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
 
 /// The comment above the mark of a job that was drafted from a table.
 const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a \
                                     real job, put in\n# what is known without the records, then delete the next line.";
 
-/// The family of a draft whose author names none.
+/// The model family used when the author specifies none.
 pub const DEFAULT_FAMILY: &str = FAMILIES[0];
 
-/// Fewest records of which an eighth can tell when to stop.
+/// Minimum number of records for early stopping on a held-out eighth.
 const MIN_RECORDS_FOR_STOPPING: u64 = 400;
 
-/// Records from which on the held-out loss is steady enough to stop sooner.
+/// Minimum number of records at which the held-out loss is stable enough for a shorter patience.
 const MIN_RECORDS_FOR_SHORT_PATIENCE: u64 = 20_000;
 
-/// Most characters of a line that lists something.
+/// Line width at which lists are wrapped.
 const WIDTH: usize = 110;
 
-/// Epsilon, or `none` for no differential privacy. 2 if nobody says anything.
+/// A target epsilon, or `none` for no differential privacy. The default is 2.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Promise(pub Option<f64>);
 
@@ -73,10 +73,10 @@ impl fmt::Display for Promise {
     }
 }
 
-/// What a job file is made of.
+/// The inputs of a generated job file.
 #[derive(Debug, Clone)]
 pub struct Draft {
-    /// Where it comes from, for its first line.
+    /// The draft's source, for the comment on the first line.
     pub origin: String,
     /// The dataset, which also names the job.
     pub dataset: String,
@@ -84,19 +84,19 @@ pub struct Draft {
     pub agencies: Vec<String>,
     /// The label's column.
     pub column: String,
-    /// What it holds.
+    /// The type and values of the label.
     pub target: Target,
-    /// What is read.
+    /// The model's features.
     pub features: Vec<FeatureSpec>,
     /// Where bounds and values come from.
     pub bounds_from: BoundsFrom,
     /// Columns that are not read, with the reason.
     pub left_out: Vec<(String, String)>,
-    /// The column that says whose a record is, if persons are to be hidden.
+    /// The person identifier column, if the privacy unit is a person.
     pub person: Option<String>,
-    /// The promise; `None` for no differential privacy.
+    /// The target epsilon; `None` for no differential privacy.
     pub epsilon: Option<f64>,
-    /// Delta of the promise.
+    /// The target delta.
     pub delta: f64,
     /// The model family.
     pub family: String,
@@ -105,18 +105,18 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// The file.
+    /// Generates the job file.
     ///
     /// # Errors
-    /// What no job can have, as its reader says it.
+    /// If the result is not a valid job.
     pub fn to_toml(&self) -> Result<String, SpecError> {
         let (learns_time, family) = (matches!(self.target, Target::Event { .. }), &self.family);
         let problem = match family.as_str() {
             "mlp" if learns_time => {
-                "family \"mlp\" learns no times to an event; \"trees\" and \"cox\" do"
+                "family \"mlp\" does not support time-to-event targets; \"trees\" and \"cox\" do"
             }
             "cox" if !learns_time => {
-                "family \"cox\" learns times to an event alone, and nothing says how long a record was followed"
+                "family \"cox\" supports only time-to-event targets, and no duration column is given"
             }
             _ => "",
         };
@@ -183,7 +183,8 @@ impl Draft {
         if let Target::Event { duration, intervals, .. } = &self.target {
             let other = if self.family == FAMILIES[0] { FAMILIES[2] } else { FAMILIES[0] };
             return format!(
-                "family = {}     # or {other:?}\n# Ends of the intervals in which times are told apart, in the unit of {}.\n\
+                "family = {}     # or {other:?}\n\
+                 # End points of the time intervals, in the unit of {}.\n\
                  intervals = {intervals:?}",
                 quoted(&self.family),
                 quoted(duration)
@@ -198,7 +199,7 @@ impl Draft {
 
     fn privacy(&self) -> String {
         let Some(epsilon) = self.epsilon else {
-            return "[privacy]\nmode = \"none\"        # secure sums alone: with \"record\" give epsilon and delta\n".into();
+            return "[privacy]\nmode = \"none\"        # secure aggregation only: with \"record\" give epsilon and delta\n".into();
         };
         let (mode, who) = match self.person {
             Some(_) => ("person", "whether any one person"),
@@ -211,7 +212,7 @@ impl Draft {
     }
 }
 
-/// A feature as people write it.
+/// Formats a feature as an inline TOML table.
 fn written(feature: &FeatureSpec) -> String {
     match feature {
         FeatureSpec::Numeric { column, min, max, transform, .. } => {
@@ -244,7 +245,7 @@ fn quoted(text: &str) -> String {
     Value::from(text).to_string()
 }
 
-/// Texts in brackets, on several lines where there are many.
+/// Formats a TOML array of strings, wrapping long lists.
 fn list(texts: &[String]) -> String {
     let (mut out, mut width) = ("[".to_owned(), 0);
     for (at, text) in texts.iter().enumerate() {
@@ -329,7 +330,7 @@ mod tests {
             assert_eq!(job.model.family().intervals(), [7.0, 30.5], "{family}");
         }
         let network = Draft { target: event, family: "mlp".into(), ..draft() };
-        assert!(network.to_toml().unwrap_err().to_string().contains("learns no times"));
+        assert!(network.to_toml().unwrap_err().to_string().contains("does not support time-to-event"));
     }
 
     #[test]

@@ -1,10 +1,10 @@
-//! What a draft's model learns: one of two values, one of several, a number, how often something happened, or when.
+//! The prediction target of a draft: binary, multiclass, numeric, count or time to event.
 
 use std::str::FromStr;
 
 use super::{Decision, Topic, list, quoted};
 
-/// Values that say yes, with their opposites.
+/// Pairs of positive and negative values.
 const YES: [(&str, &str); 17] = [
     ("yes", "no"),
     ("true", "false"),
@@ -25,58 +25,58 @@ const YES: [(&str, &str); 17] = [
     ("sim", "n\u{e3}o"),
 ];
 
-/// What is to be learned.
+/// The prediction target.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Target {
     /// One of two values.
     Pair {
-        /// The one that is asked about.
+        /// The positive class.
         positive: String,
-        /// The other one.
+        /// The negative class.
         negative: String,
     },
     /// One of several values.
     Classes(Vec<String>),
     /// A number within these bounds.
     Number {
-        /// The smallest.
+        /// Lower bound.
         min: f64,
-        /// The largest.
+        /// Upper bound.
         max: f64,
     },
-    /// How often something happened.
+    /// A count.
     Count {
-        /// The most that one record may have: a whole number.
+        /// Maximum count per record, a whole number.
         max: f64,
-        /// The column that says how long, or how much, was counted.
+        /// The exposure column.
         exposure: Option<String>,
     },
-    /// When something happens that has not come for all.
+    /// A right-censored time to event.
     Event {
-        /// The value that says that it came.
+        /// The value that marks an event.
         positive: String,
-        /// The one that says that it had not come by then.
+        /// The value that marks a censored record.
         negative: String,
-        /// The column that says how long a record was followed.
+        /// The follow-up time column.
         duration: String,
-        /// Ends of the intervals in which times are told apart.
+        /// End points of the time intervals.
         intervals: Vec<f64>,
     },
 }
 
-/// What somebody says that a column holds, where its cells could mean several things.
+/// The user's choice of target type for an ambiguous column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Values to tell apart, also if they are numbers.
+    /// Classes, even if the values are numbers.
     Classes,
-    /// An amount.
+    /// A continuous number.
     Number,
-    /// How often something happened.
+    /// A count.
     Count,
 }
 
 impl Kind {
-    /// As people write them.
+    /// The accepted option values.
     pub const NAMES: [&str; 3] = ["classes", "number", "count"];
 }
 
@@ -109,7 +109,7 @@ pub(super) fn says_yes(value: &str, other: &str) -> bool {
 }
 
 impl Target {
-    /// Of two values somebody asks about the one that says yes, or else about the `rarer` one.
+    /// Builds a binary target. The positive class is the value that means yes, or otherwise the `rarer` one.
     #[must_use]
     pub fn of_two(usual: &str, rarer: &str) -> Self {
         let is_usual = match is_sas_zero(rarer) {
@@ -120,15 +120,15 @@ impl Target {
         Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
     }
 
-    /// The time until one of two values comes, where `duration` says how long each record was followed.
+    /// Converts a binary target to a time-to-event target with the follow-up time in `duration`.
     ///
     /// # Errors
     /// If there are not two values.
     pub fn at_time(self, duration: &str, intervals: Vec<f64>) -> Result<Self, String> {
         let Self::Pair { positive, negative } = self else {
             return Err(format!(
-                "says no event: beside {duration:?}, which says how long a row was followed, the target has two values, one \
-                 of them for rows whose event came at that time"
+                "is not an event indicator: with the duration column {duration:?}, the target must have two values, \
+                 one for an event and one for a censored row"
             ));
         };
         Ok(Self::Event { positive, negative, duration: duration.to_owned(), intervals })
@@ -169,15 +169,15 @@ impl Target {
         [kind].into_iter().chain(detail).collect()
     }
 
-    /// What to know before the label is changed.
+    /// Returns the comment that precedes the label in the job file, if any.
     pub(super) fn comment(&self) -> Option<String> {
         let Self::Count { exposure, .. } = self else { return None };
         let exposure = match exposure {
             Some(_) => {
-                "exposure says how long, or how much, was counted; without it all records count alike"
+                "exposure is the time or amount over which events were counted; without it all records have equal exposure"
             }
             None => {
-                "Were some records watched for longer than others? Add exposure = \"the column that says how long\""
+                "Were some records observed for longer than others? Add exposure = \"the column that says how long\""
             }
         };
         Some(format!(
@@ -186,7 +186,7 @@ impl Target {
         ))
     }
 
-    /// The label of a job file.
+    /// Formats the label as an inline TOML table.
     pub(super) fn written(&self, column: &str) -> String {
         let column = quoted(column);
         let rest = match self {

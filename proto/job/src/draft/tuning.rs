@@ -2,7 +2,7 @@
 
 use toml::Value;
 
-/// What a dataset's texts are.
+/// The structure of a dataset's texts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Texts {
     /// A column of whole texts.
@@ -48,7 +48,7 @@ impl Texts {
 /// The contents of the job file.
 #[derive(Debug, Clone)]
 pub struct TuningDraft {
-    /// Where it comes from, for its first line.
+    /// The draft's source, for the comment on the first line.
     pub origin: String,
     /// The dataset, which also names the job.
     pub dataset: String,
@@ -56,7 +56,7 @@ pub struct TuningDraft {
     pub agencies: Vec<String>,
     /// The base model: a name on the model hub, or a folder.
     pub base: String,
-    /// What is learned.
+    /// The training texts.
     pub texts: Texts,
     /// Tokens of a record; `None` for the default.
     pub context: Option<u32>,
@@ -69,7 +69,7 @@ pub struct TuningDraft {
 }
 
 impl TuningDraft {
-    /// The file.
+    /// Generates the job file.
     pub fn to_toml(&self) -> String {
         let quoted = |text: &str| Value::from(text).to_string();
         let texts = match &self.texts {

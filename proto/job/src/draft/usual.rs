@@ -1,17 +1,17 @@
-//! What a draft has where nobody says anything: delta and a name.
+//! Defaults for a draft's delta and name.
 
-/// Delta for so many records: a tenth of what would allow to publish one of them.
+/// Returns the largest power of ten that is at most `1e-6` and at most `0.1 / records`.
 #[must_use]
 pub fn usual_delta(records: u64) -> f64 {
     let mut delta = 1e-6;
     while delta * records as f64 > 0.1 {
         delta /= 10.0;
     }
-    // Else 1e-7 would be written with all of its digits.
+    // Remove rounding error, so that 1e-7 prints as such.
     format!("{delta:.0e}").parse().unwrap_or(delta)
 }
 
-/// A text as the name of a job or dataset.
+/// Converts a text to a valid job or dataset name.
 #[must_use]
 pub fn name_of(text: &str) -> String {
     let letters = text.to_lowercase();

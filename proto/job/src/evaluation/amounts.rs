@@ -1,7 +1,7 @@
-//! How far off a model is whose label is a number or a count: what a record adds to an evaluation's sum, and what the sum says.
+//! Evaluation of regression and count models: each record's contribution, and the metrics derived from the sum.
 //!
-//! A record adds one, as every record does. It is divided over four counts, so that two means can be read off them, and no
-//! record is longer for it: with shares a and b in [0, 1] these are `(1-a)(1-b)`, `(1-a) b`, `a (1-b)` and `a b`.
+//! A record's weight of 1 is split over four counts, so that two means can be recovered without increasing its norm.
+//! For a and b in `[0, 1]`, the counts are `(1-a)(1-b)`, `(1-a) b`, `a (1-b)` and `a b`.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,11 +10,11 @@ use super::counts::Counts;
 use super::interval::{Interval, Source};
 use super::{AMOUNTS_LEN, LOSS_CAP};
 
-/// Standard deviations of the label that an error counts up to: where half its square is [`LOSS_CAP`].
+/// Cap on the absolute error, in standard deviations of the label. Half its square is [`LOSS_CAP`].
 const FURTHEST: f64 = 4.0;
 
-/// What a record adds: `absolute` is how far off the model is, in standard deviations of the label, `loss` its loss, of
-/// ordinary size, and `of_mean` that of the mean.
+/// Returns one record's contribution. `absolute` is the absolute error in standard deviations of the label, `loss` the
+/// normalised loss, and `baseline_loss` the loss of predicting the mean.
 #[must_use]
 pub fn shares(absolute: f64, loss: f64, of_mean: f64) -> [f64; AMOUNTS_LEN] {
     if ![absolute, loss, of_mean].iter().all(|value| value.is_finite()) {
@@ -25,25 +25,24 @@ pub fn shares(absolute: f64, loss: f64, of_mean: f64) -> [f64; AMOUNTS_LEN] {
     [(1.0 - a) * (1.0 - b), (1.0 - a) * b, a * (1.0 - b), a * b, share(loss, LOSS_CAP)]
 }
 
-/// How far off a model is, besides its loss.
+/// Regression metrics other than the loss.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Misses {
-    /// Mean absolute error in standard deviations of the label, a record's up to 4.
+    /// Mean absolute error in standard deviations of the label, capped at 4 per record.
     pub absolute: Interval,
-    /// Share of the mean's loss that the model saves: of numbers the coefficient of determination, R squared; of counts the
-    /// explained deviance. Below 0 the mean is better. Absent where noise hides how far off the mean is: also of counts with
-    /// exposures, whose mean rate is not known then.
+    /// R squared for numbers, or explained deviance for counts; negative if predicting the mean is better. Absent if
+    /// noise hides the baseline loss, and for noisy counts with exposures, whose mean rate is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub explained: Option<Interval>,
 }
 
 impl Misses {
-    /// Of a sum; `None` where labels are classes.
+    /// Computes the metrics from an evaluation sum; `None` for classifiers.
     pub(super) fn of(counts: &Counts<'_>, source: &Source, deviations: f64) -> Option<Self> {
         let [absolute, of_mean] = counts.amounts()?;
         let (n, loss) = (counts.records, counts.log_loss() / LOSS_CAP);
-        // A mean of values in [0, 1] is known as well as a share at least.
+        // The variance of a mean of values in `[0, 1]` is at most that of a proportion.
         let deviation = |mean: f64, noise: f64| {
             let p = (mean * n + 2.0) / (n + 4.0);
             (source.weight * p * (1.0 - p) / n + noise * noise).sqrt()
@@ -61,7 +60,7 @@ impl Misses {
         if is_hidden || of_mean <= deviations * of(of_mean) {
             return Some(Self { absolute, explained: None });
         }
-        // By first order, as if both were off together, which is the worst that can be.
+        // First-order error propagation, assuming the worst-case correlation.
         let ratio = loss / of_mean;
         let of_loss = deviation(loss, counts.log_loss_noise(source.sigma) / LOSS_CAP);
         let within = deviations * (of_loss + ratio * of(of_mean)) / of_mean;
@@ -113,7 +112,7 @@ mod tests {
         let noisy = Measured::of(&sum, &Source { sigma: 20.0, ..SOURCE }, 1.96).unwrap();
         assert!(noisy.misses.unwrap().absolute.high > misses.absolute.high);
         assert!(Quality::of(&sum, &SOURCE).unwrap().misses.is_some());
-        // Nothing is said of a share of nothing.
+        // No ratio is reported when its denominator is indistinguishable from zero.
         let hidden = [
             Source { sigma: 900.0, ..SOURCE },
             Source { sigma: 1.0, bins: Bins::Amounts { counts: true, exposed: true }, ..SOURCE },

@@ -1,39 +1,39 @@
-//! What the values of an evaluation's sum count: records by how sure the model was of them.
+//! The histogram bins of an evaluation sum, which count records by prediction.
 //!
-//! Counts by log-odds see rare outcomes as well as common ones: a probability of 0.2 % is as far from one of 2 %
-//! as 20 % from 70 %. Knows neither sums nor records.
+//! Log-odds bins resolve rare outcomes as well as common ones: 0.2 % is as far from 2 % as 20 % is from 70 %.
 
 use crate::spec::{JobSpec, LabelValues};
 use crate::version::Version;
 
-/// Log-odds at which the outer bins end; what is beyond is in them. Probabilities of 0.03 % and 99.97 %.
+/// Absolute log-odds at which the outer bins end (probabilities of 0.03 % and 99.97 %). More extreme values fall into
+/// those bins.
 const OUTERMOST: f64 = 8.0;
 
-/// Bins by log-odds without noise: the area under the ROC curve is then exact to its third digit.
+/// Number of log-odds bins without noise, enough for an AUC that is exact to three digits.
 const FINEST: u32 = 1000;
 
-/// The order in which an evaluation's sum counts records.
+/// The binning scheme of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bins {
     /// Negatives and positives of a binary model, by its probability.
     Probability,
     /// Negatives and positives of a binary model, by the logarithm of its odds, between -8 and 8.
     LogOdds,
-    /// Wrong and right ones, by the probability of the class that the model names. Of a language model one bin.
+    /// Wrong and correct predictions, by the probability of the predicted class. A language model has one bin.
     Confidence,
-    /// Records whose numbers are learned: how far off they are, and none is right or wrong. One bin.
+    /// Numeric targets of a custom network: one bin, with a loss but no accuracy.
     Numbers,
-    /// Records whose label is a number, or a count. Each is one, in shares over two bins: see [`shares`](super::shares).
+    /// Numeric or count labels. Each record's weight of 1 is split over two bins; see [`shares`](super::shares).
     Amounts {
-        /// Whether they are counts.
+        /// Whether the label is a count.
         counts: bool,
-        /// Whether these have exposures.
+        /// Whether the counts have exposures.
         exposed: bool,
     },
 }
 
 impl Bins {
-    /// Of a job's evaluations.
+    /// Returns the scheme that a job's evaluations use.
     #[must_use]
     pub fn of(spec: &JobSpec, version: Version) -> Self {
         if spec.data.learns_numbers() {
@@ -50,8 +50,8 @@ impl Bins {
         }
     }
 
-    /// How many there are where a job asks for `bins`. By log-odds twice as many, which a record's probability
-    /// has on average where it had one before; more cost nothing without noise.
+    /// Returns the actual number of bins for a job that requests `bins`. Log-odds binning doubles it, to keep the
+    /// average resolution of probability bins. Without noise, more bins cost nothing.
     pub(super) fn count(self, bins: u32, private: bool) -> u32 {
         match self {
             Self::LogOdds if private => bins * 2,
@@ -66,12 +66,12 @@ impl Bins {
         matches!(self, Self::Probability | Self::LogOdds)
     }
 
-    /// Whether what a model says of a record is right or wrong.
+    /// Whether predictions are either correct or wrong, so that accuracy is defined.
     pub(super) fn has_right(self) -> bool {
         !matches!(self, Self::Numbers | Self::Amounts { .. })
     }
 
-    /// The bin, of so many, of a probability in [0, 1].
+    /// Returns the index, among `bins` bins, for a probability in `[0, 1]`.
     #[must_use]
     pub fn bin(self, probability: f64, bins: usize) -> usize {
         let share = match self {
@@ -83,7 +83,7 @@ impl Bins {
                 0.5 + odds / (2.0 * OUTERMOST)
             }
         };
-        // Below zero and NaN: the first. Above one: the last.
+        // Negative values and NaN go to the first bin, and values above 1 to the last.
         ((share * bins as f64) as usize).min(bins.saturating_sub(1))
     }
 
@@ -119,7 +119,7 @@ mod tests {
                 assert!(middles.eq(0..count), "{bins:?}");
             }
         }
-        // 1 % and 2 % are three bins apart where they had one.
+        // Log-odds bins separate 1 % from 2 %, which share a probability bin.
         assert!(Bins::LogOdds.bin(0.02, 40) > Bins::LogOdds.bin(0.01, 40));
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::interval::deviations;
 
-/// Most groups of a calibration curve.
+/// Maximum number of groups in a calibration curve.
 pub const CURVE_GROUPS: usize = 10;
 
 /// A mean prediction may differ from the observed mean by this share of [`Mean::new`]'s scale.
@@ -19,7 +19,7 @@ const CURVE_TOLERANCE: f64 = 0.05;
 /// A calibrated model gets a false warning about its means in one of `20 * FALSE_ALARM_DIVISOR` measurements.
 const FALSE_ALARM_DIVISOR: u32 = 20;
 
-/// What the predictions are.
+/// The type of a model's predictions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PredictionKind {
@@ -48,7 +48,7 @@ pub struct Comparison {
     pub predicted: f64,
     /// Observed rate, or mean of the label.
     pub observed: f64,
-    /// How far apart the two are at most, in 95 of 100 cases, if the model is calibrated: sampling, noise and binning.
+    /// The 95 % bound on the gap for a calibrated model, covering sampling, noise and binning.
     pub margin: f64,
 }
 
@@ -68,21 +68,21 @@ pub struct Mean {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LossComparison {
-    /// Of the model.
+    /// The model's loss.
     pub model: f64,
-    /// Of the constant.
+    /// The constant prediction's loss.
     pub constant: f64,
     /// The 95 % margin that noise gives their difference; 0 without noise.
     pub margin: f64,
 }
 
-/// How far a model's predictions can be taken at face value.
+/// A model's measured calibration.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Calibration {
-    /// What is predicted.
+    /// The type of prediction.
     pub kind: PredictionKind,
-    /// The loss beside a constant's.
+    /// The model's loss compared with that of a constant prediction.
     pub loss: LossComparison,
     /// One for each class, or a single one; empty where the mean was not measured.
     pub means: Vec<Mean>,
@@ -103,8 +103,8 @@ impl PredictionKind {
 }
 
 impl Comparison {
-    /// Sampling variance of a rate observed in so many independent records, with two records added each way so that a rate
-    /// of 0 is not taken for certain (Agresti and Coull 1998).
+    /// Sampling variance of a rate observed in `records` independent records, with two records added each way so that a
+    /// rate of 0 is not taken for certain (Agresti and Coull 1998).
     #[must_use]
     pub fn rate_variance(rate: f64, records: f64) -> f64 {
         let adjusted = (rate * records + 2.0) / (records + 4.0);

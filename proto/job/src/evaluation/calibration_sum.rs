@@ -14,7 +14,7 @@ use super::interval::{Source, deviations};
 use crate::model::label_scale::LabelScale;
 use crate::spec::{LabelSpec, LabelValues};
 
-/// A group of the curve has at least this many standard deviations of its own noise as records.
+/// Minimum number of records in a group of the curve, in standard deviations of its noise.
 const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 
 /// One bin of the histogram.
@@ -103,7 +103,7 @@ fn curve(bins: &[Bin], source: &Source, total: f64) -> Vec<Comparison> {
     for (end, bin) in (1..).zip(bins) {
         records += bin.records;
         rest -= bin.records;
-        // A rest that is too small for a group of its own joins this one.
+        // A remainder that is too small for its own group joins this one.
         let closes = is_enough(records, end - start, 1.0) && is_enough(rest, bins.len() - end, 0.5);
         if closes || end == bins.len() {
             groups.push(compare(&bins[start..end], source));

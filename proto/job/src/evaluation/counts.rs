@@ -1,30 +1,29 @@
-//! An evaluation's sum read as counts, and what its noise does to each figure.
+//! Interprets an evaluation sum as counts, and propagates its noise to each metric.
 //!
-//! What decides whether a job goes on is `+ - * / sqrt` in a fixed order: every party must come to the same
-//! bits. Noise goes into a figure by its first order (the delta method), which is
-//! exact in the limit of many records.
+//! Values that decide early stopping use only `+ - * / sqrt` in a fixed order, so all parties get identical bits. Noise
+//! is propagated to first order (the delta method), which is exact in the limit of many records.
 
 use super::LOSS_CAP;
 use super::bins::Bins;
 
-/// Groups of probability by which calibration is judged.
+/// Number of probability groups for the calibration error.
 const GROUPS: usize = 20;
 
-/// A sum of `2 bins + 1` values in units of records. One bin alone is a language model's: tokens said wrong
-/// and right, in windows' worth of them.
+/// A sum of `2 bins + 1` values, in records. A language model has a single bin of wrong and correct tokens, counted in
+/// windows.
 pub(super) struct Counts<'a> {
-    /// By bin: negatives, or wrong ones of more classes.
+    /// Negatives per bin, or wrong predictions for a multiclass model.
     low: &'a [f64],
-    /// By bin: positives, or right ones.
+    /// Positives per bin, or correct predictions for a multiclass model.
     high: &'a [f64],
     loss: f64,
     bins: Bins,
-    /// All of them.
+    /// Total number of records.
     pub(super) records: f64,
 }
 
 impl<'a> Counts<'a> {
-    /// `None` if the sum has another shape or no record is left under the noise.
+    /// Interprets a sum as counts. Returns `None` if it has the wrong shape or the noisy total leaves no record.
     pub(super) fn of(sum: &'a [f64], bins: Bins) -> Option<Self> {
         let fits = |n: &usize| *n > 0 && (n.is_multiple_of(4) || (*n == 2 && !bins.is_binary()));
         let count = sum.len().checked_sub(1).filter(fits)? / 2;
@@ -37,15 +36,15 @@ impl<'a> Counts<'a> {
         Some(Self { low, high, loss, bins, records })
     }
 
-    /// Whether the sum stands out of noise of this standard deviation in each value, and its loss is one
-    /// that so many records can have. What is not is no reading: clamped, it would look like the best.
+    /// Whether the record count exceeds noise of standard deviation `sigma` per value, and the loss is plausible for
+    /// that count. Other sums must be discarded: after clamping they could look like the best result.
     pub(super) fn stands_out(&self, sigma: f64) -> bool {
         let noise = sigma * (2.0 * self.count() as f64).sqrt();
         let most = self.records + 4.0 * (sigma + noise);
         self.records >= 3.0 * noise && self.loss >= -4.0 * sigma && self.loss <= most
     }
 
-    /// By bin: negatives and positives, or wrong and right ones.
+    /// Returns the counts per bin: negatives and positives, or incorrect and correct predictions.
     pub(super) fn by_bin(&self) -> (&'a [f64], &'a [f64]) {
         (self.low, self.high)
     }
@@ -54,7 +53,7 @@ impl<'a> Counts<'a> {
         self.low.len()
     }
 
-    /// Share that is right.
+    /// Returns the fraction of correct predictions.
     pub(super) fn accuracy(&self) -> f64 {
         let half = self.count() / 2;
         let right: f64 = match self.bins.is_binary() {
@@ -64,14 +63,13 @@ impl<'a> Counts<'a> {
         (right / self.records).clamp(0.0, 1.0)
     }
 
-    /// Mean cross-entropy in nats, a record's up to [`LOSS_CAP`].
+    /// Returns the mean cross-entropy in nats, capped at [`LOSS_CAP`] per record.
     pub(super) fn log_loss(&self) -> f64 {
         (self.loss / self.records * LOSS_CAP).clamp(0.0, LOSS_CAP)
     }
 
-    /// Probability that a positive's bin is above a negative's, one half in the same; of a binary model.
-    /// Counts are taken as they are, also where noise made them negative: so the figure is not drawn
-    /// towards one half.
+    /// Returns a binary model's AUC, counting pairs in the same bin as one half. Counts that noise made negative are
+    /// kept, because clamping would bias the AUC towards 0.5.
     pub(super) fn auc(&self) -> Option<f64> {
         let (negatives, positives) = self.classes()?;
         let (mut above, mut below) = (0.0, 0.0);
@@ -89,13 +87,14 @@ impl<'a> Counts<'a> {
             .then_some((negatives, positives))
     }
 
-    /// Whether each class stands out of its own noise: the AUC of a class that noise made says nothing.
+    /// Whether both class counts exceed their noise. Otherwise the AUC is meaningless.
     pub(super) fn classes_stand_out(&self, sigma: f64) -> bool {
         let least = 3.0 * sigma * (self.count() as f64).sqrt();
         self.classes().is_some_and(|(negatives, positives)| negatives.min(positives) >= least)
     }
 
-    /// What records whose label is a number add besides the loss, each as a mean in [0, 1]: see [`super::shares`].
+    /// Returns the scaled mean absolute error and baseline loss of a regression, each in `[0, 1]`; see
+    /// [`super::shares`].
     pub(super) fn amounts(&self) -> Option<[f64; 2]> {
         let (Bins::Amounts { .. }, [_, low], [near, both]) = (self.bins, self.low, self.high)
         else {
@@ -104,22 +103,21 @@ impl<'a> Counts<'a> {
         Some([near + both, low + both].map(|sum| (sum / self.records).clamp(0.0, 1.0)))
     }
 
-    /// Standard deviation of the noise in a mean over records, half of whose counts say yes.
+    /// Returns the noise standard deviation of a mean whose numerator is made of half of the counts.
     pub(super) fn mean_noise(&self, mean: f64, sigma: f64) -> f64 {
         let variance = self.count() as f64 * sigma * sigma * (1.0 - 2.0 * mean + 2.0 * mean * mean);
         variance.sqrt() / self.records
     }
 
-    /// Half of the pairs that are in one bin, as a share of all: so far the AUC may be off, whatever order
-    /// they have.
+    /// Returns half the fraction of positive-negative pairs that share a bin, which bounds the AUC's binning error.
     pub(super) fn ties(&self) -> Option<f64> {
         let (negatives, positives) = self.classes()?;
         let pairs = self.low.iter().zip(self.high).map(|(low, high)| low.max(0.0) * high.max(0.0));
         Some(pairs.sum::<f64>() / (2.0 * negatives * positives))
     }
 
-    /// Mean distance between the predicted probability and the share that is right, over groups of like
-    /// predictions, weighed by their records; `None` of a language model, which has no bins.
+    /// Returns the expected calibration error: the record-weighted mean gap between predicted probability and observed
+    /// rate. `None` for models without bins.
     pub(super) fn calibration_error(&self) -> Option<f64> {
         if self.count() < 2 || !self.bins.has_right() {
             return None;
@@ -130,8 +128,7 @@ impl<'a> Counts<'a> {
         Some(if total > 0.0 { error / total } else { 0.0 })
     }
 
-    /// Bins by the probability that they stand for: those of a finer scale are taken together, since a bin of
-    /// few records looks badly calibrated by chance.
+    /// Merges fine bins into probability groups, because a bin with few records looks miscalibrated by chance.
     fn groups(&self) -> Vec<Group> {
         let mut groups: Vec<Group> = Vec::new();
         let mut last = None;
@@ -156,8 +153,8 @@ impl<'a> Counts<'a> {
         groups
     }
 
-    /// Standard deviation of the accuracy's noise: the right half of the counts carries that of `bins`
-    /// values, all of them that of `2 bins`.
+    /// Returns the noise standard deviation of the accuracy. The numerator has the noise of `bins` values, the
+    /// denominator that of `2 bins`.
     pub(super) fn accuracy_noise(&self, sigma: f64) -> f64 {
         self.mean_noise(self.accuracy(), sigma)
     }
@@ -184,10 +181,10 @@ impl<'a> Counts<'a> {
         Some(sigma * f64::sqrt(squares))
     }
 
-    /// What noise and the choice of records add to the calibration error, at most: the mean of their
-    /// absolute values, which does not vanish however good the model is, and so many deviations of it.
-    /// `weight` is most of a unit's records. Uses that clamping counts moves them no further from true
-    /// ones, and the triangle inequality.
+    /// Bounds the effect of noise and sampling on the calibration error: the mean of their absolute values, which is
+    /// positive even for a perfect model, plus `deviations` standard deviations. `weight` is the maximum number of
+    /// records per privacy unit. The bound uses the triangle inequality and the fact that clamping never moves a count
+    /// away from its true value.
     pub(super) fn calibration_within(&self, sigma: f64, weight: f64, deviations: f64) -> f64 {
         // Mean and variance of |x| for a standard normal x.
         let (mean, variance) = (0.797_885, 0.363_381);
@@ -204,13 +201,13 @@ impl<'a> Counts<'a> {
     }
 }
 
-/// Bins that are judged together.
+/// Bins that are merged for the calibration error.
 #[derive(Default)]
 struct Group {
     records: f64,
-    /// Records that are right, less what the model predicted.
+    /// Observed minus predicted number of hits.
     gap: f64,
-    /// Variance of the number that is right, if the model is.
+    /// Sampling variance of the number of hits if the model is calibrated.
     chosen: f64,
     bins: f64,
 }
@@ -221,7 +218,7 @@ mod tests {
 
     const SUM: [f64; 9] = [310.0, 40.0, 205.0, 30.0, 21.0, 40.0, 70.0, 190.0, 40.0];
 
-    /// A derivative by small steps in every value says what the formula says.
+    /// Finite differences agree with the analytic derivatives.
     #[test]
     fn noise_goes_through_each_figure_by_its_derivative() {
         let counts = Counts::of(&SUM, Bins::Probability).unwrap();
@@ -254,7 +251,7 @@ mod tests {
     fn noise_below_zero_is_kept_in_the_auc() {
         let mut sum = SUM;
         let plain = Counts::of(&sum, Bins::Probability).unwrap().auc().unwrap();
-        // What cancels over two bins of one class next to each other barely moves the figure.
+        // Noise that cancels across two adjacent bins of one class barely changes the metric.
         sum[0] += 50.0;
         sum[1] -= 50.0;
         let moved = Counts::of(&sum, Bins::Probability).unwrap().auc().unwrap();

@@ -1,7 +1,7 @@
-//! Figures of an evaluation with intervals: from the number of records and from the noise.
+//! Evaluation metrics with confidence intervals that cover sampling error and noise.
 //!
-//! The records of the sum count as a sample of those that the model will see. Only what is reported is
-//! computed here, nothing that a round depends on.
+//! The held-out records are treated as a sample of the target population. These values are only reported; no round
+//! depends on them.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,14 +10,14 @@ use super::amounts::Misses;
 use super::bins::Bins;
 use super::counts::Counts;
 
-/// Deviations of a 95 % interval of one figure.
+/// The z-score of a single 95 % interval.
 const ONE: f64 = 1.96;
 
-/// A figure and where the true one lies.
+/// An estimate with its confidence interval.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Interval {
-    /// As read off the sum.
+    /// The point estimate.
     pub value: f64,
     /// Lower end.
     pub low: f64,
@@ -25,43 +25,42 @@ pub struct Interval {
     pub high: f64,
 }
 
-/// What a sum is a sum of.
+/// The binning and noise of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Source {
-    /// What it counts.
+    /// The binning scheme.
     pub bins: Bins,
     /// Standard deviation of the noise in each value, in records.
     pub sigma: f64,
-    /// Most that one unit counts, in records: 1 unless persons have several. A unit's records are not
+    /// Maximum weight of one privacy unit, in records: 1 unless persons have several. A unit's records are not
     /// independent; all sampling variances are multiplied by it, which is their worst case (the design
     /// effect of Kish 1965, section 5.4, with full correlation within units).
     pub weight: f64,
 }
 
-/// The figures of one evaluation.
+/// The metrics of one evaluation.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Measured {
-    /// Held-out records in the sum, about: noise moves it. Of a language model, windows' worth of tokens,
-    /// each window one draw, as if its tokens were one draw.
+    /// Noisy count of held-out records. For a language model, the token count in windows; each window is treated as one
+    /// observation.
     pub records: f64,
-    /// Share that is right. Sampling variance `p (1 - p) / n` with p drawn towards one half by two
-    /// records each way (Agresti and Coull 1998). Absent where numbers are learned, which are neither right nor wrong.
+    /// Accuracy. The sampling variance is `p (1 - p) / n`, with two pseudo-records added to each side (Agresti and
+    /// Coull 1998). Absent for numeric targets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy: Option<Interval>,
-    /// Mean cross-entropy in nats, a record's up to [`LOSS_CAP`]. Of a mean L in `[0, cap]` no more is known
-    /// than that the variance is at most `L (cap - L)` (Bhatia and Davis 2000); so this one is wide. Where numbers are
-    /// learned it is their mean squared error, a record's counted up to the same. Of a label that is a number it is half the
-    /// squared error in variances of the label, and of a count half the deviance, less where counts vary more than Poisson's.
+    /// Mean cross-entropy in nats, capped at [`LOSS_CAP`] per record. The interval is wide, because the variance for a
+    /// mean L is only known to be at most `L (cap - L)` (Bhatia and Davis 2000).
+    ///
+    /// For a network with numeric targets this is the mean squared error, with the same cap. For a numeric label it is
+    /// half the squared error in label variances; for a count, half the deviance, scaled down for overdispersion.
     pub log_loss: Interval,
-    /// Area under the ROC curve; of a binary model. Sampling variance of Hanley and McNeil 1982, and as much as
-    /// the pairs in one bin can make of it.
+    /// A binary model's AUC. The interval covers the sampling variance (Hanley and McNeil 1982) and the binning error.
     pub auc: Option<Interval>,
-    /// Expected calibration error (Naeini et al. 2015). Noise alone makes it larger than it is. Absent of a
-    /// language model.
+    /// Expected calibration error (Naeini et al. 2015), which noise biases upwards. Absent for language models.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibration_error: Option<Interval>,
-    /// How far off it is where the label is a number or a count.
+    /// Regression metrics, for numeric and count labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub misses: Option<Misses>,
 }
@@ -74,8 +73,8 @@ impl Interval {
 }
 
 impl Measured {
-    /// Reads a sum as [`super::Quality::of`] does; `deviations` is half the width of an interval over the
-    /// figure's standard deviation, from [`deviations`].
+    /// Computes the metrics from a sum, as [`super::Quality::of`] does. `deviations` is the intervals' z-score, from
+    /// [`deviations`].
     #[must_use]
     pub fn of(sum: &[f64], source: &Source, deviations: f64) -> Option<Self> {
         let counts = Counts::of(sum, source.bins)?;
@@ -112,9 +111,9 @@ impl Measured {
     }
 }
 
-/// Sampling variance of an AUC (Hanley and McNeil 1982, "The meaning and use of the area under a receiver
-/// operating characteristic (ROC) curve", equation 1). An AUC of 0 or 1 is drawn in by half a pair, since
-/// there the formula says that nothing can vary.
+/// Sampling variance of an AUC (Hanley and McNeil 1982, "The meaning and use of the area under a receiver operating
+/// characteristic (ROC) curve", equation 1). An AUC of 0 or 1 is moved inwards by half a pair, because the formula
+/// gives zero variance there.
 fn auc_variance(counts: &Counts<'_>, auc: f64) -> f64 {
     let Some((negatives, positives)) = counts.classes() else { return 0.0 };
     let edge = 0.5 / negatives.min(positives).max(1.0);
@@ -124,16 +123,16 @@ fn auc_variance(counts: &Counts<'_>, auc: f64) -> f64 {
     sum / (negatives * positives)
 }
 
-/// Deviations of intervals that hold for all of `readings` figures at once in 95 of 100 cases, and so also
-/// for the one that was chosen because it looked best: each is computed at 1 - 0.05 / readings (Bonferroni;
-/// Dunn 1961, "Multiple comparisons among means"). Above one reading the quantile is bounded from above by
-/// the solution z of `phi(z) / z = 0.025 / readings` (Mills' ratio, Gordon 1941).
+/// Returns the z-score of 95 % intervals that hold simultaneously for `readings` estimates, and so remain valid after
+/// selecting the best: each is computed at 1 - 0.05 / readings (Bonferroni; Dunn 1961, "Multiple comparisons among
+/// means"). Above one reading the quantile is bounded from above by the solution z of `phi(z) / z = 0.025 / readings`
+/// (Mills' ratio, Gordon 1941).
 #[must_use]
 pub fn deviations(readings: u32) -> f64 {
     deviations_by(readings, f64::exp)
 }
 
-/// The same with an exponential function that all parties compute alike, where something depends on it.
+/// Computes the z-score with a given exponential function, for results that must be bit-identical at all parties.
 pub(crate) fn deviations_by(readings: u32, exp: fn(f64) -> f64) -> f64 {
     if readings <= 1 {
         return ONE;
@@ -148,9 +147,9 @@ pub(crate) fn deviations_by(readings: u32, exp: fn(f64) -> f64) -> f64 {
     high
 }
 
-/// How much better than the truth the best of so many readings looks on average, at most: the largest of n
-/// normal errors of one deviation lies at `sqrt(2 ln n)` or below, however they depend on each other (Boucheron,
-/// Lugosi and Massart 2013, theorem 2.5). In the unit of `deviation`.
+/// Bounds the expected selection bias of the best of `readings` estimates, in the unit of `deviation`. The expected
+/// maximum of n standard normal errors is at most `sqrt(2 ln n)` under any dependence (Boucheron, Lugosi and Massart
+/// 2013, theorem 2.5).
 #[must_use]
 pub fn optimism(deviation: f64, readings: u32) -> f64 {
     deviation * (2.0 * f64::from(readings.max(1)).ln()).sqrt()
@@ -187,7 +186,7 @@ mod tests {
             let (narrow, wide) = (width(&found), width(&wider.unwrap()));
             assert!(narrow.iter().zip(wide).all(|(a, b)| b > *a), "{narrow:?} {wide:?}");
         }
-        // A perfect model is not known to be perfect.
+        // Even a perfect score has an interval of non-zero width.
         sum = [100.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 50.0, 0.0];
         let perfect = Measured::of(&sum, &source, 1.96).unwrap();
         assert!(perfect.accuracy.unwrap().low < 1.0 && perfect.auc.unwrap().low < 1.0);
@@ -195,7 +194,7 @@ mod tests {
 
     #[test]
     fn numbers_have_an_error_and_no_accuracy() {
-        // A hundred records that are off by 0.5 squared on average.
+        // A hundred records with a mean squared error of 0.5.
         let source = Source { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
         let found = Measured::of(&[100.0, 0.0, 6.25], &source, 1.96).unwrap();
         assert_eq!((found.accuracy, found.auc, found.calibration_error), (None, None, None));
@@ -218,7 +217,7 @@ mod tests {
         assert!(optimism(1.0, 10) > 1.539 && optimism(1.0, 10) < 2.2);
     }
 
-    /// Draws models' records and noise over and over: the intervals hold at least as often as they say.
+    /// Over repeated draws of records and noise, the intervals reach their nominal coverage.
     #[test]
     fn intervals_hold_as_often_as_they_say() {
         let mut state = 7_u64;
@@ -267,7 +266,8 @@ mod tests {
             missed[0] += i32::from(accuracy.low > truth.0 || accuracy.high < truth.0);
             missed[1] += i32::from(auc.low > truth.1 || auc.high < truth.1);
         }
-        // 5 % and three deviations of a binomial. Four bins leave the AUC an interval for what is in them.
+        // The limit is 5 % plus three binomial standard deviations. The AUC's interval also covers the unknown order
+        // within the four bins.
         assert!(missed.iter().all(|m| *m <= 71), "{missed:?} of {trials}");
         assert!(missed[0] >= 5, "far too wide: {missed:?}");
     }

@@ -3,13 +3,13 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Which state is released.
+/// The model that a job releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Keep {
-    /// The one after the last training round.
+    /// The model after the last training round.
     #[default]
     Last,
-    /// The one whose evaluation was best; of equal ones the first.
+    /// The model with the best evaluation; the earliest in case of a tie.
     Best,
 }

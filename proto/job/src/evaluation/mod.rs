@@ -1,11 +1,15 @@
-//! Evaluation rounds: what agencies count on held-out records, when, and what follows from it.
+//! Evaluation rounds: the counts that agencies compute on held-out records, their schedule, and the resulting metrics.
 //!
-//! A record adds one to a bin of predicted probability and its loss to the last coordinate; only the
-//! sum over agencies is seen, with the noise of its own release. A language model's record is a window: it
-//! adds the shares of its context whose tokens were said wrong and right, and its loss. Where numbers are learned it
-//! adds one and their mean squared difference; where the label is a number or a count, one in shares that say how far off the
-//! model is, and its loss. Which records are held out follows from what the job reads of each, so that this job
-//! never trains on them; a job that reads other columns holds out others. Knows neither records nor trainers.
+//! Only the noisy sum over all agencies is revealed. Each record adds its loss to the last coordinate, and:
+//!
+//! - for a classifier, 1 to a bin of predicted probability;
+//! - for a language model, the fractions of the context window that were predicted wrongly and correctly;
+//! - for a network with numeric targets, 1 to a count (the loss is the mean squared error);
+//! - for a numeric or count label, shares that sum to 1 and encode the error.
+//!
+//! The holdout split is derived from the values that the job reads from each record, so this job never trains on
+//! held-out records. A job that reads other columns holds out different ones. This module accesses neither records nor
+//! trainers.
 
 mod amounts;
 mod bins;
@@ -34,33 +38,33 @@ pub use keep::Keep;
 pub use quality::Quality;
 pub use stopping::{Metric, Reading, Rules, StoppingSpec, StoppingState};
 
-/// Most nats that a record's loss counts for; of a window of text the mean over its tokens. Of numbers the most that their
-/// mean squared difference does.
+/// Cap on one record's loss, in nats. It applies to the mean over tokens for a text window, and to the mean squared
+/// error for numeric targets.
 pub const LOSS_CAP: f64 = 8.0;
 
-/// L2 norm of what a record adds: one in a bin, at most one (its loss over [`LOSS_CAP`]) beside it.
+/// L2 norm of one record's contribution: one in a bin, at most one (its loss over [`LOSS_CAP`]) beside it.
 pub const RECORD_NORM: f64 = std::f64::consts::SQRT_2;
 
-/// Coordinates of a language model's evaluation: tokens said wrong, tokens said right, the loss. Numbers that are learned
-/// count as tokens of which none is right.
+/// Length of a language model's evaluation vector: wrong tokens, correct tokens and loss. Numeric targets use the same
+/// layout with no correct tokens.
 pub const TOKENS_LEN: usize = 3;
 
 /// Coordinates of an evaluation of labels that are numbers or counts: see [`Bins::Amounts`].
 pub const AMOUNTS_LEN: usize = 5;
 
-/// What people read of a network that learns numbers, wherever a file says `log_loss`.
+/// Display name of the `log_loss` field for models with numeric targets.
 pub const SQUARED_ERROR: &str = "mean squared error";
 
-/// The same of one that learns counts.
+/// Display name of the loss for count models.
 pub const DEVIANCE: &str = "mean Poisson deviance";
 
-/// What models are compared by whose label is a number: the coefficient of determination.
+/// Display name of the main regression metric, the coefficient of determination.
 pub const R_SQUARED: &str = "R\u{b2}";
 
-/// The same of counts: the share of Poisson's deviance that a model saves over a constant rate.
+/// Display name of the main metric for counts: the fraction of Poisson deviance saved over a constant rate.
 pub const EXPLAINED_DEVIANCE: &str = "explained deviance";
 
-/// What a job's evaluations measure a model by.
+/// The type of prediction that a job's evaluations measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Measures {
     /// One logit.
@@ -69,12 +73,12 @@ pub(crate) enum Measures {
     Classes,
     /// The tokens of a text.
     Tokens,
-    /// Numbers, by how far off they are.
+    /// Numeric predictions.
     Numbers,
 }
 
 impl Measures {
-    /// Of jobs over these data.
+    /// Derives the type from the job's data section.
     pub(crate) fn of(data: &DataSpec) -> Self {
         match data.output_width() {
             _ if data.is_language_model() => Self::Tokens,
@@ -84,36 +88,37 @@ impl Measures {
         }
     }
 
-    /// Whether records are counted by how sure the model was of them.
+    /// Whether records are binned by predicted probability.
     fn has_bins(self) -> bool {
         matches!(self, Self::Binary | Self::Classes)
     }
 }
 
-/// `[evaluation]`: rounds that measure the model on records that no round trains on; one at the end, or
-/// several on the way.
+/// `[evaluation]`: rounds that measure the model on held-out records, either once at the end or periodically during
+/// training.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EvaluationSpec {
-    /// Share of the units that is held out, in (0, 0.5].
+    /// Fraction of the privacy units that is held out, in (0, 0.5].
     #[serde(default = "default_holdout")]
     pub holdout: f64,
-    /// Bins of the prediction in which records are counted, even, 2 to 200. A binary model has twice as many,
-    /// by its log-odds; language models, networks with a `target` and labels that are numbers have none: leave it out.
+    /// Number of prediction bins in which records are counted: an even number from 2 to 200. A binary model uses twice
+    /// as many, spaced by log-odds. Omit it for language models, networks with a `target` and numeric labels, which
+    /// have no bins.
     #[serde(default = "default_bins")]
     pub bins: u32,
-    /// Noise multiplier of each release. Every attempt that the rounds may take is charged in advance. Left out, it
-    /// follows from `privacy.epsilon`, so that held-out records use the budget that they have anyway; in a job without
-    /// `epsilon` it is 10.
+    /// Noise multiplier of each evaluation release. All possible attempts are charged in advance. By default it is
+    /// derived from `privacy.epsilon`, so that held-out records use their available budget; in a job without `epsilon`
+    /// it is 10.
     #[serde(default = "default_noise")]
     #[schemars(default = "crate::serde_defaults::not_given")]
     pub noise_multiplier: f64,
     /// Training rounds between two evaluations, 1 to 100,000; the last evaluation follows the last
-    /// training round. Left out, there is one evaluation, at the end.
+    /// training round. By default there is one evaluation, at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<u32>,
-    /// Which state is released: the last one if left out. `best` needs `every`, and goes by
-    /// `stopping.metric`, or by the log loss without it (where numbers are learned, the squared error).
+    /// The model to release; by default the last. `best` requires `every` and selects by `stopping.metric`, or
+    /// otherwise by log loss (squared error for numeric targets).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<Keep>,
     /// Ends the job once the metric stops improving; needs `every`.
@@ -138,8 +143,8 @@ impl EvaluationSpec {
         self.stopping.is_some() || self.keep == Some(Keep::Best)
     }
 
-    /// Coordinates of the vector: two counts a bin, and the loss; of a language model [`TOKENS_LEN`], of labels that are
-    /// numbers or counts [`AMOUNTS_LEN`].
+    /// Returns the evaluation vector's length: two counts per bin plus the loss, [`TOKENS_LEN`] for language models, or
+    /// [`AMOUNTS_LEN`] for numeric and count labels.
     pub fn vector_len(&self, spec: &JobSpec, version: Version) -> usize {
         if spec.data.label.is_number() {
             return AMOUNTS_LEN;
@@ -154,7 +159,7 @@ impl EvaluationSpec {
     /// Checks every bound; fields are named within the section.
     pub(crate) fn validate(&self, measures: Measures) -> Result<(), SpecError> {
         let problem = match measures {
-            Measures::Numbers => "how far off numbers are is one sum, without bins: leave it out",
+            Measures::Numbers => "numeric targets are evaluated as one sum, without bins: leave it out",
             _ => {
                 "a language model's evaluation counts tokens and their losses and has no bins: leave it out"
             }
@@ -169,7 +174,7 @@ impl EvaluationSpec {
         let Some(every) = self.every else {
             let problem = "needs evaluation.every: say how often the model is measured";
             require(self.stopping.is_none(), "stopping", problem)?;
-            let problem = "\"best\" needs evaluation.every: one evaluation has nothing to choose";
+            let problem = "\"best\" needs evaluation.every: choosing the best model takes several evaluations";
             return require(self.keep != Some(Keep::Best), "keep", problem);
         };
         let problem = "must be between 1 and 100,000; leave it out to evaluate at the end";
@@ -212,7 +217,7 @@ mod tests {
         assert_eq!(of("every = 2\nkeep = \"best\""), None);
         assert_eq!(of("keep = \"last\""), None);
         assert!(toml::from_str::<EvaluationSpec>("evry = 2").is_err());
-        // A job without the new fields is written as it always was.
+        // A job without the newer fields serialises as before.
         assert_eq!(serde_json::to_value(base).unwrap().as_object().unwrap().len(), 3);
     }
 }

@@ -1,6 +1,4 @@
-//! A model's quality as one evaluation's sum has it, in plain figures.
-//!
-//! Knows the sum and its noise; neither rounds nor what the figures are used for.
+//! Point estimates of a model's quality from one evaluation sum.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,37 +10,33 @@ use super::interval::{Measured, Source, deviations};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Quality {
-    /// Held-out records in the sum, about: noise moves it. Of a language model, windows' worth of tokens.
+    /// Noisy count of held-out records. For a language model, the token count in windows.
     pub records: f64,
-    /// Share that is right: at probability one half, or of the most probable class or token. Absent where numbers are
-    /// learned.
+    /// Accuracy at a threshold of 0.5, or of the most probable class or token. Absent for numeric targets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy: Option<f64>,
-    /// Half the width of an interval that holds the accuracy in 95 of 100 cases: from the number of
-    /// records and the noise.
+    /// Half-width of the accuracy's 95 % interval, covering sampling error and noise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy_within: Option<f64>,
-    /// Mean cross-entropy in nats, of a record or a token, a record's counted up to [`super::LOSS_CAP`]. Where numbers are
-    /// learned it is their mean squared error.
+    /// Mean cross-entropy in nats per record or token, capped at [`super::LOSS_CAP`] per record. For numeric targets,
+    /// the mean squared error.
     pub log_loss: f64,
     /// Area under the ROC curve from the bins; of a binary model only.
     pub auc: Option<f64>,
-    /// Where it lies in 95 of 100 cases, lower and upper end: from the number of records of each class, the
-    /// noise and the records that share a bin.
+    /// The AUC's 95 % interval, covering sampling error, noise and binning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auc_between: Option<[f64; 2]>,
-    /// Mean distance between predicted probability and share that is right (positive, of a binary
-    /// model), over bins weighed by their records (Naeini et al. 2015, expected calibration error). Absent of
-    /// a language model.
+    /// Expected calibration error (Naeini et al. 2015): the record-weighted mean gap between predicted probability and
+    /// accuracy, or the positive rate for a binary model. Absent for language models.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibration_error: Option<f64>,
-    /// How far off it is where the label is a number or a count.
+    /// Regression metrics, for numeric and count labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub misses: Option<Misses>,
 }
 
 impl Quality {
-    /// Reads a sum of `2 bins + 1` values in units of records: what [`super::Bins`] says, and the loss.
+    /// Reads a sum of `2 bins + 1` values in units of records: the counts of [`super::Bins`], then the loss.
     /// `None` if the sum has another shape or no record is left under the noise.
     pub fn of(sum: &[f64], source: &Source) -> Option<Self> {
         let counts = Counts::of(sum, source.bins)?;

@@ -1,7 +1,7 @@
-//! When a job ends early and which state it releases: a pure function of the evaluations' sums.
+//! Early stopping and model selection, as a pure function of the evaluation sums.
 //!
-//! Every party recomputes it from the certified sums that its own state carries, so nobody is told that a
-//! job is over or which model is best. `+ - * / sqrt` only. Knows no rounds and no models.
+//! Every party recomputes the decision from the certified sums in its own state, so none has to trust another about it.
+//! Only `+ - * / sqrt` are used, for identical bits.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,14 +12,14 @@ use super::keep::Keep;
 use super::{DEVIANCE, LOSS_CAP, Measures, SQUARED_ERROR};
 use crate::spec::{SpecError, require};
 
-/// What evaluations are compared by.
+/// The metric by which evaluations are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Metric {
-    /// Mean cross-entropy in nats; lower is better. Where numbers are learned, the mean squared error, and of counts the
-    /// deviance; in variances of the label, halved, where there is one.
+    /// Mean cross-entropy in nats; lower is better. For numeric targets it is the mean squared error, and for counts
+    /// the deviance. For a numeric or count label it is halved and measured in label variances.
     LogLoss,
-    /// Share of records that is right; higher is better.
+    /// Fraction of correct predictions; higher is better.
     Accuracy,
     /// Area under the ROC curve, of a binary model; higher is better.
     Auc,
@@ -29,38 +29,38 @@ pub enum Metric {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StoppingSpec {
-    /// What evaluations are compared by.
+    /// The metric by which evaluations are compared.
     pub metric: Metric,
     /// Evaluations in a row without progress after which the job ends, 1 to 1000.
     pub patience: u32,
-    /// What a reading must gain over the last one that was progress, in the metric's unit, 0 to 8. Left
-    /// out, it follows from the noise: 1.96 standard deviations of the difference of the two readings, so
-    /// that noise alone looks like progress about once in forty comparisons.
+    /// Minimum gain over the last improving evaluation that counts as progress, from 0 to 8 in the metric's unit. The
+    /// default is 1.96 standard deviations of the noise in the difference, so noise alone looks like progress about
+    /// once in forty comparisons.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_improvement: Option<f64>,
 }
 
-/// One evaluation by the metric.
+/// The metric's value in one evaluation.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Reading {
     /// In the metric's unit.
     pub value: f64,
-    /// Standard deviation of its noise, in the same unit; without that of the records.
+    /// Standard deviation of the noise, in the same unit, excluding sampling error.
     pub noise: f64,
 }
 
-/// What follows from the readings of a job.
+/// A job's rules for early stopping and model selection.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Rules {
-    /// What evaluations are compared by.
+    /// The metric by which evaluations are compared.
     pub metric: Metric,
     /// Evaluations without progress after which the job ends; `None`: it goes on to its last round.
     pub patience: Option<u32>,
-    /// What a reading must gain; `None`: from the noise.
+    /// Minimum gain that counts as progress; `None` derives it from the noise.
     pub min_improvement: Option<f64>,
     /// Which state is released.
     pub keep: Keep,
-    /// What the sums count. Written as whether the model has one logit; the rest follows from the version.
+    /// The binning scheme. Only whether it is binary is serialised; the manifest version determines the rest.
     #[serde(rename = "binary", serialize_with = "as_binary")]
     pub bins: Bins,
     /// Integer units of the sums per record.
@@ -74,7 +74,7 @@ fn as_binary<S: serde::Serializer>(bins: &Bins, serializer: S) -> Result<S::Ok, 
     serializer.serialize_bool(bins.is_binary())
 }
 
-/// Where a job stands after its evaluations so far.
+/// The early stopping state after the evaluations so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StoppingState {
     /// The best evaluation, counted from 0; `None` if none could be read.
@@ -86,7 +86,7 @@ pub struct StoppingState {
 }
 
 impl Metric {
-    /// As it is in a job file.
+    /// Returns the name used in job files.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -110,7 +110,7 @@ impl StoppingSpec {
         let (field, problem) = ("stopping.metric", "\"auc\" needs a binary label; use log_loss");
         require(self.metric != Metric::Auc || measures == Measures::Binary, field, problem)?;
         let problem =
-            "numbers are neither right nor wrong; use log_loss, which is their squared error";
+            "numeric targets have no accuracy; use log_loss, which is their squared error";
         require(self.metric != Metric::Accuracy || measures != Measures::Numbers, field, problem)?;
         let patience = (1..=1000).contains(&self.patience);
         require(patience, "stopping.patience", "must be between 1 and 1000")?;
@@ -120,7 +120,7 @@ impl StoppingSpec {
 }
 
 impl Rules {
-    /// What evaluations are compared by, in words.
+    /// Returns the metric's display name.
     #[must_use]
     pub fn measure(&self) -> &'static str {
         match (self.metric, self.bins) {
@@ -130,14 +130,13 @@ impl Rules {
         }
     }
 
-    /// The sum's values in records.
+    /// Converts the sum's values to units of records.
     #[must_use]
     pub fn in_records(&self, sum: &[i64]) -> Vec<f64> {
         sum.iter().map(|v| *v as f64 / self.scale).collect()
     }
 
-    /// One sum by the metric; `None` if it drowned in noise, cannot come from records, or has another
-    /// shape.
+    /// Computes the metric from a sum; `None` if the sum is dominated by noise, implausible or of the wrong length.
     #[must_use]
     pub fn reading(&self, sum: &[i64]) -> Option<Reading> {
         let values = self.in_records(sum);
@@ -149,7 +148,7 @@ impl Rules {
             Metric::Accuracy => {
                 Reading { value: counts.accuracy(), noise: counts.accuracy_noise(self.sigma) }
             }
-            // Evaluations of the first version go on being read as they were.
+            // Evaluations of manifest version 1 keep their original interpretation.
             Metric::Auc if self.bins == Bins::LogOdds && !counts.classes_stand_out(self.sigma) => {
                 return None;
             }
@@ -157,15 +156,15 @@ impl Rules {
         })
     }
 
-    /// What `new` must gain over `old` to be progress.
+    /// Returns the minimum gain of `new` over `old` that counts as progress.
     #[must_use]
     pub fn threshold(&self, new: &Reading, old: &Reading) -> f64 {
         let noise = || 1.96 * (new.noise * new.noise + old.noise * old.noise).sqrt();
         self.min_improvement.unwrap_or_else(noise)
     }
 
-    /// Where a job with these sums stands. What comes after the evaluation that stopped it is not looked
-    /// at: there can be none. The first reading is progress; one that drowned in noise is not.
+    /// Applies the rules to the sums in order, ignoring any after the stop. The first usable reading counts as
+    /// progress; a reading dominated by noise does not.
     #[must_use]
     pub fn judge<S: AsRef<[i64]>>(&self, sums: &[S]) -> StoppingState {
         let mut state = StoppingState::default();
@@ -213,12 +212,12 @@ mod tests {
         }
     }
 
-    /// Two bins, 1000 records, so many in a thousand right.
+    /// A sum with two bins and 1000 records, of which `right` are correct.
     fn sum(right: i64) -> Vec<i64> {
         vec![right * 5, (1000 - right) * 5, (1000 - right) * 5, right * 5, 500]
     }
 
-    /// A sum that drowned, or that a hostile agency moved out of what records can give, is not the best.
+    /// A sum that is dominated by noise, or that a hostile agency made implausible, is never selected.
     #[test]
     fn what_cannot_be_read_is_not_the_best() {
         let metric = Metric::LogLoss;
@@ -234,15 +233,16 @@ mod tests {
     fn slow_progress_counts_and_standing_still_ends_the_job() {
         let rules = rules(Some(2), Some(0.01), 0.0);
         let of = |rights: &[i64]| rules.judge(&rights.iter().map(|r| sum(*r)).collect::<Vec<_>>());
-        // Half a point each: every second one is progress over the last that was.
+        // Each step gains about half a point, so every second evaluation counts as progress over the last one that
+        // did.
         let slow = of(&[700, 706, 712, 718, 724, 730]);
         assert_eq!(slow, StoppingState { best: Some(5), stale: 1, stops: false });
         let flat = of(&[700, 705, 703]);
         assert_eq!(flat, StoppingState { best: Some(1), stale: 2, stops: true });
-        // One reading is progress, none is nothing.
+        // The first evaluation counts as progress. Without evaluations there is no best one.
         assert_eq!(of(&[500]), StoppingState { best: Some(0), stale: 0, stops: false });
         assert_eq!(of(&[]), StoppingState::default());
-        // Of equal ones the first is best.
+        // Ties go to the first evaluation.
         assert_eq!(of(&[700, 700]).best, Some(0));
     }
 
@@ -255,7 +255,7 @@ mod tests {
         assert_eq!(rules.judge(&[drowned]).best, None);
     }
 
-    /// Ten positives under noise of 40: whatever order they seem to have, it is the noise's.
+    /// With ten positives and noise of 40, any apparent ranking is noise.
     #[test]
     fn a_class_that_noise_made_gives_no_auc() {
         let rules = Rules {
@@ -301,7 +301,7 @@ mod tests {
             let rules = Rules { metric, ..rules(Some(1), None, sigma) };
             let trials = 4000;
             let progress = (0..trials).filter(|_| !rules.judge(&[noisy(), noisy()]).stops).count();
-            // 2.5 % and four deviations of a binomial.
+            // The limit is 2.5 % plus four binomial standard deviations.
             assert!(progress <= 140 && progress > 30, "{metric:?}: {progress} of {trials}");
         }
     }
@@ -318,8 +318,7 @@ mod tests {
     }
 
     proptest! {
-        /// The decision is a function of the sums alone, says the same of every prefix, and does not take
-        /// itself back: what follows a stop changes nothing.
+        /// The decision depends only on the sums and is final: sums after a stop change nothing.
         #[test]
         fn the_decision_is_a_pure_function_of_the_history(
             sums in proptest::collection::vec(

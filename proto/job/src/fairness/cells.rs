@@ -1,14 +1,12 @@
-//! The sum of the fairness round: which record counts where.
-//!
-//! Knows no noise and no verdict.
+//! The layout of the fairness round's vector.
 
 use crate::spec::{GroupSpec, JobSpec};
 
-/// Coordinates of a group: records with label 0 that are not chosen and that are, the same with label 1, and the sum of
-/// all their predicted probabilities.
+/// Coordinates per group: true negatives, false positives, false negatives, true positives, and the sum of predicted
+/// probabilities.
 const EACH: usize = 5;
 
-/// The places of the sum: of each column of groups every group's coordinates, those of "other" last.
+/// The vector layout: for each group column, the coordinates of every group, with "other" last.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cells {
     threshold: f64,
@@ -16,17 +14,17 @@ pub struct Cells {
     groups: Vec<usize>,
 }
 
-/// What is counted of one group, in records.
+/// One group's confusion matrix and probability sum, in records.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(super) struct Counts {
-    /// By label, and by whether they are chosen.
+    /// Counts indexed by label, then by prediction.
     pub(super) records: [[f64; 2]; 2],
     /// Sum of their predicted probabilities.
     pub(super) predicted: f64,
 }
 
 impl Cells {
-    /// Of a job with a section `fairness`.
+    /// Builds the layout for a job with a `fairness` section.
     #[must_use]
     pub fn of(spec: &JobSpec) -> Self {
         let threshold = spec.fairness.as_ref().map_or(0.5, |fairness| fairness.threshold);
@@ -43,14 +41,14 @@ impl Cells {
         self.groups.iter().sum::<usize>() * EACH
     }
 
-    /// L2 norm of what a record adds at most: in each column one, and a probability.
+    /// Returns the L2 sensitivity: per column, a record adds one count and one probability.
     #[must_use]
     pub fn norm(&self) -> f64 {
         (2.0 * self.groups.len() as f64).sqrt()
     }
 
-    /// Adds one record. `groups` has a byte for each column of groups: the place of the record's group, or the number of
-    /// groups for "other". A probability outside of [0, 1] adds nothing.
+    /// Adds one record. `groups` has a byte for each column of groups: the index of the record's group, or the number
+    /// of groups for "other". A probability outside of [0, 1] adds nothing.
     pub fn add(&self, groups: &[u8], label: bool, probability: f64, out: &mut [f64]) {
         if !(0.0..=1.0).contains(&probability) {
             return;
@@ -67,7 +65,7 @@ impl Cells {
         }
     }
 
-    /// What a sum in records says of a group.
+    /// Extracts one group's counts from a sum in records.
     pub(super) fn counts(&self, sum: &[f64], column: usize, group: usize) -> Counts {
         let before: usize = self.groups.iter().take(column).sum();
         let at = (before + group) * EACH;
@@ -79,12 +77,12 @@ impl Cells {
 }
 
 impl Counts {
-    /// Records in all.
+    /// Returns the total number of records.
     pub(super) fn all(&self) -> f64 {
         self.records.iter().flatten().sum()
     }
 
-    /// Records with this label, or all.
+    /// Returns the number of records with this label, or of all records for `None`.
     pub(super) fn with(&self, label: Option<bool>) -> f64 {
         let [negatives, positives] = self.records;
         match label {

@@ -1,8 +1,8 @@
-//! What the clip norm of training leaves of a record's pull at the model.
+//! Accounts for gradient clipping in a record's influence on the model.
 //!
-//! The gradient of a record is `(p - y) x` in a model without hidden layers, with the 1 behind x. Training clips it. What is
-//! clipped pulls with the clip norm alone, and goes on doing so when the model moves a little: such a record does not bend
-//! the loss. Knows no groups and no noise; largest scores follow from it, so `+ - * / sqrt` only.
+//! Without hidden layers, a record's gradient is `(p - y) x`, where x includes a trailing 1. A clipped gradient keeps
+//! the length of the clip norm under small changes of the model, so that record adds no curvature to the loss. The
+//! score bound depends on this, so only `+ - * / sqrt` are used.
 
 use tributary_dp::Unit;
 
@@ -14,35 +14,35 @@ use crate::spec::JobSpec;
 /// How training clips the records of a job.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Clipping {
-    /// The clip norm that training has come to: all parties have it from their state.
+    /// The final clip norm of training, which all parties have in their state.
     pub(super) norm: f64,
-    /// Features of the job.
+    /// Number of features.
     pub(super) features: usize,
 }
 
 impl Clipping {
-    /// `None` where predictions do not go by it.
+    /// Returns `None` if the job's attribution ignores clipping.
     pub(super) fn of(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
         let (norm, features) = (plan.main().clip_norm_at(state), spec.data.features.len());
         goes_by_record(spec, plan).then_some(Self { norm, features })
     }
 
-    /// The part of a record's gradient that is left, 1 if it is not clipped. `error` is how far the prediction is from the
-    /// label, `length` that of x with its 1.
+    /// Returns the factor by which clipping scales a record's gradient; 1 if it is not clipped. `error` is the
+    /// residual, and `length` the norm of x with its trailing 1.
     pub(super) fn kept(&self, error: f64, length: f64) -> f64 {
         (self.norm / (error.abs() * length)).min(1.0)
     }
 
-    /// Largest score that counts, in root mean squares of all. A feature adds about 1 to the square of a record's length: a
-    /// standardised number on average, a category always.
+    /// Returns the score bound, as a multiple of the root mean square score. Each feature adds about 1 to a record's
+    /// squared norm: a standardised number on average, a category always.
     pub(super) fn largest_score(&self) -> f64 {
         let usual_length = (1.0 + self.features as f64).sqrt();
         CLIP.min(PULL * self.norm / usual_length)
     }
 }
 
-/// Whether the job's version explains clipped gradients, and a record alone says what training clips of its own: that has no
-/// part in hidden layers, and is not clipped together with those of a person's other records.
+/// Whether attribution accounts for clipping. The manifest version must support it, and clipping must be computable
+/// from one record: no hidden layers, and no joint clipping of a person's records.
 pub(crate) fn goes_by_record(spec: &JobSpec, plan: &Plan) -> bool {
     let training = plan.main();
     let layer = spec.model.family().last_layer(spec.data.input_width());

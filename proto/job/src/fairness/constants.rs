@@ -1,41 +1,41 @@
-//! The numbers in the arithmetic of fairness that no job chooses. A change of one changes what parties compute alike, and
-//! needs a version of the manifest (`version.rs`).
+//! Fixed constants of the fairness computations. All parties must agree on them, so a change needs a new manifest
+//! version (`version/`).
 
-/// A count is read if it is as many standard deviations of its noise above zero: what is divided by it is then known to a
-/// fifth, and intervals by first order hold.
+/// A count is usable if it is this many noise standard deviations above zero. Ratios with it as denominator are then
+/// accurate to a fifth, and first-order intervals are valid.
 pub(super) const STANDS_OUT: f64 = 5.0;
 
-/// Most inputs of the last layer for the rounds of direction and attribution, the 1 included: 80,600 coordinates then.
+/// Maximum last-layer inputs, including the bias, for direction and attribution rounds. This gives 80,600 coordinates.
 pub(super) const MAX_WIDTH: usize = 400;
 
-/// Noise multiplier of the rounds of direction and attribution over that of the fairness round. Both sum over all records
-/// where that one sums over groups, and stay readable at a quarter of the price.
+/// Noise multiplier of the direction and attribution rounds relative to the fairness round. They sum over all records
+/// rather than per group, so they remain usable at a quarter of the privacy cost.
 pub(crate) const FURTHER_NOISE: f64 = 2.0;
 
-/// Weight of a record's products in the direction round, and of its score in the attribution round: the most that it
-/// adds to one value.
+/// Weight of a record's outer product in the direction round, and of its score in the attribution round. It is the most
+/// that a record adds to one coordinate.
 pub(crate) const MAIN: f64 = 0.8;
 
-/// Weight of what stands beside them: a record's gradient, and the one in a count. The squares of both weights add up to
-/// one, and so a record's norm is at most 1 in both rounds.
+/// Weight of the remaining part: the record's gradient or count. The squares of both weights sum to 1, so a record's
+/// norm is at most 1 in both rounds.
 pub(super) const SIDE: f64 = 0.6;
 
-/// What is added to the diagonal of the matrix before it is solved, in standard deviations of its noise above the largest
-/// eigenvalue that such noise has on average, `sqrt(2 width)` of them.
+/// Margin of the ridge, in noise standard deviations, above the noise matrix's expected largest eigenvalue of
+/// `sqrt(2 width)` standard deviations.
 pub(super) const MARGIN: f64 = 3.0;
 
-/// The least of that, as a share of the matrix's trace: a category that nobody has leaves it without a solution otherwise.
+/// Minimum ridge as a fraction of the trace. Without it, an unused category makes the matrix singular.
 pub(super) const LEAST_RIDGE: f64 = 1e-6;
 
-/// Most times that what is added is doubled, until the matrix can be solved.
+/// Maximum number of times that the ridge is doubled to make the matrix positive definite.
 pub(super) const DOUBLINGS: u32 = 40;
 
-/// Largest score that counts, in root mean squares of all: hardly any record has a larger one.
+/// Score bound, as a multiple of the root mean square score. Few records exceed it.
 pub(super) const CLIP: f64 = 1.5;
 
-/// The same where training clips records, from version 8 on: so many times what the clip norm leaves of a record of usual
-/// length. Where that is less than [`CLIP`], the noise in a score is, too.
+/// Score bound under gradient clipping, from version 8, as a multiple of the clipped residual of a record of typical
+/// norm. If the result is below [`CLIP`], scores have less noise.
 pub(super) const PULL: f64 = 2.0;
 
-/// Standard deviation of what a change of the gap is off by because it is predicted by first order, as a share of it.
+/// Relative standard deviation of the first-order approximation error in a predicted change of the gap.
 pub(super) const FIRST_ORDER: f64 = 0.1;

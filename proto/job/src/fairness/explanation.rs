@@ -1,12 +1,13 @@
-//! Why a line of the gate holds, or does not, or what would decide it: for people.
+//! Explains the verdict on a gate criterion. The text is stored in model cards, so never reword it.
 
 use super::gate::Line;
 use super::pair::{Pair, Remedy, Verdict};
 
-/// So many times the records are out of anybody's reach.
+/// Needing more than this multiple of the records counts as infeasible.
 const OUT_OF_REACH: f64 = 1000.0;
 
-/// A sentence without its full stop. `name` gives a group's; `noise` is the job's noise multiplier.
+/// Returns the explanation as a sentence without a full stop. `name` maps a group's index to its name; `noise` is the
+/// job's noise multiplier.
 pub(super) fn why(line: &Line<'_>, name: &dyn Fn(usize) -> String, noise: f64) -> String {
     let verdict = line.verdict();
     let certain = "whatever noise and the choice of records have done";
@@ -21,7 +22,7 @@ pub(super) fn why(line: &Line<'_>, name: &dyn Fn(usize) -> String, noise: f64) -
                 format!("{name} (about {records:.0}, {:.0} are needed)", few.needed.ceil())
             });
             let few: Vec<String> = few.collect();
-            // Those that the metric is about.
+            // The records to which the metric applies.
             let kind = match line.spec.metric.label() {
                 Some(true) => "positive ",
                 Some(false) => "negative ",
@@ -45,7 +46,7 @@ fn undecided(pair: &Pair, name: &dyn Fn(usize) -> String, noise: f64) -> String 
             "{low} and {high} are just as far apart as they may be: no number of records decides that"
         );
     }
-    // Rounded towards what does decide.
+    // Round in the direction that makes the verdict conclusive.
     let records = (records * 10.0).ceil() / 10.0;
     let less = less.map(|less| (less * noise * 10.0).floor() / 10.0).filter(|less| *less > 0.0);
     let or = less.map(|less| format!(", or a noise multiplier of {less:.1}"));

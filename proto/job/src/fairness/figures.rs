@@ -1,6 +1,4 @@
-//! The figures of every group, for whoever reads about a model.
-//!
-//! Only what is reported is put together here, nothing that a round depends on.
+//! Per-group metrics for reports and model cards. No round depends on them.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +10,10 @@ use super::spec::Metric;
 use crate::evaluation::Interval;
 use crate::spec::GroupSpec;
 
-/// What the group is called of whoever is in none that the job names.
+/// Name of the catch-all group for records in none of the job's groups.
 pub const OTHER: &str = "any other";
 
-/// The figures of a column's groups.
+/// The metrics of each group of one column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GroupFigures {
@@ -25,21 +23,21 @@ pub struct GroupFigures {
     pub groups: Vec<GroupFigure>,
 }
 
-/// The figures of a group.
+/// The metrics of one group.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GroupFigure {
-    /// Its value, or between which edges it lies.
+    /// The group's value or range.
     pub name: String,
-    /// Held-out records in the sum, about: noise moves the count.
+    /// Noisy count of held-out records.
     pub records: f64,
-    /// Those with a positive label, about.
+    /// Noisy count of records with a positive label.
     pub positives: f64,
-    /// Every metric that stands out of the noise, each with a 95 % interval for it alone.
+    /// Every metric that is distinguishable from noise, with a pointwise 95 % interval.
     pub figures: BTreeMap<Metric, Interval>,
 }
 
-/// Those of a sum in records.
+/// Computes the metrics of all groups from a sum in records.
 pub(super) fn figures(
     columns: &[GroupSpec],
     cells: &Cells,

@@ -1,9 +1,9 @@
-//! Whether a model treats groups of people alike: what agencies count for it, the verdict, and whose data widened a gap.
+//! Group fairness: the counts that agencies contribute, the gate's verdict, and attribution of a gap to agencies.
 //!
-//! After the last evaluation a round counts held-out records by group, label and prediction. If the model does not pass, two
-//! more rounds may say how the gap would change without each agency's records. All of it is about the parameters that would
-//! be released. Everybody computes verdict, direction and scores from the certified sums that their own state carries.
-//! Knows neither records nor trainers.
+//! After the last evaluation, one round counts held-out records by group, label and prediction. If the model does not
+//! pass, two more rounds can estimate how the gap would change without each agency's records. All three use the
+//! parameters that would be released. Every party computes the verdict, direction and scores from the certified sums in
+//! its own state. This module accesses neither records nor trainers.
 
 mod cells;
 mod clipping;

@@ -1,6 +1,6 @@
-//! Two groups by one line of the gate: how far apart they are, and whether that is within the bound.
+//! Compares two groups under one gate criterion.
 //!
-//! Verdicts follow from it, so `+ - * / sqrt` only, in a fixed order. Knows two rates and no counts.
+//! Verdicts must be identical at all parties, so only `+ - * / sqrt` are used, in a fixed order.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,42 +8,41 @@ use super::rates::Rate;
 use super::spec::{GateSpec, Metric};
 use crate::evaluation::Interval;
 
-/// What is known of a bound, from the best to the worst.
+/// The outcome of a fairness check, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// It holds, whatever noise and the choice of records have done.
+    /// The whole confidence interval is within the bound.
     Pass,
-    /// Nobody can tell, from so many records under so much noise.
+    /// There are too few records, or too much noise, to decide.
     Inconclusive,
-    /// It does not hold, whatever noise and the choice of records have done.
+    /// The whole confidence interval is beyond the bound.
     Fail,
 }
 
-/// Two groups, by their places.
+/// The comparison of two groups, identified by index.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Pair {
-    /// The one with the lower figure.
+    /// The group with the lower metric.
     pub(super) low: usize,
     pub(super) high: usize,
     pub(super) verdict: Verdict,
-    /// The difference or the ratio. Of each the true one is at least 0, and a ratio at most 1.
+    /// The difference or ratio. The true value is at least 0, and a ratio is at most 1.
     pub(super) interval: Interval,
-    /// How far beyond the bound, below zero if within.
+    /// The amount by which the bound is exceeded; negative if it is met.
     pub(super) excess: f64,
-    /// How far the figures are from the bound, over how far noise and the choice of records may have moved them: from 1 on
-    /// somebody can tell.
+    /// Distance from the bound divided by the margin of error. The verdict is conclusive from 1.
     reach: f64,
-    /// The part of that variance that noise has.
+    /// The fraction of the variance that is due to noise.
     noise: f64,
 }
 
-/// What would decide a line on which nobody can tell.
+/// Changes that would make an inconclusive verdict conclusive.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Remedy {
-    /// So many times the records.
+    /// The required factor on the number of records.
     pub(super) records: f64,
-    /// Or so much of the noise, if there is any that would do.
+    /// Alternatively, the required factor on the noise, if reducing noise suffices.
     pub(super) noise: Option<f64>,
 }
 
@@ -69,7 +68,7 @@ impl Pair {
             (_, true) => Verdict::Fail,
             _ => Verdict::Inconclusive,
         };
-        // What is zero at the bound: `high - low - difference`, or `ratio high - low`.
+        // The statistic that is zero at the bound: `high - low - difference`, or `ratio high - low`.
         let (weight, apart) = match line.ratio {
             Some(ratio) => (ratio, 0.0),
             None => (1.0, line.difference.unwrap_or_default()),
@@ -80,20 +79,20 @@ impl Pair {
         let beyond = weight * most.value - least.value - apart;
         let mut reach = beyond.abs() / (deviations * variance.sqrt());
         if line.ratio.is_some() {
-            // Nobody can tell either as long as the higher rate may be zero.
+            // A ratio is also inconclusive while the higher rate may be zero.
             reach = reach.min(most.value / (deviations * most.variance().sqrt()));
         }
         Self { low, high, verdict, interval, excess, reach, noise: noise / variance }
     }
 
-    /// Whether it decides a line, of two pairs.
+    /// Whether this pair has a worse verdict than `other`, or the same verdict and a larger excess.
     pub(super) fn is_worse_than(&self, other: &Self) -> bool {
         let excess = self.excess.total_cmp(&other.excess);
         self.verdict.cmp(&other.verdict).then(excess).is_gt()
     }
 
-    /// What would bring the whole interval to one side of the bound, if the figures stayed: the part of the variance that
-    /// the choice of records has falls with their number, that of the noise with its square.
+    /// Computes the change that would move the whole interval to one side of the bound, with the estimates fixed.
+    /// Sampling variance falls as 1/n and noise variance as 1/n^2.
     pub(super) fn remedy(&self) -> Remedy {
         let (wanted, chosen) = (self.reach * self.reach, 1.0 - self.noise);
         let root = (chosen * chosen + 4.0 * wanted * self.noise).sqrt();
@@ -103,7 +102,7 @@ impl Pair {
     }
 }
 
-/// How far two groups can be apart at most: shares by 1, and calibration lies between -1 and 1.
+/// Returns the largest possible difference: 1 for rates, and 2 for calibration, which ranges from -1 to 1.
 fn widest(metric: Metric) -> f64 {
     if metric == Metric::Calibration { 2.0 } else { 1.0 }
 }
@@ -122,7 +121,7 @@ fn ratio(low: &Rate, high: &Rate, deviations: f64) -> Interval {
     let squared = deviations * deviations;
     let (of_low, of_high) = (squared * low.variance(), squared * high.variance());
     let a = high.value * high.value - of_high;
-    // Where both are zero, nobody is ahead.
+    // Two zero rates count as equal.
     let value = if high.value > 0.0 { (low.value / high.value).clamp(0.0, 1.0) } else { 1.0 };
     if !(a > 0.0 && high.value > 0.0) {
         return Interval { value, low: 0.0, high: 1.0 };
@@ -130,7 +129,7 @@ fn ratio(low: &Rate, high: &Rate, deviations: f64) -> Interval {
     let (b, c) = (high.value * low.value, low.value * low.value - of_low);
     let root = (b * b - a * c).max(0.0).sqrt();
     let (from, to) = (((b - root) / a).max(0.0), ((b + root) / a).max(0.0));
-    // Which of them is the lower one may be the noise's doing.
+    // Noise may have swapped the order of the two rates.
     let from = if to > 1.0 { from.min(1.0 / to) } else { from };
     Interval { value, low: from, high: to.min(1.0) }
 }
@@ -162,7 +161,7 @@ mod tests {
             (0.30, 0.60, 0.01, Fail, Fail),
             (0.45, 0.55, 0.01, Inconclusive, Inconclusive),
             (0.50, 0.52, 0.20, Inconclusive, Inconclusive),
-            // Rates near zero differ by little, and are far apart all the same.
+            // Rates near zero have a small difference, but their ratio can be far from 1.
             (0.01, 0.04, 0.002, Pass, Fail),
             (0.00, 0.00, 0.001, Pass, Inconclusive),
         ] {
@@ -195,7 +194,7 @@ mod tests {
         assert!(of(&calibration, rate(-0.5, 0.1), rate(0.5, 0.1)).interval.high > 1.1);
     }
 
-    /// The ratio itself is what the rates say, also where it may be any other.
+    /// The point estimate is the ratio of the rates even if the interval is uninformative.
     #[test]
     fn a_ratio_of_rates_near_zero_is_known_with_more_records() {
         let with = |records: f64| {
@@ -210,7 +209,7 @@ mod tests {
         assert_eq!(with(records * 0.99).verdict, Verdict::Inconclusive);
     }
 
-    /// With as many more records, or as much less noise, as it says, the bound is no longer within the interval.
+    /// Applying the suggested remedy moves the bound out of the interval.
     #[test]
     fn what_would_decide_decides() {
         let with = |records: f64, noise: f64| {

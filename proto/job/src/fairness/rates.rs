@@ -1,35 +1,35 @@
-//! A figure of a group from its counts, with how far noise and the choice of records may have moved it.
+//! Computes one group's metric from its counts, with sampling and noise variances.
 //!
-//! Verdicts follow from it, so `+ - * / sqrt` only, in a fixed order. Knows one group at a time.
+//! Verdicts must be identical at all parties, so only `+ - * / sqrt` are used, in a fixed order.
 
 use super::cells::Counts;
 use super::constants::STANDS_OUT;
 use super::spec::Metric;
 
-/// What counts are counts of.
+/// The parameters needed to interpret noisy counts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Source {
     /// Standard deviation of the noise in each value, in records.
     pub(super) sigma: f64,
-    /// Most that one unit counts in a group, in records: see [`crate::evaluation::Source::weight`].
+    /// Maximum weight of one privacy unit in a group, in records: see [`crate::evaluation::Source::weight`].
     pub(super) weight: f64,
-    /// Probability from which a record counts as chosen.
+    /// Probability from which a record is predicted positive.
     pub(super) threshold: f64,
-    /// Half the width of an interval over the figure's standard deviation.
+    /// The z-score of the intervals.
     pub(super) deviations: f64,
 }
 
-/// A figure with its variance.
+/// A metric with its variance.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Rate {
     pub(super) value: f64,
-    /// Variance from the choice of records.
+    /// Sampling variance.
     pub(super) chosen: f64,
-    /// Variance from the noise, by first order.
+    /// First-order approximation of the variance due to noise.
     pub(super) noise: f64,
 }
 
-/// Why a figure cannot be read: how many records it is about, and how many would stand out of the noise.
+/// A metric has too few records to be distinguished from noise: the actual and the required number.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct TooFew {
     pub(super) records: f64,
@@ -37,7 +37,7 @@ pub(super) struct TooFew {
 }
 
 impl Rate {
-    /// A group's figure, if the records that it is about stand out of the noise.
+    /// Computes a group's metric if its record count exceeds the noise.
     pub(super) fn of(metric: Metric, counts: &Counts, source: &Source) -> Result<Self, TooFew> {
         let [[spared, alarms], [missed, found]] = counts.records;
         let all = counts.all();
@@ -50,12 +50,12 @@ impl Rate {
         }
     }
 
-    /// Variance in all.
+    /// Returns the total variance.
     pub(super) fn variance(&self) -> f64 {
         self.chosen + self.noise
     }
 
-    /// The share of `hits` among `all`, each with how many values of the sum it is made of. The variance of the choice is
+    /// The share of `hits` among `all`, each with how many values of the sum it is made of. The sampling variance is
     /// that of Agresti and Coull 1998, "Approximate is better than 'exact' for interval estimation of binomial
     /// proportions": with half of the squared deviations added on each side.
     fn share(hits: (f64, f64), all: (f64, f64), source: &Source) -> Result<Self, TooFew> {
@@ -68,7 +68,7 @@ impl Rate {
         let (of_hits, of_others) = (1.0 - share, share);
         let moved = hits.1 * of_hits * of_hits + (values - hits.1) * of_others * of_others;
         let each = source.sigma / records;
-        // Noise may have counted more hits than there are, or fewer than none.
+        // Noise can make the count of hits negative or larger than the total.
         let (value, chosen) = (share.clamp(0.0, 1.0), drawn * (1.0 - drawn) / units);
         Ok(Self { value, chosen, noise: each * each * moved })
     }
@@ -91,7 +91,7 @@ impl Rate {
     }
 }
 
-/// Whether a sum of so many values is more than its noise.
+/// Whether a record count, summed over `values` noisy values, is significantly above its noise.
 fn stands_out(records: f64, values: f64, source: &Source) -> Result<(), TooFew> {
     let needed = (STANDS_OUT * source.sigma * values.sqrt()).max(1.0);
     if records >= needed { Ok(()) } else { Err(TooFew { records, needed }) }
@@ -121,7 +121,7 @@ mod tests {
         assert!(wider > 3.5 * accuracy.chosen, "{wider}");
     }
 
-    /// A derivative by small steps in every value says what the formulas say.
+    /// Finite differences agree with the analytic derivatives.
     #[test]
     fn noise_goes_through_each_figure_by_its_derivative() {
         for metric in Metric::ALL {

@@ -1,12 +1,13 @@
-//! Linear equations with a symmetric matrix, by Cholesky's method in a fixed order: every party comes to the same bits.
+//! Solves symmetric linear systems by Cholesky decomposition, in a fixed order so that all parties get bit-identical
+//! results.
 //!
-//! Of a matrix the upper triangle is given: each row from the diagonal on.
+//! A matrix is given as its upper triangle: each row starts at the diagonal.
 
-/// A matrix U with `U^T U` another one.
+/// The Cholesky factor U of a matrix `U^T U`.
 pub(super) struct Root(Vec<Vec<f64>>);
 
 impl Root {
-    /// Of a matrix with `ridge` added to its diagonal; `None` if that is not positive definite.
+    /// Factorises a matrix with `ridge` added to its diagonal; `None` if that is not positive definite.
     pub(super) fn of(matrix: &[Vec<f64>], ridge: f64) -> Option<Self> {
         let mut rows = matrix.to_vec();
         for i in 0..rows.len() {

@@ -1,4 +1,4 @@
-//! A job that compares groups: its rounds, what its state carries, and when it ends.
+//! Tests of a job with a fairness gate: its rounds, its state and when it ends.
 
 use super::*;
 use crate::operation::Operation;
@@ -24,7 +24,7 @@ gate = [{ metric = "true_positive_rate", by = "sex", difference = 0.1 }]
 
 const ATTRIBUTION: &str = "attribution = true\n";
 
-/// The job of the plan's tests, in which women and men must be found alike.
+/// The plan tests' job with a gate on the true positive rates of women and men.
 pub(crate) fn text(more: &str) -> String {
     format!("{}{FAIRNESS}{more}", JOB.replace("[data]\n", GROUPS))
 }
@@ -33,7 +33,7 @@ pub(crate) fn job(more: &str) -> Job {
     of(&text(more))
 }
 
-/// The sum of the fairness round where such shares of the positive women and men are chosen, of 10,000 each.
+/// A fairness sum with the given true positive rates for 10,000 positive women and men each.
 fn counted(job: &Job, found: [f64; 2]) -> Vec<i64> {
     let (cells, planned) = (Cells::of(job.spec()), job.plan().fairness().unwrap());
     let mut sum = vec![0.0; cells.coordinates()];
@@ -52,7 +52,7 @@ fn counted(job: &Job, found: [f64; 2]) -> Vec<i64> {
     sum.iter().map(|value| (value * planned.scale()) as i64).collect()
 }
 
-/// Goes through the job with these sums in the rounds that compare groups, as far as they go.
+/// Runs the job with these sums in its fairness rounds, until the sums run out.
 fn run(job: &Job, sums: &[Vec<i64>]) -> ModelState {
     let (plan, mut state, mut sums) = (job.plan(), job.initial_state(), sums.iter());
     while let Some(planned) = plan.next(&state) {
@@ -113,7 +113,7 @@ fn every_attempt_is_charged_in_advance_and_the_bound_is_bound() {
     assert_ne!(hash(&job), hash(&other));
 }
 
-/// In a sum that all add to, a node has to leave room for the others.
+/// In a coordinate that all nodes add to, each node must leave headroom for the others.
 #[test]
 fn what_an_agency_counts_of_its_own_records_fits_however_many_agencies_there_are() {
     let mut spec = JobSpec::from_toml(&text(ATTRIBUTION)).unwrap();
@@ -139,7 +139,7 @@ fn a_job_that_passes_ends_early_and_one_that_fails_goes_on() {
         assert_eq!((state.completed, verdict(&state), next(&state)), (13, says, then), "{found:?}");
         assert_eq!(plan.is_settled(&state), then.is_none());
     }
-    // Nobody can tell, and there is no gap to explain.
+    // The verdict is inconclusive, and there is no gap to attribute.
     let length = |kind| plan.of(kind).unwrap().vector_len as usize;
     let nobody = run(&job, &[vec![0; length(Operation::Fairness)]]);
     assert_eq!((verdict(&nobody), next(&nobody)), (Verdict::Inconclusive, None));
@@ -164,15 +164,15 @@ fn a_state_with_other_sums_is_none_of_this_job() {
         change(state.kept_sums.as_mut().unwrap());
         plan.check_fairness(&state).unwrap_err().to_string()
     };
-    assert!(refused(&|sums| sums.truncate(1)).contains("other sums"));
-    assert!(refused(&|sums| sums[1].truncate(1)).contains("other sums"));
+    assert!(refused(&|sums| sums.truncate(1)).contains("sums that do not match"));
+    assert!(refused(&|sums| sums[1].truncate(1)).contains("sums that do not match"));
     let passed = counted(&job, [0.7, 0.7]);
     assert!(refused(&|sums| sums[0].clone_from(&passed)).contains("had ended the job"));
     let without = ModelState { kept_sums: None, ..good.clone() };
     assert!(plan.check_fairness(&without).is_err());
     let hash = |state: &ModelState| state.hash(&job.hash());
     assert_ne!(hash(&without), hash(&good));
-    // Other jobs have no such bytes, and read none.
+    // Jobs without a fairness gate neither write nor accept these bytes.
     let plain = of(JOB);
     let first = plain.initial_state();
     let foreign = ModelState { kept_sums: Some(Vec::new()), ..first.clone() };

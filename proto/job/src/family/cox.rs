@@ -1,6 +1,4 @@
-//! Proportional hazards, for columns with a time to an event.
-//!
-//! Must not know what is computed.
+//! The proportional hazards family, for tabular time-to-event data. Trainers implement the computation.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,7 +8,7 @@ use crate::calibration::OutputLayer;
 use crate::model::layout::{Initial, ParameterLayout};
 use crate::spec::{DataSpec, SpecError, require};
 
-/// Most intervals.
+/// Maximum number of time intervals.
 pub const MAX_INTERVALS: usize = 256;
 
 /// Proportional hazards (Cox 1972) for times to an event, in the piecewise-exponential form
@@ -22,8 +20,8 @@ pub const MAX_INTERVALS: usize = 256;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Cox {
-    /// Ends of the intervals, rising, in the unit of the durations; the first interval begins at
-    /// 0. A record is followed up to the last end at most.
+    /// Increasing end points of the time intervals, in the unit of the durations. The first interval starts at 0, and
+    /// records are censored at the last end point.
     pub intervals: Vec<f64>,
 }
 
@@ -36,11 +34,11 @@ impl Family for Cox {
         check_intervals(&self.intervals)
     }
 
-    /// Whether the data say how long each record was followed.
+    /// Checks that the data has a duration column.
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         super::check_no_text(data, self.name(), "columns")?;
-        let problem = "is missing: family \"cox\" needs the column that says how long each record was \
-                           followed, beside the one that says whether the event came";
+        let problem = "is missing: family \"cox\" needs the column with each record's follow-up time, in addition to the event \
+         column";
         require(data.label.duration.is_some(), "data.label.duration", problem)
     }
 
@@ -56,9 +54,9 @@ impl Family for Cox {
         inputs.checked_add(self.intervals.len() as u64)
     }
 
-    /// `coefficients.weight` `[1, inputs]`, zero at first, so that nobody's hazard differs, and
-    /// `baseline.log_hazard` `[intervals]`, minus two at first: about one event of seven records in every
-    /// interval, which is low enough for first steps to stay small with many intervals.
+    /// `coefficients.weight` `[1, inputs]` starts at zero, so all records have the same hazard. `baseline.log_hazard`
+    /// `[intervals]` starts at -2, about one event per seven records in each interval, which keeps the first steps
+    /// small even with many intervals.
     fn layout(&self, inputs: usize, _: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         let intervals = vec![self.intervals.len()];

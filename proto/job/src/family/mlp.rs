@@ -1,6 +1,4 @@
-//! Fully connected layers, for columns.
-//!
-//! Must not know what is computed.
+//! The multilayer perceptron family, for tabular data. Trainers implement the computation.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,7 @@
-//! The model families that a job can select: a file for each, with all that others ask of it.
+//! The model families that a job can select, each in its own module behind the `Family` trait.
 //!
-//! Outside this folder only trainers and their conformance suite list families. What is computed is their business.
+//! Outside this folder, only trainers and their conformance suite enumerate families. Trainers implement the
+//! computation.
 
 mod cnn;
 mod cox;
@@ -48,33 +49,33 @@ pub enum ModelSpec {
     Trees(Trees),
     Pretrained(Pretrained),
     Transformers(Box<Transformers>),
-    /// That of a question, which trains none.
+    /// No model, as in a query job.
     #[default]
     #[serde(skip)]
     None,
 }
 
-/// Families that the trainer program trains, which has libtorch, as policies name them.
+/// Policy names of the families that need the libtorch trainer.
 pub const FAMILIES_OF_PROGRAM: [&str; 5] =
     ["decoder", "encoder-pairs", "encoder-whole", "graph", "pretrained"];
 
-/// Families that it trains only where there is a CUDA device, as policies name them.
+/// Policy names of the families that use the libtorch trainer only on a CUDA device.
 pub const FAMILIES_OF_DEVICE: [&str; 2] = ["cnn", "encoder"];
 
-/// Who trains a family.
+/// The trainer that a family uses.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum TrainedBy<'a> {
     /// The reference trainer, which is plain Rust.
     Reference,
-    /// The trainer for times to an event, plain Rust too.
+    /// The pure Rust time-to-event trainer.
     Cox(&'a Cox),
-    /// The trainer of images, plain Rust too; the trainer program where there is a CUDA device.
+    /// The pure Rust CNN trainer, or the libtorch trainer on a CUDA device.
     Images(&'a Cnn),
-    /// The trainer of adapters on an encoder, plain Rust too; the trainer program where there is a CUDA device.
+    /// The pure Rust trainer for encoder adapters, or the libtorch trainer on a CUDA device.
     Texts(&'a Encoder),
-    /// The trainer of trees, plain Rust too.
+    /// The pure Rust tree trainer.
     Trees(&'a Trees),
-    /// The trainer program.
+    /// The libtorch trainer, `tributary-trainer`.
     Program,
     /// The transformers trainer, a Python program.
     Transformers,
@@ -82,59 +83,59 @@ pub enum TrainedBy<'a> {
     Nobody,
 }
 
-/// What training takes of a node's memory besides the table and the vectors of a round, in bytes.
+/// A node's memory use for training, in bytes, excluding the table and the round's vectors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Memory {
-    /// What one thread keeps of a microbatch until its gradients are made; `None` where the reference trainer says it.
+    /// Activations of one microbatch per thread; `None` if the reference trainer supplies the estimate.
     pub microbatch: Option<u64>,
-    /// What is loaded and not trained.
+    /// Frozen parameters.
     pub frozen: u64,
-    /// What is computed once of each record and kept.
+    /// Cached activations per record.
     pub kept_per_record: u64,
 }
 
-/// How other software than ours loads a released model.
+/// The format in which third-party software loads a released model.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Export<'a> {
-    /// By the names of its tensors alone.
+    /// The model is loaded by its tensor names only.
     Tensors,
     /// Hugging Face's transformers, with this `config.json`.
     Transformers(Value),
-    /// PEFT, as these adapters.
+    /// PEFT loads the model as these adapters.
     Adapters(AdapterExport<'a>),
-    /// XGBoost, as a model of its own form.
+    /// XGBoost loads the model in its own format.
     Trees(&'a Trees),
 }
 
-/// What PEFT has to know of adapters.
+/// The information that PEFT needs about adapters.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct AdapterExport<'a> {
-    /// What they are.
+    /// The LoRA settings.
     pub lora: &'a LoraSpec,
-    /// The base's name and commit, where the job knows them.
+    /// The base model's name and commit, if the job has them.
     pub base: Option<(&'a str, Option<&'a str>)>,
-    /// What transformers load the base for, in PEFT's words; empty where PEFT has no word for it.
+    /// PEFT's task type; empty if none applies.
     pub task: &'static str,
-    /// Whether the base keeps its maps transposed.
+    /// Whether the base model stores its linear weights transposed.
     pub transposed: bool,
 }
 
-/// The layer that gives a binary model's logit: a weight for each input, and a bias. Of trees it is about so, with sides of
-/// splits as inputs.
+/// The linear layer that produces a binary model's logit. Trees are approximated by such a layer, with split indicators
+/// as inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastLayer {
-    /// Its inputs.
+    /// Number of inputs.
     pub inputs: usize,
     /// Whether it is the whole model: then its inputs are the model's.
     pub is_whole: bool,
 }
 
-/// What a family says about itself. Only where saying nothing is right for most is there a default.
+/// The properties of a model family. A method has a default only if that is correct for most families.
 pub trait Family {
-    /// Its name, as in a job file.
+    /// Returns the name used in job files.
     fn name(&self) -> &'static str;
 
-    /// What a node's policy calls it.
+    /// Returns the name used in node policies.
     fn policy_word(&self) -> &'static str {
         self.name()
     }
@@ -145,44 +146,44 @@ pub trait Family {
     /// The field and what it must be.
     fn validate(&self) -> Result<(), SpecError>;
 
-    /// Whether the data are what this family reads.
+    /// Checks that the data section suits this family.
     ///
     /// # Errors
     /// The field and what it must be.
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError>;
 
-    /// Whether it learns times to an event.
+    /// Whether the model predicts time to event.
     fn learns_times(&self) -> bool {
         !self.intervals().is_empty()
     }
 
-    /// Ends of the intervals in which it tells such times apart; empty of a model that learns none.
+    /// Returns the end points of the time intervals; empty unless the model predicts time to event.
     fn intervals(&self) -> &[f64] {
         &[]
     }
 
-    /// Whether it learns numbers of the records themselves, and no label.
+    /// Whether the targets are numeric features instead of a label.
     fn learns_numbers(&self) -> bool {
         false
     }
 
-    /// Whether it can learn labels that are numbers or counts, and give classes weights.
+    /// Whether the family supports numeric labels, count labels and class weights.
     fn learns_any_label(&self) -> bool {
         false
     }
 
-    /// Whether it can learn tokens that are hidden from it.
+    /// Whether the family supports masked language modelling.
     fn learns_hidden_tokens(&self) -> bool {
         false
     }
 
-    /// The network, of a family whose jobs bring their own; `None` where all that can be computed is known here.
+    /// Returns the job's custom network; `None` for built-in architectures.
     fn own_network(&self) -> Option<&Graph> {
         None
     }
 
-    /// The trees, of a family whose rounds add some and whose inputs are cells as they are; `None` where rounds sum
-    /// gradients of parameters.
+    /// Returns the settings of a tree family, whose rounds add trees and whose inputs are not standardised; `None` for
+    /// families trained on gradient sums.
     fn forest(&self) -> Option<&Trees> {
         None
     }
@@ -191,11 +192,10 @@ pub trait Family {
     /// if it is beyond u64, or the sizes do not fit together.
     fn parameters(&self, inputs: u64, outputs: u64) -> Option<u64>;
 
-    /// The tensors from `inputs` features to `outputs` logits, of sizes that were checked.
+    /// Returns the tensor layout for `inputs` features and `outputs` logits. The dimensions must be validated.
     fn layout(&self, inputs: usize, outputs: usize) -> ParameterLayout;
 
-    /// The layer that gives the logit, of a model over so many inputs; `None` where trainers do not give out what it is fed
-    /// with.
+    /// Returns the last layer for the given number of model inputs; `None` if trainers do not expose its activations.
     fn last_layer(&self, _: usize) -> Option<LastLayer> {
         None
     }
@@ -206,28 +206,28 @@ pub trait Family {
         None
     }
 
-    /// Who trains it.
+    /// Returns the trainer for this model.
     fn trained_by(&self) -> TrainedBy<'_>;
 
-    /// An estimate, to refuse a job before anything is loaded.
+    /// Estimates memory use, so that a node can refuse a job before loading anything.
     fn memory(&self, data: &DataSpec) -> Memory;
 
-    /// What it is, for somebody who has to approve it.
+    /// Describes the model for a data steward.
     fn in_words(&self, outputs: usize) -> String;
 
-    /// The same of a model of such data, whose label may be no class.
+    /// Describes the model for the given data, whose label may be numeric.
     fn in_words_for(&self, data: &DataSpec) -> String {
         self.in_words(data.output_width())
     }
 
-    /// How others load it once it is released.
+    /// Returns the export format for third-party software.
     fn export(&self, _: &DataSpec) -> Export<'_> {
         Export::Tensors
     }
 }
 
 impl Memory {
-    /// Of a model of which everything is trained.
+    /// Creates the estimate for a model without frozen parameters.
     fn of_microbatch(bytes: u64) -> Self {
         Self { microbatch: Some(bytes), frozen: 0, kept_per_record: 0 }
     }
@@ -241,7 +241,7 @@ impl ParameterLayout {
 }
 
 impl ModelSpec {
-    /// What the family says of itself.
+    /// Returns the model as a `Family` trait object.
     pub fn family(&self) -> &dyn Family {
         match self {
             Self::Mlp(model) => model,
@@ -272,7 +272,7 @@ impl ModelSpec {
         Some(pretrained::BaseFiles { name, revision, licence, files })
     }
 
-    /// Whether it is a pretrained model that learns to write texts.
+    /// Whether the model is a pretrained language model that is fine-tuned to generate text.
     pub fn tunes_language_model(&self) -> bool {
         match self {
             Self::Transformers(model) => !model.task().has_head(),
@@ -290,11 +290,11 @@ impl ModelSpec {
         self.family().parameters(u64::try_from(inputs).ok()?, u64::try_from(outputs).ok()?)
     }
 
-    /// Features whose means and scales the model's inputs are standardised by.
+    /// Returns the number of values that are standardised with a mean and scale.
     #[must_use]
     pub fn standardised(&self, data: &DataSpec) -> usize {
         match self.family().forest() {
-            // Their label alone, where that is a number.
+            // Trees standardise only a numeric label.
             Some(_) => data.label.standardised().count(),
             None => data.numeric_count(),
         }
@@ -308,12 +308,12 @@ impl ModelSpec {
         self.family().validate()
     }
 
-    /// Whether the data are what this family reads.
+    /// Checks that the data section suits the model.
     pub(crate) fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         let family = self.family();
         let name = family.name();
         let problem = format!(
-            "family {name:?} learns no times; \"trees\" and \"cox\" do, and \"graph\" with `intervals`"
+            "family {name:?} does not support time-to-event labels; \"trees\" and \"cox\" do, and \"graph\" with `intervals`"
         );
         require(
             data.label.duration.is_none() || family.learns_times(),
@@ -324,36 +324,36 @@ impl ModelSpec {
             check_is_plain(data, family)?;
         }
         if data.text.as_ref().is_some_and(|text| text.masked) && !family.learns_hidden_tokens() {
-            let problem = format!("family {name:?} learns no hidden tokens; \"encoder\" does");
+            let problem = format!("family {name:?} does not support masked tokens; \"encoder\" does");
             return Err(SpecError::new("data.text.masked", problem));
         }
         let has_pair = data.text.as_ref().is_some_and(|text| text.pair.is_some());
-        let problem = format!("family {name:?} compares no texts; \"encoder\" does, on a base");
+        let problem = format!("family {name:?} does not support text pairs; \"encoder\" does, with a base model");
         require(!has_pair || matches!(self, Self::Encoder(_)), "data.text.pair", problem)?;
         family.validate_for(data)
     }
 }
 
-/// Whether the label is one that every family can learn which learns labels at all.
+/// Checks that the label is an unweighted class label, which every supervised family supports.
 fn check_is_plain(data: &DataSpec, family: &dyn Family) -> Result<(), SpecError> {
     let name = family.name();
     if data.label.is_number() {
         let instead = match family.own_network() {
             Some(_) => {
-                "\"mlp\" and \"trees\" do. A network of your own learns numbers without a label: put the column behind the \
-                        features that it reads, and set model.target = \"features\""
+                "\"mlp\" and \"trees\" do. A network of your own learns numbers without a label: put the column \
+                 after the features that it reads, and set model.target = \"features\""
             }
             None => "\"mlp\" and \"trees\" do",
         };
         let problem =
-            format!("family {name:?} learns no labels that are numbers or counts; {instead}");
+            format!("family {name:?} does not support numeric or count labels; {instead}");
         return Err(SpecError::new("data.label", problem));
     }
-    let problem = format!("family {name:?} gives classes no weights; \"mlp\" and \"trees\" do");
+    let problem = format!("family {name:?} does not support class weights; \"mlp\" and \"trees\" do");
     require(data.label.class_weights.is_empty(), "data.label.class_weights", problem)
 }
 
-/// Sizes with their fields and the most that each may be.
+/// Checks that each (field, value, maximum) lies between 1 and its maximum.
 fn all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> Mistakes {
     let mut found = Mistakes::default();
     for (field, value, most) in sizes {

@@ -1,12 +1,10 @@
-//! No model: what a question has in the place of one.
-//!
-//! No job file and no manifest can name it.
+//! The placeholder family of query jobs, which have no model. Job files and manifests cannot name it.
 
 use super::{Family, Memory, TrainedBy};
 use crate::model::layout::ParameterLayout;
 use crate::spec::{DataSpec, SpecError};
 
-/// No tensor, and nothing to train.
+/// A model with no tensors and nothing to train.
 pub(super) struct NoModel;
 
 impl Family for NoModel {

@@ -1,19 +1,18 @@
-//! What families of transformers have in common: windows computed at a time, and what they take of memory.
-//!
-//! Must not know any family.
+//! Microbatch limits and memory estimates shared by the transformer families. This module depends on no specific
+//! family.
 
 use crate::spec::{DataSpec, SpecError};
 
-/// Windows computed at a time, if the job does not say.
+/// Default number of windows per microbatch.
 pub(super) const MICROBATCH: u32 = 16;
 
-/// Most positions of a microbatch, windows times context.
+/// Maximum positions per microbatch (windows times context).
 const MAX_MICROBATCH_POSITIONS: u64 = 1 << 16;
 
-/// Most logits of a microbatch: a gigabyte in f32.
+/// Maximum logits per microbatch: one gigabyte in f32.
 const MAX_MICROBATCH_LOGITS: u64 = 1 << 28;
 
-/// What a microbatch takes of a node's memory is bounded before anything is made.
+/// Checks a microbatch's size before anything is allocated.
 pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result<(), SpecError> {
     let positions = u64::from(microbatch) * u64::from(context);
     let problem = if positions > MAX_MICROBATCH_POSITIONS {
@@ -32,9 +31,9 @@ pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result
     Err(SpecError::new("model.microbatch", problem))
 }
 
-/// Bytes that one thread keeps of a microbatch until its gradients are made: for every position and block ten vectors
-/// of the model's width and four of the inner one, three of logits at the positions where there are some, and as much
-/// again for the gradients by them. That is what `lm_step 3 1m` of the torch crate takes with microbatches of 1 to 32.
+/// Estimates one thread's activation bytes for a microbatch: ten vectors of model width and four of feed-forward width
+/// per position and block, three logit vectors per predicted position, and the same again for gradients. This matches
+/// `lm_step 3 1m` of the torch crate with microbatches of 1 to 32.
 pub(super) fn microbatch_bytes(
     [layers, width, hidden, microbatch]: [u32; 4],
     share_with_logits: f64,

@@ -1,11 +1,11 @@
-//! What a job finds out about groups of people, from the sums that its state carries.
+//! A job's fairness results, computed from the sums in its state.
 
 use super::Job;
 use crate::fairness::{Attribution, Checked, Direction, Scores, goes_by_record, mean_score};
 use crate::model::state::ModelState;
 
 impl Direction {
-    /// Of a job that explains why its model does not pass; `None` before its fairness round, and where there is no gap to
+    /// Prepares the direction round; `None` without attribution, before the fairness round, or if there is no gap to
     /// explain.
     #[must_use]
     pub fn of(job: &Job, state: &ModelState) -> Option<Self> {
@@ -14,7 +14,7 @@ impl Direction {
 }
 
 impl Scores {
-    /// Of a job that explains why its model does not pass; `None` before its direction round.
+    /// Prepares the attribution round; `None` without attribution or before the direction round.
     #[must_use]
     pub fn of(job: &Job, state: &ModelState) -> Option<Self> {
         Self::after(job.spec(), job.plan(), state)
@@ -22,31 +22,31 @@ impl Scores {
 }
 
 impl Job {
-    /// What the fairness round of a state says; `None` if the job has none, or not yet.
+    /// Returns the fairness gate's result; `None` if that round has not run.
     #[must_use]
     pub fn fairness(&self, state: &ModelState) -> Option<Checked> {
         let (gate, sums) = self.plan().gate.as_ref().zip(state.kept_sums.as_ref())?;
         Some(gate.judge(sums.first()?))
     }
 
-    /// What the attribution round of a state says; `None` if the job had none, or not yet, or nothing follows from it.
+    /// Returns the attribution; `None` if that round has not run or has no usable result.
     #[must_use]
     pub fn attribution(&self, state: &ModelState) -> Option<Attribution> {
         Attribution::after(self.spec(), self.plan(), state)
     }
 
-    /// The mean [score](Scores::score) of all agencies' records in the attribution round, and how many they are, both about;
-    /// `None` where [`Job::attribution`] says nothing.
+    /// Returns the noisy mean [score](Scores::score) and count of all agencies' records; `None` if [`Job::attribution`]
+    /// is.
     ///
-    /// It is for an agency that looks at its own records. Their scores less this mean, divided by the share of all records
-    /// that are not its own, add up to the change that the attribution says of it.
+    /// An agency uses this to inspect its own records. Their scores minus this mean, divided by the other agencies'
+    /// share of all records, add up to the agency's attributed change.
     #[must_use]
     pub fn mean_score(&self, state: &ModelState) -> Option<(f64, f64)> {
         mean_score(self.spec(), self.plan(), state)
     }
 
-    /// Whether [`Job::attribution`] needs the state's clip norm besides its sums about groups, because training has moved it.
-    /// The model is small then.
+    /// Whether [`Job::attribution`] needs the state's adaptive clip norm in addition to the fairness sums. This happens
+    /// only for small models.
     #[must_use]
     pub fn attributes_by_clip_norm(&self) -> bool {
         let asks = self.spec().fairness.as_ref().is_some_and(|fairness| fairness.attribution);

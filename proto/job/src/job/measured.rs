@@ -1,4 +1,4 @@
-//! What the published sums of a job's evaluation rounds say.
+//! Metrics from the published sums of a job's evaluation rounds.
 
 use tributary_dp::Unit;
 
@@ -34,8 +34,8 @@ impl Job {
         sums.into_iter().filter(|(round, _)| evaluates(*round)).map(point).collect()
     }
 
-    /// What an evaluation round's published sum (packed lanes) over so many survivors says; `None`
-    /// without such a round, or if the sum is of another shape or drowned in noise.
+    /// Computes the metrics from an evaluation's published sum (packed lanes) and survivor count. `None` if the job has
+    /// no evaluation, or the sum is malformed or dominated by noise.
     #[must_use]
     pub fn quality(&self, sum: &[u8], survivors: usize) -> Option<Quality> {
         let operation = self.plan.evaluation()?;
@@ -52,13 +52,12 @@ impl Job {
         Calibration::from_sum(&values, &self.evaluation_source()?, &data.label, scale)
     }
 
-    /// What the sums of evaluation rounds over at most the whole roster are sums of; `None` without such
-    /// rounds.
+    /// Returns the binning and noise of evaluation sums, assuming the full roster; `None` if the job has no evaluation.
     #[must_use]
     pub fn evaluation_source(&self) -> Option<Source> {
         let (spec, operation) = (self.spec(), self.plan.evaluation()?);
         let weight = match operation.unit {
-            // A unit's clipped counts are at most the root of their number times its L2 norm in all.
+            // A unit's total count is at most its L2 norm times the square root of the number of counts.
             Unit::Person => {
                 let most = (2.0 * f64::from(operation.vector_len)).sqrt();
                 f64::from(spec.data.records_per_person()).min(most)

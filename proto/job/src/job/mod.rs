@@ -1,6 +1,6 @@
-//! A job as every party has it: what its manifest says, its canonical bytes, its hash, its roster and its plan.
+//! A validated job: its manifest, canonical JSON, hash, roster and plan.
 //!
-//! Made once, and only of a manifest that holds: whoever is given one has nothing left to check or to derive.
+//! A `Job` can be built only from a valid manifest, so its users need no further checks.
 
 mod answer;
 mod groups;
@@ -32,7 +32,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// Of a manifest that was just put together.
+    /// Validates a newly assembled manifest and derives its plan.
     ///
     /// # Errors
     /// When the manifest is out of bounds or its numbers do not fit together; the message names
@@ -83,13 +83,13 @@ impl Job {
         data
     }
 
-    /// The manifest's canonical bytes: what is hashed, signed, stored and sent.
+    /// Returns the manifest's canonical JSON, which is hashed, signed, stored and sent.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The job's identity.
+    /// Returns the hash that identifies the job.
     #[must_use]
     pub fn hash(&self) -> JobHash {
         self.hash
@@ -101,26 +101,26 @@ impl Job {
         &self.roster
     }
 
-    /// What follows from its numbers.
+    /// Returns the plan derived from the manifest.
     #[must_use]
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
 
-    /// Records that its agencies declare together.
+    /// Returns the total number of records that the agencies declare.
     #[must_use]
     pub fn declared_records(&self) -> u64 {
         self.manifest.roster.iter().map(|entry| entry.declared_records).sum()
     }
 
-    /// Paid attempts that the job may lose before it fails.
+    /// Returns the number of charged attempts that may fail before the job does.
     #[must_use]
     pub fn spare_attempts(&self) -> u32 {
         if self.spec().analysis().is_some() {
             // A reserve would have to come out of its epsilon and widen every interval, while its rounds take seconds.
             0
         } else if self.spec().is_question() {
-            // Agencies have reserved every attempt of a question's one round.
+            // Agencies have reserved budget for every attempt of a query's single round.
             u32::from(self.plan.max_attempts)
         } else {
             self.spec().secure_aggregation.spare_attempts
@@ -156,7 +156,7 @@ impl Job {
         Ok(operation.operation.apply(&Round { plan, spec, operation, state, sum, survivors }))
     }
 
-    /// The round after a state, if its sum has this length.
+    /// Returns the plan of the next round, after checking that its sum has this length.
     fn next_for(&self, state: &ModelState, length: usize) -> Result<&OperationPlan, PlanError> {
         let Some(operation) = self.plan.next(state) else {
             return Err(PlanError::Size("the job has no further round".into()));
@@ -170,15 +170,15 @@ impl Job {
         Ok(operation)
     }
 
-    /// What to think about the job's delta, if it is so large that it allows for a whole record to be given away: that
-    /// is what a mechanism may do that fails once in as many records as there are.
+    /// Returns a warning if delta exceeds 1 over the number of records. Such a delta permits a mechanism that publishes
+    /// a whole record.
     #[must_use]
     pub fn remark_on_delta(&self) -> Option<String> {
         let (delta, records) = (self.plan.privacy.as_ref()?.delta, self.declared_records());
         (delta * records as f64 > 1.0).then(|| {
             format!(
-                "delta {delta:e} is larger than 1 over the {records} declared records: it allows for a whole record to \
-                 be given away. Choose one well below"
+                "delta {delta:e} is larger than 1 over the {records} declared records: it permits the disclosure of \
+                 a whole record. Choose a much smaller delta"
             )
         })
     }

@@ -1,5 +1,4 @@
-//! The states of a job: the first one, how many bytes one has, and reading those of others: whoever receives one keeps
-//! no more.
+//! A job's initial state, the size limits that receivers enforce, and the decoding of states from other parties.
 
 use tributary_secagg::ResultQc;
 
@@ -16,7 +15,7 @@ impl Job {
         self.plan.initial_state(&self.spec().training)
     }
 
-    /// Fewest and most bytes of an encoded state: see [`Plan::state_bytes`].
+    /// Returns the minimum and maximum size in bytes of an encoded state: see [`Plan::state_bytes`].
     #[must_use]
     pub fn state_bytes(&self) -> (usize, usize) {
         self.plan.state_bytes(&self.spec().training)
@@ -25,7 +24,7 @@ impl Job {
     /// Reads a state with the certificate that a quorum of the job's agencies has signed for it.
     ///
     /// # Errors
-    /// If the job cannot come to such a state, or the certificate is not good or for another one.
+    /// If the state is impossible for this job, or the certificate is invalid or belongs to another state.
     pub fn certified(
         &self,
         state: &[u8],
@@ -34,11 +33,11 @@ impl Job {
         let refuse = |text: String| Err(StateError(text));
         let state = self.plan.read_state(state)?;
         if state.clip_factor.is_some() && self.plan.main().count_scale().is_none() {
-            return refuse("a clip norm of its own, in a job whose norm is fixed".to_owned());
+            return refuse("an adaptive clip norm, in a job whose norm is fixed".to_owned());
         }
         if (state.second_moment.is_some(), state.control.is_some()) != memory(&self.spec().training)
         {
-            return refuse("of another optimiser or algorithm than the job's".to_owned());
+            return refuse("from an optimiser or algorithm other than the job's".to_owned());
         }
         self.plan.check_evaluations(&state)?;
         self.plan.check_fairness(&state)?;
@@ -58,13 +57,13 @@ fn memory(training: &TrainingSpec) -> (bool, bool) {
 }
 
 impl Plan {
-    /// Fewest and most bytes of an encoded state of a job that trains like this.
+    /// Returns the minimum and maximum size in bytes of an encoded state.
     #[must_use]
     pub fn state_bytes(&self, training: &TrainingSpec) -> (usize, usize) {
         let parameters = self.layout.total();
         let third = memory(training) != (false, false);
         let least = fixed_len(parameters, third, self.numeric_features);
-        // A clip norm that has moved travels at the end, and then the sums that decide about further rounds.
+        // An adaptive clip norm is appended, followed by the sums that determine further rounds.
         let clip = if self.main().count_scale().is_some() { 8 } else { 0 };
         let evaluations = match (&self.rules, self.evaluation()) {
             (Some(_), Some(evaluation)) => {
@@ -78,8 +77,8 @@ impl Plan {
         (least, least + clip + sums + evaluations)
     }
 
-    /// Reads the canonical bytes of a state. Whether the job can have come to it is for its certificate to say, and for
-    /// [`Plan::check_evaluations`] and [`Plan::check_fairness`].
+    /// Decodes a state's canonical bytes. Its validity is established by its certificate, [`Plan::check_evaluations`]
+    /// and [`Plan::check_fairness`].
     ///
     /// # Errors
     /// If no state of this job has such a shape.

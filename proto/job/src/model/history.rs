@@ -1,30 +1,30 @@
-//! What the state of a job carries along that evaluates on the way: the sums so far, and the parameters of
-//! the best evaluation where the job releases those.
+//! The evaluation history of a job with periodic evaluations: the sums so far and, if the job keeps the best model, its
+//! parameters.
 //!
-//! Part of the state, so that its hash is what a quorum signs: nobody who holds a certified state has to
-//! be told how the model did before. Knows bytes; neither plans nor metrics.
+//! The history is part of the state, so the quorum's signature covers it and no party has to trust another about
+//! earlier results. This module only encodes and decodes.
 
 /// The evaluations of a job so far.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Evaluations {
     /// Certified sums of the evaluation rounds, in order, integer units.
     pub sums: Vec<Vec<i64>>,
-    /// The best one; `None` where the last state is released, or none could be read.
+    /// The best evaluation; `None` if the job releases the last model or no evaluation was usable.
     pub best: Option<Best>,
 }
 
 /// The best evaluation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Best {
-    /// Which one, counted from 0.
+    /// Index of the evaluation, from 0.
     pub evaluation: u32,
-    /// The parameters that it measured.
+    /// The parameters that were evaluated.
     pub parameters: Vec<f32>,
 }
 
-/// What the bytes begin with. As a number it is far below any clip norm, which may be in its place.
+/// The section tag. Read as a float it is far below any clip factor, which may occupy the same position.
 pub(crate) const TAG: &[u8; 8] = b"TRBEVAL1";
-/// In the place of the best evaluation where there is none.
+/// Sentinel index for no best evaluation.
 const NONE: u32 = u32::MAX;
 
 impl Evaluations {
@@ -42,8 +42,8 @@ impl Evaluations {
         out.extend_from_slice(&best.map_or(NONE, |best| best.evaluation).to_le_bytes());
     }
 
-    /// Reads canonical bytes of a model with so many parameters and of sums of `planned` values; `None` for anything
-    /// else. Nothing is allocated for what the bytes do not hold, nor for many short sums in the place of few.
+    /// Decodes canonical bytes, given the parameter count and the `planned` length of each sum; `None` if they do not
+    /// match. Allocation is bounded by the input, even if it claims many short sums.
     pub(crate) fn decode(bytes: &[u8], parameters: usize, planned: usize) -> Option<Self> {
         let bytes = bytes.strip_prefix(TAG)?;
         let (count, bytes) = word(bytes)?;
@@ -68,7 +68,7 @@ impl Evaluations {
         Some(Self { sums, best: Some(best) })
     }
 
-    /// Most bytes that `count` sums of this length take, with the best of so many parameters.
+    /// Returns the maximum encoded size of `count` sums and the best parameters.
     #[must_use]
     pub fn most_bytes(count: u32, length: u32, parameters: usize) -> usize {
         TAG.len() + 12 + count as usize * length as usize * 8 + parameters * 4
@@ -119,7 +119,7 @@ mod tests {
             let mut damaged = bytes.clone();
             let at = flip % bytes.len();
             damaged[at] ^= 1;
-            // Whatever is read is written back as it was: one state has one form.
+            // Any bytes that decode must re-encode identically, so the encoding is canonical.
             if let Some(read) = Evaluations::decode(&damaged, 3, 5) {
                 prop_assert_eq!(encoded(&read), damaged);
             }

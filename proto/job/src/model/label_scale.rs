@@ -1,39 +1,37 @@
-//! The units in which models learn numbers and counts, and the way back.
+//! Scaling of numeric and count labels for training, and the inverse for predictions.
 //!
-//! A network learns as fast, and stands as far out of the same noise, whatever its label is, if the label is of ordinary
-//! size. So a number is learned in its standard deviations from its mean, and a count in some means or deviations,
-//! whichever is more. What those are says the statistics round, in which the label takes part as standardised features do. An
-//! answer of 0 is the mean, or the mean rate. Knows neither records nor models.
+//! Normalised labels make learning speed and signal-to-noise ratio independent of the label's unit. A number is
+//! standardised. A count is divided by a multiple of its mean or standard deviation, whichever is larger. The
+//! statistics round estimates both, as for standardised features. An output of 0 means the mean, or the mean rate.
 //!
-//! It computes exponentials and logarithms by the library of its machine: nothing that parties must compute alike may
-//! follow from it.
+//! This module uses the platform's `exp` and `ln`, so no value that parties must agree on may depend on it.
 
 use crate::Normalisation;
 use crate::spec::{DataSpec, LabelSpec, LabelValues};
 
-/// Logarithm of the longest exposure; that of the shortest is as far below 0.
+/// Maximum absolute logarithm of an exposure.
 const LONGEST: f64 = 20.8;
 
-/// Deviations, or means, of a count that make one unit of its gradient, as they do of a number's.
+/// Standard deviations (or means) of a count per unit of gradient, as for a numeric label.
 const SPREAD: f64 = 4.0;
 
-/// Most that logarithms of exposures are taken to spread.
+/// Cap on the assumed standard deviation of log exposures.
 const MOST_SPREAD: f64 = 2.0;
 
-/// Most that a label takes: a count's own, and its offset.
+/// Maximum label values per record: a count and its offset.
 pub const MOST_LABELS: usize = 2;
 
-/// How a label's cells become numbers within -1 and 1, by public bounds alone.
+/// Maps label cells into `[-1, 1]` using only public bounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum LabelRange {
     /// A number within bounds.
     Number {
-        /// What becomes -1.
+        /// The value that maps to -1.
         min: f64,
-        /// What becomes 1.
+        /// The value that maps to 1.
         max: f64,
     },
-    /// A count, of which `max` becomes 1.
+    /// A count, scaled so that `max` maps to 1.
     Count {
         /// The bound.
         max: f64,
@@ -42,33 +40,33 @@ pub enum LabelRange {
     },
 }
 
-/// How those become what is learned.
+/// Maps scaled label cells to training targets, and model outputs to predictions.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LabelScale {
     range: LabelRange,
-    /// What an answer of 0 stands for, in the table's unit; of counts at the usual exposure.
+    /// The prediction for an output of 0, in the table's unit; for counts, at the typical exposure.
     pub mean: f64,
-    /// What a label of 1 stands for more than one of 0, in the table's unit.
+    /// The size of one training unit, in the table's unit.
     pub unit: f64,
-    /// Logarithm of the usual exposure.
+    /// Mean log exposure, which defines the typical exposure.
     usual: f64,
     /// Standard deviation of the label, in the table's unit.
     pub deviation: f64,
-    /// Logarithm of how far the mean exposure is above the usual one.
+    /// Log ratio of the mean exposure to the typical exposure.
     above_usual: f64,
 }
 
-/// How far an answer is off.
+/// The error of one prediction.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Miss {
-    /// By how much, whatever the direction, in the table's unit.
+    /// The absolute error, in the table's unit.
     pub absolute: f64,
-    /// Of a number the squared error, of a count Poisson's deviance.
+    /// The squared error for a number, or the Poisson deviance for a count.
     pub loss: f64,
 }
 
 impl LabelRange {
-    /// Of a label; `None` where it is no number.
+    /// Returns the range of a numeric or count label; `None` for other labels.
     #[must_use]
     pub fn of(label: &LabelSpec) -> Option<Self> {
         match label.values {
@@ -80,19 +78,19 @@ impl LabelRange {
         }
     }
 
-    /// Numbers that a record takes in the statistics round.
+    /// Returns the number of label cells per record in the statistics round.
     #[must_use]
     pub fn cells(self) -> usize {
         if matches!(self, Self::Count { exposed: true, .. }) { 2 } else { 1 }
     }
 
-    /// Numbers that a trainer gets for each record: see [`LabelScale::learned`].
+    /// Returns the number of training targets per record: see [`LabelScale::learned`].
     #[must_use]
     pub fn labels(self) -> usize {
         if matches!(self, Self::Count { .. }) { MOST_LABELS } else { 1 }
     }
 
-    /// A cell within its bounds. `None` if it is none that counts can have.
+    /// Clamps and scales a value; `None` for a negative or fractional count.
     #[must_use]
     pub fn scaled(self, value: f64) -> Option<f32> {
         match self {
@@ -106,7 +104,7 @@ impl LabelRange {
         }
     }
 
-    /// The value that became this cell.
+    /// Converts a scaled cell back to the table's unit.
     #[must_use]
     pub fn value(self, scaled: f32) -> f64 {
         match self {
@@ -115,7 +113,7 @@ impl LabelRange {
         }
     }
 
-    /// Whether a value counts as a bound that it is beyond.
+    /// Whether a value is out of bounds and would be clamped.
     #[must_use]
     pub fn clamps(self, value: f64) -> bool {
         match self {
@@ -124,20 +122,20 @@ impl LabelRange {
         }
     }
 
-    /// An exposure; `None` if it is none.
+    /// Scales an exposure; `None` unless it is positive and finite.
     #[must_use]
     pub fn scaled_exposure(value: f64) -> Option<f32> {
         let is_one = value.is_finite() && value > 0.0;
         is_one.then(|| (value.ln() / LONGEST).clamp(-1.0, 1.0) as f32)
     }
 
-    /// The exposure that became this cell.
+    /// Converts a scaled cell back to an exposure.
     #[must_use]
     pub fn exposure(scaled: f32) -> f64 {
         (f64::from(scaled) * LONGEST).exp()
     }
 
-    /// The scale that follows from what the statistics round has found; from bounds alone where there was none.
+    /// Returns the scale from the statistics round's estimates, or from the bounds if there was no such round.
     #[must_use]
     pub fn scale(self, norm: &Normalisation) -> LabelScale {
         let first = norm.mean.len().saturating_sub(self.cells());
@@ -160,12 +158,12 @@ impl LabelRange {
                 }
             }
             Self::Count { max, exposed } => {
-                // Noise may hide the mean. Of numbers from 0 to 1 it is no less than the variance.
+                // Noise may hide the mean. For values in the range 0 to 1, the mean is at least the variance.
                 let mean = mean.max(deviation * deviation / 4.0) * max;
                 let deviation = deviation * max;
                 let unit = (SPREAD * mean.max(deviation)).max(1.0);
                 let usual = if exposed { of(&norm.mean, first + 1, 0.0) * LONGEST } else { 0.0 };
-                // As if their logarithms were normal.
+                // Assume log-normal exposures.
                 let spread = LONGEST / of(&norm.inverse_sd, first + 1, 1.0).max(1.0);
                 let above_usual = if exposed { spread.min(MOST_SPREAD).powi(2) / 2.0 } else { 0.0 };
                 LabelScale { range: self, mean, unit, usual, deviation, above_usual }
@@ -175,14 +173,14 @@ impl LabelRange {
 }
 
 impl LabelScale {
-    /// Of a model's data; `None` where no number is the label.
+    /// Returns the scale of a numeric or count label; `None` for other labels.
     #[must_use]
     pub fn of(data: &DataSpec, norm: &Normalisation) -> Option<Self> {
         LabelRange::of(&data.label).map(|range| range.scale(norm))
     }
 
-    /// Appends what a trainer learns from a record's cells, which [`LabelRange`] has scaled: of a number its distance from
-    /// the mean in units; of a count its units, and the logarithm of the units that are to be expected of the mean rate.
+    /// Appends the training targets for cells that [`LabelRange`] has scaled: a standardised number, or a count in
+    /// units followed by the log of its expected units at the mean rate.
     pub fn learned(&self, cells: &[f32], out: &mut Vec<f32>) {
         let Some(value) = cells.first().map(|cell| self.range.value(*cell)) else { return };
         match self.range {
@@ -195,14 +193,14 @@ impl LabelScale {
         }
     }
 
-    /// What a model says that knows only the mean, or the mean rate. Noise hides how far exposures spread, and so the mean rate
-    /// of counts that have them.
+    /// Returns the constant prediction: the mean or mean rate. For counts with exposures, noise hides the exposures'
+    /// spread and therefore the mean rate.
     #[must_use]
     pub fn constant(&self, exposure: Option<f64>) -> f64 {
         self.answer(-self.above_usual as f32, exposure)
     }
 
-    /// How far an answer is off a label, both in the table's unit.
+    /// Returns the error of a prediction; both arguments are in the table's unit.
     #[must_use]
     pub fn miss(&self, answer: f64, label: f64) -> Miss {
         let absolute = (answer - label).abs();
@@ -213,8 +211,8 @@ impl LabelScale {
         Miss { absolute, loss }
     }
 
-    /// What a loss of [`Miss`] is divided by to be of ordinary size: twice the label's variance, or, of counts, twice how
-    /// many times Poisson's variance they have.
+    /// Returns the divisor that normalises a [`Miss`] loss: twice the label's variance or, for counts, twice the
+    /// overdispersion factor.
     #[must_use]
     pub fn ordinary_loss(&self) -> f64 {
         let variance = self.deviation * self.deviation;
@@ -224,13 +222,13 @@ impl LabelScale {
         }
     }
 
-    /// Logarithm of the units that are to be expected of the mean rate.
+    /// Returns the log of the expected units at the mean rate.
     fn offset(&self, log_exposure: Option<f64>) -> f64 {
         (self.mean / self.unit).ln() + log_exposure.map_or(0.0, |exposure| exposure - self.usual)
     }
 
-    /// What a model's answer stands for, in the table's unit: a number within its bounds, or the count to be expected of an
-    /// exposure (without one, of a count that needs it, of an exposure of 1). NaN where the model is not finite.
+    /// Converts a model output to the table's unit: a number within its bounds, or the expected count for the exposure
+    /// (1 by default). NaN if the model is not finite.
     #[must_use]
     pub fn answer(&self, output: f32, exposure: Option<f64>) -> f64 {
         let output = f64::from(output);
@@ -244,7 +242,7 @@ impl LabelScale {
     }
 }
 
-/// Poisson's deviance of a count where `expected` were to be expected: twice what the likelihood lacks.
+/// Returns the Poisson deviance: twice the log-likelihood ratio against a perfect prediction.
 #[must_use]
 pub fn deviance(count: f64, expected: f64) -> f64 {
     let log = if count > 0.0 { count * (count / expected).ln() } else { 0.0 };
@@ -274,7 +272,7 @@ mod tests {
             [Some(-1.0), Some(-0.5), Some(1.0)]
         );
         assert!(range.clamps(-3.0) && range.clamps(201.0) && !range.clamps(200.0));
-        // Behind a feature's own: a mean of 75 and a deviation of 20.
+        // The label's statistics follow the feature's: mean 75, standard deviation 20.
         let norm = norm(&[0.9, -0.25], &[7.0, 5.0]);
         let scale = range.scale(&norm);
         assert!((scale.mean - 75.0).abs() < 1e-5 && (scale.unit - 20.0).abs() < 1e-5);

@@ -1,10 +1,9 @@
 //! The model's parameters as one flat vector: which tensor lives where, and the initial values.
 //!
-//! Names follow PyTorch (`layers.0.weight` is `[out, in]`, row major) and, for transformers, Hugging
-//! Face's models, so that the released safetensors file means the same elsewhere. Knows nothing of
-//! any tensor library.
+//! Names follow PyTorch (`layers.0.weight` is `[out, in]`, row major) and, for transformers, Hugging Face's models, so
+//! that the released safetensors file means the same elsewhere. This module is independent of tensor libraries.
 
-/// Most parameters of a model: one gigabyte of f32, and far below what a u32 index counts.
+/// Maximum number of model parameters: one gigabyte of f32, well within a u32 index.
 pub const MAX_PARAMETERS: u64 = 1 << 28;
 
 /// One named tensor inside the flat parameter vector.
@@ -31,7 +30,7 @@ pub enum Initial {
     Within(f64),
     /// Normal around 0 with this standard deviation.
     Normal(f64),
-    /// All this.
+    /// A constant.
     All(f64),
 }
 
@@ -59,7 +58,7 @@ impl ParameterLayout {
         Self { tensors: Vec::new(), total: 0 }
     }
 
-    /// Those of its tensors that `wanted` picks, in order and without gaps.
+    /// Returns a contiguous layout of the tensors that `wanted` selects, in order.
     pub(crate) fn only(&self, wanted: impl Fn(&TensorSpec) -> bool) -> Self {
         let mut layout = Self::empty();
         for tensor in self.tensors.iter().filter(|tensor| wanted(tensor)) {
@@ -123,7 +122,7 @@ impl ParameterLayout {
 }
 
 impl TensorSpec {
-    /// Adds values between minus and plus a bound: eight of each block.
+    /// Appends uniform values within `bound` of 0, eight per hash block.
     fn draw_uniform(&self, seed: u64, bound: f64, out: &mut Vec<f32>) {
         for block in 0..self.len().div_ceil(8) {
             let left = self.len() - block * 8;
@@ -135,20 +134,21 @@ impl TensorSpec {
         }
     }
 
-    /// Adds values around 0, one of each block: a sum of twelve uniform numbers has a variance of 1 and is exact in f64.
+    /// Appends approximately normal values, one per hash block: a sum of twelve uniform numbers has a variance of 1 and
+    /// is exact in f64.
     fn draw_normal(&self, seed: u64, deviation: f64, out: &mut Vec<f32>) {
         for block in 0..self.len() {
             let mut sum = 0;
             for word in self.block(seed, block).chunks_exact(2).take(12) {
                 sum += u32::from(u16::from_le_bytes([word[0], word[1]]));
             }
-            // A number stands for the middle of its part of [0, 1), and all twelve for 6 in the mean.
+            // Each integer represents the midpoint of its subinterval of [0, 1), so the sum of twelve has mean 6.
             let normal = (f64::from(sum) + 6.0) / 65_536.0 - 6.0;
             out.push((normal * deviation) as f32);
         }
     }
 
-    /// Random bytes that follow from the seed and the tensor's name.
+    /// Returns pseudorandom bytes derived from the seed and the tensor's name.
     fn block(&self, seed: u64, number: usize) -> [u8; 32] {
         let number = (number as u64).to_le_bytes();
         let parts: [&[u8]; 3] = [&seed.to_le_bytes(), self.name.as_bytes(), &number];
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(a.len(), layout.total());
         assert!(a[..45].iter().all(|v| v.abs() <= 1.0 / 3.0));
     }
-    /// All parties of a job begin with the same bits: the first ones are from an implementation in Python.
+    /// All parties must start from identical bits. The expected first values come from a Python implementation.
     #[test]
     fn values_by_a_rule_of_ones_own_have_its_mean_and_spread() {
         let mut layout = ParameterLayout::empty();

@@ -1,10 +1,9 @@
-//! Tensors that stay at the agencies (`training.personal`): a model's last layer (FedPer, Arivazhagan et
-//! al. 2019, "Federated learning with personalization layers"), its normalisations (FedBN, Li et al.
-//! 2021, "FedBN: Federated learning on non-IID features via local batch normalization"), or any others.
+//! Personalised tensors, which stay at the agencies (`training.personal`): the last layer (FedPer, Arivazhagan et al.
+//! 2019, "Federated learning with personalization layers"), the normalisation layers (FedBN, Li et al. 2021, "FedBN:
+//! Federated learning on non-IID features via local batch normalization"), or any others.
 //!
-//! Such a model has two layouts: what travels, which plan, state, vectors and sums are about, and what
-//! each agency keeps. Whoever computes with the model joins the two. Must not know what an agency does
-//! with its own: that is at the node.
+//! Such a model has two layouts. Plan, state, vectors and sums use the shared one; each agency keeps the personalised
+//! one. Training and prediction join the two. The node manages its personalised values.
 
 use serde::{Serialize, Serializer};
 
@@ -12,10 +11,10 @@ use crate::evaluation::Keep;
 use crate::model::layout::{MAX_PARAMETERS, ParameterLayout};
 use crate::spec::{JobSpec, SpecError, require};
 
-/// Most entries of the list.
+/// Maximum number of entries in `training.personal`.
 const MAX_ENTRIES: usize = 64;
 
-/// Most names that a refusal gives to choose from.
+/// Maximum number of tensor names listed in an error.
 const NAMES_SHOWN: usize = 16;
 
 /// A model of which some tensors stay at the agencies.
@@ -24,12 +23,12 @@ pub struct Personal {
     whole: ParameterLayout,
     shared: ParameterLayout,
     own: ParameterLayout,
-    /// Length of each tensor of the whole model, in order, and whether it stays.
+    /// Each tensor's length, in order, and whether it is personalised.
     pieces: Vec<(usize, bool)>,
 }
 
 impl Personal {
-    /// The parts of a model whose tensors fit one of the `entries`; `None` without entries.
+    /// Splits a layout, personalising the tensors that match `entries`; `None` without entries.
     pub fn of(whole: &ParameterLayout, entries: &[String]) -> Option<Self> {
         if entries.is_empty() {
             return None;
@@ -44,22 +43,22 @@ impl Personal {
         })
     }
 
-    /// The model as its trainer has it.
+    /// Returns the complete layout, which trainers use.
     pub fn whole(&self) -> &ParameterLayout {
         &self.whole
     }
 
-    /// What travels.
+    /// Returns the layout of the shared tensors.
     pub fn shared(&self) -> &ParameterLayout {
         &self.shared
     }
 
-    /// What each agency keeps.
+    /// Returns the layout of the personalised tensors.
     pub fn own(&self) -> &ParameterLayout {
         &self.own
     }
 
-    /// Names of the tensors that stay.
+    /// Returns the names of the personalised tensors.
     pub fn names(&self) -> Vec<String> {
         self.own.tensors().iter().map(|tensor| tensor.name.clone()).collect()
     }
@@ -81,7 +80,7 @@ impl Personal {
         Some(whole)
     }
 
-    /// What travels of a whole model, and what stays; `None` if it has another length.
+    /// Splits complete parameters into shared and personalised ones; `None` if the length is wrong.
     #[must_use]
     pub fn part(&self, mut whole: &[f32]) -> Option<(Vec<f32>, Vec<f32>)> {
         if whole.len() != self.whole.total() {
@@ -99,15 +98,14 @@ impl Personal {
     }
 }
 
-/// As the names of the tensors that stay: so they enter the hash of a round's parameters.
+/// Serialises the personalised tensors' names, so that a round's parameter hash covers them.
 impl Serialize for Personal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.own.tensors().iter().map(|tensor| &tensor.name))
     }
 }
 
-/// Whether an entry means a tensor: it is its name or the name of its layer, or, with `*` in it for any
-/// characters, all of its name.
+/// Whether an entry is a tensor's name, its layer's name, or a `*` pattern that matches its whole name.
 fn fits(entry: &str, name: &str) -> bool {
     let Some((first, others)) = entry.split_once('*') else {
         let rest = name.strip_prefix(entry);
@@ -116,7 +114,7 @@ fn fits(entry: &str, name: &str) -> bool {
     let Some(mut rest) = name.strip_prefix(first) else { return false };
     let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
     for part in middle.split('*') {
-        // The earliest place leaves most for what follows.
+        // The earliest match leaves the most room for the remaining parts.
         match rest.split_once(part) {
             Some((_, after)) => rest = after,
             None => return false,
@@ -125,7 +123,7 @@ fn fits(entry: &str, name: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// Whether the tensors that a job names can stay at the agencies.
+/// Validates `training.personal` against the model and the other settings.
 pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     const FIELD: &str = "training.personal";
     let (local, entries) = (spec.training.local, &spec.training.personal);
@@ -134,18 +132,17 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     }
     let problem = format!("at most {MAX_ENTRIES} entries; `*` stands for any characters");
     require(entries.len() <= MAX_ENTRIES, FIELD, problem)?;
-    let problem = "tensors stay at the agencies only where these train between two rounds: add \
-                   [training.local], in mode \"none\" or \"silo\", or leave it out";
+    let problem = "personalised layers require local training: add [training.local], in mode \"none\" or \"silo\", or leave it out";
     require(local.is_some(), FIELD, problem)?;
-    let problem = "corrects steps of the whole model by a mean over agencies, and tensors that stay \
-                   have none: leave it or training.personal out";
+    let problem = "needs a mean over agencies for the whole model, which personalised layers do not have: leave it or \
+     training.personal out";
     require(local.is_none_or(|local| !local.scaffold), "training.local.scaffold", problem)?;
     let problem = "with training.personal the last state is released: the agencies' own tensors are \
                    their newest, which do not belong to an earlier state";
     let keep = spec.evaluation.and_then(|evaluation| evaluation.keep);
     require(keep != Some(Keep::Best), "evaluation.keep", problem)?;
     let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
-    // A model that is too large is the plan's to refuse, before anything of its size is made.
+    // The plan rejects an oversized model, so do not lay it out here.
     if spec.model.parameters(inputs, outputs).is_none_or(|total| total > MAX_PARAMETERS) {
         return Ok(());
     }
@@ -158,7 +155,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
         return Err(SpecError::new(FIELD, problem));
     }
     let travels = Personal::of(&whole, entries).is_some_and(|personal| personal.shared.total() > 0);
-    let problem = "is the whole model: nothing would travel, and every agency would train alone";
+    let problem = "is the whole model: nothing would be shared, and every agency would train alone";
     require(travels, FIELD, problem)
 }
 
@@ -214,7 +211,7 @@ mod tests {
         let state = some.initial_state();
         assert_eq!((state.parameters.len(), state.momentum.len()), (d - own, d - own));
         assert!(ModelState::decode(&state.encode(), d, plan.numeric_features, 0, &[]).is_err());
-        // Both parts begin where the whole model would.
+        // Both parts have the initial values of the whole model.
         let seed = some.spec().training.seed;
         let joined = personal.join(&state.parameters, &personal.own().initial_parameters(seed));
         assert_eq!(joined.unwrap(), all.initial_state().parameters);
@@ -269,8 +266,8 @@ mod tests {
         for (text, field, says) in [
             (job("[\"layers.2\"]"), "training.personal", "layers.0.weight, layers.0.bias"),
             (job("[\"layers.1\", \"\"]"), "training.personal", "\"\" is not a tensor"),
-            (job("[\"*\"]"), "training.personal", "nothing would travel"),
-            (job("[\"layers\"]"), "training.personal", "nothing would travel"),
+            (job("[\"*\"]"), "training.personal", "nothing would be shared"),
+            (job("[\"layers\"]"), "training.personal", "nothing would be shared"),
             (job(&many), "training.personal", "at most 64"),
             (record, "training.personal", "[training.local]"),
             (scaffold, "training.local.scaffold", "mean over agencies"),

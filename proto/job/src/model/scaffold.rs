@@ -1,21 +1,19 @@
 //! SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
-//! learning", Algorithm 1, option II): what a job may combine it with, and the server's half of it.
+//! learning", Algorithm 1, option II): its validation and the server's update.
 //!
 //! Each agency keeps a control variate c_i, an estimate of its own mean gradient, and the state holds
 //! c, the mean of all c_i. Local steps are corrected by c - c_i, so that agencies whose records differ
-//! do not drift apart between two rounds. Only `+ - * /` in a fixed order. Must not know what an agency
-//! does with its c_i: that is at the node.
+//! do not drift apart between two rounds. Only `+ - * /` in a fixed order. The node manages its own c_i.
 //!
-//! **Nothing but the model's change travels.** As in the paper every agency takes the same number K of
-//! steps, so the change of c_i is a public multiple of the change of the model, less c, and the sum of
-//! the ones follows from the sum of the others: everybody computes c for itself. If agencies took steps
-//! by the size of their tables, the changes of c_i would be weighted by 1/K_i, and a second sum with
-//! other weights reveals what one sum hides: with K of (10, 10, 1), ten times the second sum less
-//! the first is nine times the third agency's vector.
+//! **Only the model update is transmitted.** As in the paper every agency takes the same number K of steps, so the
+//! change of c_i is a public multiple of the change of the model, less c, so every party can compute c from the sum of
+//! the model updates. If agencies took steps by the size of their tables, the changes of c_i would be weighted by
+//! 1/K_i, and a second sum with other weights reveals what one sum hides: with K of (10, 10, 1), ten times the second
+//! sum less the first is nine times the third agency's vector.
 
 use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
 
-/// The least learning rate that the agencies may come down to.
+/// Minimum local learning rate after decay.
 const LEAST_RATE: f64 = 1e-9;
 
 /// The steps K of a round: those of `epochs` passes over `records`, the mean of the declared counts
@@ -56,13 +54,12 @@ pub(crate) fn step(control: &mut [f32], sums: impl Iterator<Item = f64>, divisor
     }
 }
 
-/// Refuses what SCAFFOLD cannot be combined with.
+/// Rejects settings that are incompatible with SCAFFOLD.
 pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), SpecError> {
     let Some(local) = training.local.filter(|local| local.scaffold) else { return Ok(()) };
     let problem = format!(
-        "is for mode \"none\" alone: in mode {:?} the noise of every round would add up in the \
-         shared control variate, which corrects all later steps; leave it out or change \
-         privacy.mode",
+        "is only for mode \"none\": in mode {:?} the noise of every round would add up in the shared control \
+         variate, which corrects all later steps; leave it out or change privacy.mode",
         mode.name()
     );
     require(mode == PrivacyMode::None, "training.local.scaffold", problem)?;
@@ -72,7 +69,7 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
     require(local.optimiser == OptimiserKind::Sgd, "training.local.optimiser", plain)?;
     require(local.momentum == 0.0, "training.local.momentum", plain)?;
     require(local.proximal == 0.0, "training.local.proximal", plain)?;
-    // Control variates are changes over this rate.
+    // Control variates are model updates divided by this rate.
     let last_rate = distance(1, &local, training.rounds.saturating_sub(1));
     let problem = format!(
         "with scaffold the agencies' learning rate must still be at least {LEAST_RATE:e} in the \
@@ -145,12 +142,12 @@ pub(crate) mod tests {
         let mut sum = vec![0; d];
         sum[0] = units;
         let next = job.apply(&state, &sum, 3).unwrap();
-        // A unit is cut off: at most 1 / (5 scale).
+        // Truncation to integers causes an error of at most 1 / (5 scale).
         let close = |a: f32, b: f32| (a - b).abs() < 2e-3;
         // The mean change over all five is 7.5, at the server's rate of a half.
         assert!(close(next.parameters[0], state.parameters[0] - 3.75), "{:?}", next.parameters);
         assert_eq!(next.parameters[1..], state.parameters[1..]);
-        // Three fifths of c go, and a mean gradient of one comes.
+        // Three fifths of c are removed, and a mean gradient of 1 is added.
         let control = next.control.as_ref().unwrap();
         assert!(close(control[0], 0.5 - 0.3 + 1.0) && close(control[1], 0.2), "{control:?}");
         assert_eq!(control[2..], vec![0.0; d - 2]);
@@ -158,7 +155,7 @@ pub(crate) mod tests {
         assert!(close(whole[0], 1.0) && whole[1] == 0.0, "{whole:?}");
     }
 
-    /// Why K is everybody's: two honest agencies beside colluders who know their own vectors. The
+    /// Shows why all agencies must use the same K: two honest agencies beside colluders who know their own vectors. The
     /// first sum hides each behind the other; a second one, weighted by other numbers of steps, does
     /// not.
     #[test]
@@ -168,7 +165,7 @@ pub(crate) mod tests {
         let second: f64 = v.iter().zip(steps).map(|(v, k)| v / k).sum();
         let found = (first - steps[1] * second) / (1.0 - steps[1] / steps[0]);
         assert!((found - v[0]).abs() < 1e-12, "{found}");
-        // With equally many it says what the first one says.
+        // With equal step counts, the second sum reveals nothing beyond the first.
         let same: f64 = v.iter().map(|v| v / 20.0).sum();
         assert!((same * 20.0 - first).abs() < 1e-12);
     }
@@ -185,7 +182,7 @@ pub(crate) mod tests {
         assert_eq!(ModelState::decode(&bytes, d, features, 0, &[]).unwrap(), state);
         let other = ModelState { control: Some(vec![0.0; d]), ..state.clone() };
         assert_ne!(other.hash(&JobHash([1; 32])), state.hash(&JobHash([1; 32])));
-        // As long as a state with a second moment, and never read as one.
+        // The encoding has the length of a state with a second moment, but is never decoded as one.
         let adam = ModelState { second_moment: state.control.clone(), control: None, ..state };
         assert_eq!(adam.encode().len(), bytes.len());
         assert_ne!(adam.encode(), bytes);
@@ -236,7 +233,7 @@ pub(crate) mod tests {
             let error = JobSpec::from_toml(&text).unwrap_err();
             assert_eq!(error.field, field, "{to}: {error}");
             assert!(error.problem.contains(says), "{to}: {error}");
-            // Without scaffold each of them is somebody else's business.
+            // Without SCAFFOLD, this check does not apply to these settings.
             let without = text.replace("scaffold = true\n", "");
             if !field.ends_with("scaffold") {
                 assert!(JobSpec::from_toml(&without).is_ok(), "{to}");

@@ -2,14 +2,14 @@
 //! optimization", Algorithm 2).
 //!
 //! They act on the published sum alone, so they cost no privacy in any mode, and every node computes
-//! them again. Only `+ - * / sqrt` in f32, in a fixed order. They know no rounds, plans or data.
+//! them again. Only `+ - * / sqrt` in f32, in a fixed order. This module is independent of plans and data.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::{SpecError, require};
 
-/// Which second moment is kept.
+/// The update rule for the second moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Rule {
@@ -27,7 +27,7 @@ pub enum Rule {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ServerRule {
-    /// The second moment.
+    /// The update rule for the second moment.
     pub rule: Rule,
     /// Decay of the first moment, in `[0, 1)`.
     #[serde(default = "default_beta1")]
@@ -35,7 +35,7 @@ pub struct ServerRule {
     /// Decay of the second moment, in `[0, 1)`; adagrad has none.
     #[serde(default = "default_beta2")]
     pub beta2: f32,
-    /// Degree of adaptivity: what is added to the root of the second moment.
+    /// Degree of adaptivity: the constant added to the square root of the second moment.
     #[serde(default = "default_tau")]
     pub tau: f32,
 }
@@ -81,7 +81,7 @@ impl ServerRule {
                 }
             }
         };
-        // Rounding may leave a hair below zero.
+        // Rounding may make `v` slightly negative.
         *p -= rate * *m / (v.max(0.0).sqrt() + self.tau);
     }
 }

@@ -1,4 +1,4 @@
-//! From a job's public numbers to its plan: each kind of release drafts its own, and everything else follows.
+//! Derives a job's plan from its public parameters, by combining the plans of its operations.
 
 use tributary_secagg::{MAX_ROSTER, MAX_STEPS_AHEAD, Thresholds};
 
@@ -15,8 +15,8 @@ use crate::spec::{JobSpec, MOST_ATTEMPTS, PrivacyMode, SecureAggregationSpec, Sp
 use crate::version::Version;
 
 impl Plan {
-    /// Of a job that has no manifest yet, as the newest software would have it: from the records that its agencies
-    /// declare, in its order, and whether it goes on from another job's model.
+    /// Derives the plan that the newest version would give a job that has no manifest yet. `declared` holds the
+    /// agencies' record counts in the job's order, and `is_continuation` whether it continues another job's model.
     ///
     /// # Errors
     /// When the specification is out of bounds or the numbers do not fit together; the message names the section of
@@ -37,8 +37,8 @@ impl Plan {
         Self::derive(spec, declared, version, goes_on, [0; 32])
     }
 
-    /// Of a valid specification, with a count of records for each of its agencies. `rotation_key` is what the rotations
-    /// of compact encoding follow from.
+    /// Derives the plan of a valid specification, with one record count per agency. `rotation_key` seeds the rotations
+    /// of compact encoding.
     pub(crate) fn derive(
         spec: &JobSpec,
         declared: &[u64],
@@ -129,7 +129,7 @@ impl Plan {
     }
 }
 
-/// Most records that one node may hold for a job.
+/// Returns the maximum number of records per node for this job.
 fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
     match &spec.data.text {
         // Lanes have 31 bits and a sign.
@@ -141,7 +141,7 @@ fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
     }
 }
 
-/// Refuses a model that is too large, before anything of its size is made.
+/// Rejects a model that is too large, before memory of its size is allocated.
 fn check_size(spec: &JobSpec) -> Result<(), PlanError> {
     let inputs = spec.data.input_width();
     match spec.model.parameters(inputs, spec.data.output_width()) {
@@ -165,9 +165,9 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
     let everybody = match job.privacy.mode {
         // An analysis combines the sums of its rounds, so they must all be over the same records.
         _ if job.analysis().is_some() => true,
-        // The yardstick's noise is made of all shares.
+        // The central-DP baseline needs every agency's share of the noise.
         PrivacyMode::Central => true,
-        // Two exact sums of one round over different agencies differ by somebody's vector.
+        // Two exact sums of one round over different agencies differ by a single agency's vector.
         PrivacyMode::None => version.repeats_exact_rounds(),
         _ => false,
     };
@@ -178,8 +178,8 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
     Ok(solve(n, corrupt, missing, least)?)
 }
 
-/// Attempts that a round may take. Without noise they cost nothing, and every agency that leaves ends one: there
-/// are as many as a job may ask for, as far as the key chains of so many rounds go.
+/// Returns the maximum attempts per round. Without noise, attempts are free and every dropout ends one, so the limit is
+/// raised as far as the key chains allow.
 fn max_attempts(spec: &JobSpec, version: Version, rounds: u64) -> u16 {
     let asked = spec.secure_aggregation.max_attempts;
     if spec.privacy.mode.is_private() || !version.repeats_exact_rounds() {

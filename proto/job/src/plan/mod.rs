@@ -1,8 +1,7 @@
-//! What follows from a job's public numbers: thresholds, mechanism, noise and cost of every round.
+//! The plan: the thresholds, mechanism, noise and privacy cost of every round, derived from a job's public parameters.
 //!
-//! Node, aggregator, simulator and auditor derive the same plan from the same manifest; nobody
-//! sends it and nobody believes another's. The hash of a round's parameters goes into the context
-//! that keys its masks, so parties with different plans cannot even add up. Knows no keys.
+//! Node, aggregator, simulator and auditor each derive it from the manifest; it is never transmitted. A round's
+//! parameter hash is part of the context that keys the masks, so parties with different plans cannot produce a sum.
 
 pub(crate) mod attempt;
 pub(crate) mod derive;
@@ -31,12 +30,11 @@ use crate::model::state::ModelState;
 use crate::release::schedule::Schedule;
 use crate::spec::TrainingSpec;
 
-/// Most records one node may hold for a job: as many as [`FLOAT_ERROR`] covers where sums are made in groups.
+/// Maximum records per node and job: the limit up to which [`FLOAT_ERROR`] holds for grouped summation.
 pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
 
-/// Most windows of text that one node may hold for a job: as many as [`FLOAT_ERROR`] covers. A job
-/// chooses how small windows are, and what is cut off at the end would move with every text in front of
-/// it, so no table that is registered in good faith may come near.
+/// Maximum text windows per node and job: the limit up to which [`FLOAT_ERROR`] holds. A job chooses the window size,
+/// and truncation at the limit would depend on all earlier texts, so no realistic dataset may come close.
 pub const MAX_WINDOWS_PER_NODE: u64 = 1 << 24;
 
 /// Bound eta on how much rounding of a node's sum can widen one record's influence, relative to
@@ -50,32 +48,32 @@ pub const FLOAT_ERROR: f64 = 2.5e-4;
 /// The plan of a job.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Number of agencies, and how many of them it takes for what.
+    /// The number of agencies and the secure aggregation thresholds.
     pub thresholds: Thresholds,
-    /// The parameters that travel: the model's, but for those that stay at the agencies.
+    /// The layout of the shared parameters, without personalised tensors.
     pub layout: ParameterLayout,
-    /// The model with the tensors that stay at the agencies; absent where all travel.
+    /// The split into shared and personalised tensors; absent if all are shared.
     pub personal: Option<Personal>,
-    /// Standardised features.
+    /// Number of standardised features.
     pub numeric_features: usize,
     /// How the model grows, if it is made of trees.
     pub(crate) growth: Option<Growth>,
     /// The last training rounds, if they recalibrate the model.
     pub(crate) calibration: Option<Calibration>,
-    /// Releases besides those that the job is for, in the order of [`Operation::ALL`].
+    /// The operations other than the main one, in the order of [`Operation::ALL`].
     pub(crate) others: Vec<OperationPlan>,
     pub(crate) main: OperationPlan,
-    /// Which round computes what, if none is left out at the end.
+    /// The operation of each round, if the job runs to its end.
     pub schedule: Schedule,
-    /// What follows from the evaluations; absent unless the job evaluates on the way.
+    /// Early stopping and model selection rules; absent without periodic evaluations.
     pub rules: Option<Rules>,
-    /// What follows from the round of fairness; absent unless the job has one.
+    /// The fairness gate, if the job has one.
     pub gate: Option<Gate>,
     /// Whether the job is a statistical analysis, whose state keeps the sum of every round.
     pub is_analysis: bool,
     /// Number of secure rounds in all; fewer run where the job stops early.
     pub rounds: u32,
-    /// Attempts one round may take.
+    /// Maximum number of attempts per round.
     pub max_attempts: u16,
     /// Training rounds that may stay [empty](crate::AttemptKind::Empty) before the job fails; 0 if spare attempts are
     /// reserved on top of the rounds.
@@ -87,28 +85,28 @@ pub struct Plan {
     pub privacy: Option<JobPrivacy>,
 }
 
-/// Why no plan follows from a manifest.
+/// A plan cannot be derived from a manifest.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    /// The manifest itself.
+    /// The manifest is invalid.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
-    /// The thresholds.
+    /// The secure aggregation thresholds are infeasible.
     #[error("secure_aggregation: {0}")]
     Thresholds(#[from] ParameterError),
-    /// The privacy parameters.
+    /// The privacy parameters are invalid.
     #[error("privacy: {0}")]
     Privacy(#[from] DpError),
     /// A signing key is not 32 bytes of hex.
     #[error("manifest: signing key of {0} is not 64 hex digits")]
     Key(String),
-    /// The size of the job.
+    /// The job exceeds a size limit.
     #[error("{0}")]
     Size(String),
 }
 
 impl Plan {
-    /// The whole model's parameters, as a trainer has them.
+    /// Returns the layout of the whole model, as a trainer uses it.
     pub fn whole(&self) -> &ParameterLayout {
         self.personal.as_ref().map_or(&self.layout, Personal::whole)
     }
@@ -125,18 +123,18 @@ impl Plan {
         self.growth.as_ref().is_some_and(Growth::is_greedy)
     }
 
-    /// Names of the tensors that stay at the agencies; none where all travel.
+    /// Returns the names of the personalised tensors.
     pub fn personal_names(&self) -> Vec<String> {
         self.personal.as_ref().map_or_else(Vec::new, Personal::names)
     }
 
-    /// The releases that the job is for; what holds for the whole job is to be read there.
+    /// Returns the plan of the main operation (training or query), which also holds the job-wide values.
     #[must_use]
     pub fn main(&self) -> &OperationPlan {
         &self.main
     }
 
-    /// The releases of a kind, if the job has any.
+    /// Returns the plan of an operation, if the job has it.
     #[must_use]
     pub fn of(&self, kind: Operation) -> Option<&OperationPlan> {
         self.others.iter().chain([&self.main]).find(|planned| planned.operation == kind)
@@ -147,34 +145,34 @@ impl Plan {
         Operation::ALL.into_iter().filter_map(move |kind| self.of(kind))
     }
 
-    /// The kinds of what it releases, in the order of [`Operation::ALL`].
+    /// Returns the job's operations, in the order of [`Operation::ALL`].
     #[must_use]
     pub fn kinds(&self) -> Vec<Operation> {
         self.releases().map(|planned| planned.operation).collect()
     }
 
-    /// What a secure round (counted from 0) computes; `None` past the last. Whether the job has stopped
-    /// before is known to its state alone: see [`Plan::next`].
+    /// Returns the plan of a round (counted from 0); `None` past the last. Early stopping depends on the state; see
+    /// [`Plan::next`].
     pub fn operation(&self, round: u32) -> Option<&OperationPlan> {
         self.of(self.schedule.operation(round)?)
     }
 
-    /// What the next round after this state computes; `None` if the job is over, because no round is left, or because its
-    /// evaluations stopped it or its verdict on fairness settled the rest.
+    /// Returns the plan of the round after this state; `None` if no round is left, or early stopping or the fairness
+    /// verdict ended the job.
     #[must_use]
     pub fn next(&self, state: &ModelState) -> Option<&OperationPlan> {
         let is_over = self.stops(state) || self.is_settled(state);
         if is_over { None } else { self.operation(state.completed) }
     }
 
-    /// Attempts of training that are charged in advance beyond one a round.
+    /// Returns the number of spare training attempts that are charged in advance.
     #[must_use]
     pub fn reserved_spare_attempts(&self) -> u32 {
         if self.main.operation.trains() { self.main.attempts - self.schedule.training } else { 0 }
     }
 
-    /// The state that the seed in the job's section `training` gives: where a job begins that does not go on from
-    /// another. See [`Job::first_state`](crate::Job::first_state).
+    /// Returns the state initialised from the training seed, for a job without a predecessor. See
+    /// [`Job::first_state`](crate::Job::first_state).
     pub fn initial_state(&self, training: &TrainingSpec) -> ModelState {
         let mut state = ModelState::initial(&self.layout, self.numeric_features, training.seed)
             .with_control(training);

@@ -1,4 +1,4 @@
-//! What one kind of secure round computes, with everything public about it.
+//! The plan of one operation: all public parameters of its rounds.
 
 use serde::Serialize;
 use tributary_dp::{Mechanism, Release, Rotation, Unit};
@@ -13,46 +13,44 @@ use crate::serde_defaults::is_default;
 use crate::spec::{JobSpec, LocalSpec};
 use crate::version::Version;
 
-/// Everything public about one kind of round.
+/// The public parameters of one operation's rounds.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct OperationPlan {
-    /// The kind.
+    /// The operation that is planned.
     pub operation: Operation,
-    /// Coordinates of a vector.
+    /// Length of the vector.
     pub vector_len: u32,
     /// Sampling, clipping, integers and noise.
     #[serde(flatten)]
     pub mechanism: Mechanism,
-    /// Most records a node has declared: clamp and lanes are made for so many. Without noise a node
-    /// leaves out what is above.
+    /// The largest declared record count, for which clamp and lanes are sized. Without noise, a node omits any further
+    /// records.
     pub max_records: u64,
-    /// Share of the units that is held out: training leaves them out, evaluation takes them alone.
+    /// Fraction of the units that is held out. Training excludes them, and evaluation uses only them.
     #[serde(skip_serializing_if = "is_default")]
     pub holdout: f64,
-    /// Whether a person counts once in what is measured, by the mean of its records. Else its records count as far as
-    /// clipping lets them, which is more where they differ.
+    /// Whether evaluation counts each person once, as the mean of their records. Otherwise the records count up to the
+    /// clip norm, which gives more weight to a person whose records differ.
     #[serde(skip_serializing_if = "is_default")]
     pub counts_once: bool,
-    /// What is clipped as one: a record, a person's records, or the agency's whole contribution.
+    /// The privacy unit that is clipped: a record, a person's records, or the agency's whole contribution.
     pub unit: Unit,
-    /// How an agency trains between rounds, where its whole change of the model travels.
+    /// The local training settings, if agencies send model updates.
     pub local: Option<LocalSpec>,
     /// With SCAFFOLD, the steps K that every agency takes in a round; absent without.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_steps: Option<u32>,
-    /// The tensors that stay at the agencies, in rounds that compute with the model; absent where all
-    /// travel.
+    /// The personalised tensors, in rounds that use the model; absent if all are shared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub personal: Option<Personal>,
-    /// The most that an agency's records come to in one value, in real units, where they are measured. The job's hash
-    /// covers what it follows from.
+    /// For measurement rounds, the upper bound on one agency's total in a coordinate, in real units. The job's hash
+    /// covers its inputs.
     #[serde(skip)]
     pub room: Option<f64>,
-    /// In compact encoding, what the rotations of all rounds follow from: the job's hash, which the
-    /// context covers already.
+    /// The seed of the rotations in compact encoding: the job's hash, which the context already covers.
     #[serde(skip)]
     pub rotation_key: Option<[u8; 32]>,
-    /// What is computed alike where versions differ. The job's hash covers it.
+    /// The manifest version, which the job's hash covers.
     #[serde(skip)]
     pub version: Version,
     /// Attempts that may be charged over the whole job, every spare one included. The job's hash covers them.
@@ -67,7 +65,7 @@ impl OperationPlan {
         self.mechanism.release()
     }
 
-    /// The same round with the noise left off: for audits and tests, which look at what happens before it.
+    /// Returns the plan without noise, for audits and tests that inspect the noiseless contribution.
     #[must_use]
     pub fn without_noise(&self) -> Self {
         Self { mechanism: Mechanism::Plain(self.mechanism.encoding()), ..self.clone() }
@@ -122,22 +120,21 @@ impl OperationPlan {
         self.clip_norm() * state.clip_factor()
     }
 
-    /// Integer units per real unit in a round that starts from `state`: what a clipped unit weighs
-    /// in integers, and so the sensitivity, is the same in every round.
+    /// Returns the integer units per real unit for a round that starts from `state`. It offsets the adaptive clip norm,
+    /// so the integer sensitivity is constant.
     #[must_use]
     pub fn scale_at(&self, state: &ModelState) -> f64 {
         if self.operation.trains() { self.scale() / state.clip_factor() } else { self.scale() }
     }
 
-    /// Standard deviation of the noise of so many agencies in each value of a sum, in real units.
+    /// Returns the noise standard deviation per coordinate of a sum over `survivors` agencies, in real units.
     #[must_use]
     pub fn noise_in_units(&self, survivors: usize) -> f64 {
         let noise = self.release().map_or(0.0, |r| r.sigma_local);
         noise * (survivors as f64).sqrt() / self.scale()
     }
 
-    /// What is known of the noise in the sum of a statistics round. Rounding to integers adds half a unit an agency at
-    /// most.
+    /// Returns the noise model of a statistics sum, including at most half a unit of rounding error per agency.
     pub(crate) fn noise_of(&self, survivors: usize) -> Noise {
         if !self.version.scales_by_noise() {
             return Noise::AsInVersion1;
@@ -147,8 +144,8 @@ impl OperationPlan {
         Noise::InSums((noise * noise + rounding * rounding).sqrt())
     }
 
-    /// The rotation of a round (counted from 0), another one each time: in compact encoding the vector is
-    /// turned before it is rounded, and the sum turned back. A count at the end is left alone.
+    /// Returns the random rotation of a round (counted from 0). Compact encoding rotates each vector before rounding
+    /// and inverts the rotation on the sum. A trailing count is not rotated.
     #[must_use]
     pub fn rotation(&self, round: u32) -> Option<Rotation> {
         let key = self.rotation_key?;
@@ -190,8 +187,8 @@ impl OperationPlan {
         }
     }
 
-    /// What whoever judges the model has to know of the sum of so many agencies, in sentences: which columns it may see
-    /// less of, and which figures may be wrong because counts were cut off. Of training nothing is said.
+    /// Returns warnings about a sum: columns whose variance was not measurable, and metrics affected by clamped counts.
+    /// Training sums have none.
     #[must_use]
     pub fn remarks(
         &self,

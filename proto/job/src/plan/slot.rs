@@ -1,28 +1,28 @@
-//! Long and short jobs. Training takes hours and a question seconds: so parties count them apart, and a question is answered
-//! between two attempts of training.
+//! Job slots. Training takes hours and a query seconds, so they have separate slots, and a query is answered between
+//! two training attempts.
 
 use crate::spec::JobSpec;
 
-/// Questions that may wait for agencies to accept them, beside the one in the slot.
+/// Maximum number of queries awaiting acceptance, besides the one in the slot.
 pub const MAX_WAITING_QUESTIONS: usize = 32;
 
 /// Which of a party's slots a job takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Slot {
-    /// That of jobs that train.
+    /// A slot for training jobs.
     Training,
-    /// That of questions.
+    /// The slot for queries.
     Question,
 }
 
 impl JobSpec {
-    /// Whether it is a question: one secure round that takes seconds.
+    /// Whether the job is a query or analysis rather than training.
     #[must_use]
     pub fn is_question(&self) -> bool {
         self.query.is_some()
     }
 
-    /// The slot that it takes.
+    /// Returns the slot that the job occupies.
     #[must_use]
     pub fn slot(&self) -> Slot {
         if self.is_question() { Slot::Question } else { Slot::Training }

@@ -1,4 +1,4 @@
-//! The plan follows from the manifest, says no where it must, and binds what it must.
+//! Tests of plan derivation, its errors and the parameter hash.
 
 use tributary_dp::Unit;
 
@@ -218,7 +218,7 @@ fn what_a_specification_can_say_anew_leaves_the_hash_of_old_jobs_alone() {
     assert_eq!(hash, "5ddcfd98aec97bca39e652254a3144e23cf5538c02908af836942502548dd1a8");
 }
 
-/// What a job of the first version computes is what it always was; the newest one keeps its promises.
+/// Version 1 jobs keep their original plan, and the newest version meets its guarantees.
 #[test]
 fn a_version_keeps_its_thresholds_and_its_bins() {
     let text = JOB.replace(

@@ -1,15 +1,15 @@
-//! A question that asks for a statistical analysis instead of SQL's sums: its checks, its public context, and its
-//! description for a data steward.
+//! Queries that request a statistical analysis instead of SQL sums: validation, public context, and the description for
+//! a data steward.
 
 use tributary_analyses::{Analysis, Context, Shape, Variable, VariableKind};
 
 use super::{Column, QuerySpec, Selection};
 use crate::spec::{SpecError, printable, require};
 
-/// The most secure rounds of an analysis.
+/// Maximum number of secure rounds of an analysis.
 const MAX_ROUNDS: u32 = 64;
 
-/// The most sums in one of its rounds. An agency's policy usually allows fewer.
+/// Maximum number of sums in one round of an analysis. An agency's policy usually allows fewer.
 const MAX_SUMS: usize = 1 << 20;
 
 impl QuerySpec {
@@ -18,7 +18,7 @@ impl QuerySpec {
         self.analysis.is_some() && self.noise_multiplier == 0.0
     }
 
-    /// Returns the analysis with its public context at these agencies, or `None` for a question in SQL.
+    /// Returns the analysis with its public context at these agencies, or `None` for an SQL query.
     pub fn analysis_at(&self, agencies: &[String]) -> Option<(&Analysis, Context)> {
         let analysis = self.analysis.as_ref()?;
         let variable = |name: String| {
@@ -40,7 +40,7 @@ impl QuerySpec {
         Some((analysis, context))
     }
 
-    /// Checks the analysis for these agencies and returns its size, or `None` for a question in SQL.
+    /// Checks the analysis for these agencies and returns its size, or `None` for an SQL query.
     ///
     /// # Errors
     /// If its settings are invalid or it is too large.
@@ -73,7 +73,7 @@ impl QuerySpec {
         )
     }
 
-    /// Describes the analysis for a data steward, or returns `None` for a question in SQL. The last line says what leaves
+    /// Describes the analysis for a data steward, or returns `None` for an SQL query. The last line says what leaves
     /// the agency. Names and values come from the researcher, so control characters are removed.
     pub(super) fn describe_analysis(&self, agencies: &[String]) -> Option<Vec<String>> {
         let (analysis, context) = self.analysis_at(agencies)?;

@@ -1,41 +1,41 @@
-//! What a question may be: every bound that does not depend on who is asked.
+//! Validates a query against all limits that are independent of the agencies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Column, Filter, Formula, Having, Key, Layout, Moments, QuerySpec, Tally};
 use crate::spec::{MAX_RECORDS_PER_PERSON, Mistakes, SpecError, check_line, require};
 
-/// Most sums of a question: numbers in the vector that an agency sends.
+/// Maximum length of a query's vector of sums.
 pub const MAX_CELLS: usize = 1 << 18;
 
-/// Most tables.
+/// Maximum number of tables of sums.
 pub const MAX_TABLES: usize = 16;
 
-/// Most keys that the rows of an answer are told apart by.
+/// Maximum number of grouping keys.
 pub const MAX_GROUPS: usize = 4;
 
-/// Most columns of an answer.
+/// Maximum number of output columns.
 pub const MAX_OUTPUTS: usize = 64;
 
-/// Most values that a column lists, or a key.
+/// Maximum number of listed values of a column or key.
 pub const MAX_VALUES: usize = 1000;
 
-/// Most levels of conditions within conditions, and of formulas within formulas.
+/// Maximum nesting depth of conditions and formulas.
 pub const MAX_DEPTH: usize = 20;
 
-/// Most columns that a question reads.
+/// Maximum number of columns that a query reads.
 const MAX_COLUMNS: usize = 64;
 
-/// Most conditions of all filters together. An agency holds every row against each of them.
+/// Maximum total number of filter conditions. Agencies evaluate each for every row.
 const MAX_CONDITIONS: usize = 1000;
 
-/// Most sums that one row adds to: an agency works each out for every row.
+/// Maximum number of sums that one row contributes to. Agencies compute each for every row.
 const MAX_MEASURES: usize = 1000;
 
-/// Most steps of all formulas together.
+/// Maximum total number of nodes in all formulas.
 const MAX_STEPS: usize = 10_000;
 
-/// Longest name and longest value, bytes.
+/// Maximum length of a name or value, in bytes.
 const MAX_TEXT: usize = 256;
 
 /// Products of two columns that can be summed.
@@ -65,7 +65,7 @@ impl QuerySpec {
         let filters = self.tables.iter().filter_map(|tally| tally.filter.as_ref());
         let conditions: usize = self.filter.iter().chain(filters).map(Filter::size).sum();
         let measures: usize = self.tables.iter().map(|tally| tally.measures().count()).sum();
-        // Of more the other checks would take long, too.
+        // Stop here, because the remaining checks would be slow on so large a query.
         if conditions > MAX_CONDITIONS || measures > MAX_MEASURES {
             let problem = "more than 1,000 conditions, or sums that one row adds to";
             found.say("tables", problem);
@@ -84,7 +84,7 @@ impl QuerySpec {
         for (at, tally) in self.tables.iter().enumerate() {
             found.check(tally.validate(&format!("tables.{at}"), self));
         }
-        // What a formula reads can be looked for where all else is right.
+        // Formulas can be resolved only if everything else is valid.
         if !found.is_empty() {
             return found.end();
         }
@@ -113,7 +113,7 @@ impl QuerySpec {
         for output in &answer.columns {
             let name = &output.name;
             found.check(check_line("answer.columns", name, MAX_TEXT));
-            // Intervals are columns of their own, where the answer is a file.
+            // In file output, interval ends are separate columns, whose names must be unique too.
             let of_interval = [format!("{name}_low"), format!("{name}_high")];
             let [low, high] = of_interval.map(|name| names.insert(name));
             if !(names.insert(name.clone()) && low && high) {
@@ -137,7 +137,7 @@ impl QuerySpec {
 
 impl Column {
     fn validate(&self, name: &str) -> Result<(), SpecError> {
-        // What is not a name is never repeated in a message.
+        // Check the name first, so that messages never repeat an invalid one.
         check_name("columns", name)?;
         let field = format!("columns.{name}");
         let mut found = Mistakes::default();
@@ -204,7 +204,7 @@ impl Tally {
         let plain = self.bands.is_none() && !self.persons;
         found.unless(alone || plain, field, "bands and persons are counted and nothing else");
         let known = !self.persons || spec.person.is_some();
-        found.unless(known, field, "counts persons, and the question does not say who they are");
+        found.unless(known, field, "counts persons, but the query has no person column");
         let mut seen = BTreeSet::new();
         let mut counted = self.rows;
         for moments in &self.moments {
@@ -216,7 +216,7 @@ impl Tally {
         found.unless(
             counted && all,
             field,
-            "counts no rows, so that nothing can be said about its sums",
+            "counts no rows, so its sums cannot be interpreted",
         );
         found.end()
     }
@@ -237,7 +237,7 @@ impl Moments {
         let sums = self.products.iter().any(|powers| *powers != [0, 0]);
         for column in &self.columns {
             match is_number(field, column, columns) {
-                Ok(is_number) => found.unless(is_number || !sums, field, "only numbers have sums"),
+                Ok(is_number) => found.unless(is_number || !sums, field, "only numeric columns can be summed"),
                 Err(error) => _ = found.check(Err(error)),
             }
         }
@@ -245,7 +245,7 @@ impl Moments {
     }
 }
 
-/// Whether a column that has to be listed has numbers.
+/// Returns whether a column is numeric, or an error if the query does not list it.
 fn is_number(field: &str, column: &str, columns: &Columns) -> Result<bool, SpecError> {
     match columns.get(column) {
         Some(column) => Ok(column.bounds().is_some()),
@@ -271,7 +271,7 @@ fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Resu
             Filter::All(_) | Filter::Any(_) | Filter::Not(_) => continue,
             Filter::Missing { column } => (column, None),
             Filter::Compare { column, to, .. } => {
-                found.unless(to.is_finite(), field, "compares with no finite number");
+                found.unless(to.is_finite(), field, "compares with a non-finite number");
                 (column, Some(true))
             }
             Filter::In { column, values } => {

@@ -1,8 +1,8 @@
-//! Fresh draws of noise whose law is known: what an answer could as well have been.
+//! Simulated noise for the confidence intervals of an answer (a parametric bootstrap).
 //!
-//! Nothing secret is made here. The draws are the same each time, so that everybody computes the same intervals.
+//! These draws are not secret. They are deterministic, so that all parties compute the same intervals.
 
-/// Draws of each sum.
+/// Number of noise draws per sum.
 pub(super) const DRAWS: usize = 400;
 
 /// Share of the draws that lies outside of an interval at either end.
@@ -19,7 +19,7 @@ impl Draws {
     pub(super) fn new() -> Self {
         const STEP: f64 = 1e-3;
         let density = |x: f64| (-x * x / 2.0).exp() / std::f64::consts::TAU.sqrt();
-        // The middle of each range, by summing the density up.
+        // Find the midpoint of each range by integrating the density.
         let (mut x, mut below) = (-6.0, 0.0);
         let middles = (0..DRAWS).map(|draw| (draw as f64 + 0.5) / DRAWS as f64);
         let scores = middles.map(|share| {
@@ -32,7 +32,7 @@ impl Draws {
         Self { scores: scores.collect(), state: 7 }
     }
 
-    /// The deviates in another order.
+    /// Reshuffles the deviates and returns them.
     pub(super) fn shuffled(&mut self) -> &[f64] {
         for last in (1..self.scores.len()).rev() {
             self.scores.swap(last, (mixed(&mut self.state) % (last as u64 + 1)) as usize);
@@ -49,8 +49,8 @@ fn mixed(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The ends between which 95 % of some values lie; `None` if more than 5 % of the draws gave none. An interval of the
-/// others would hold too rarely: of a correlation whose column hardly varies in 83 of 100 cases.
+/// Returns the central 95 % interval of the values; `None` if more than 5 % of the draws gave no value. An interval
+/// from the rest would undercover: 83 % for a correlation with a nearly constant column.
 pub(super) fn ends(mut values: Vec<f64>) -> Option<(f64, f64)> {
     if values.len() < DRAWS - DRAWS / 20 {
         return None;

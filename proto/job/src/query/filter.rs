@@ -4,14 +4,14 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-/// What a condition says. Where a cell is missing that is neither yes nor no, and only yes counts.
+/// A SQL truth value. A condition on a missing cell is unknown, and only true conditions select a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Truth {
-    /// It does not hold.
+    /// False.
     No,
-    /// Something is missing.
+    /// Unknown, because a cell is missing.
     Unknown,
-    /// It holds.
+    /// True.
     Yes,
 }
 
@@ -31,15 +31,15 @@ pub enum Comparison {
     Greater,
 }
 
-/// Which rows count.
+/// A condition on rows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Filter {
-    /// Every one of these holds; of none, always.
+    /// Conjunction; true if empty.
     All(Vec<Filter>),
-    /// One of these holds at least; of none, never.
+    /// Disjunction; false if empty.
     Any(Vec<Filter>),
-    /// This does not hold.
+    /// Negation.
     Not(Box<Filter>),
     /// A number, as it is in the table, compared with a constant.
     Compare {
@@ -65,17 +65,17 @@ pub enum Filter {
 }
 
 impl Truth {
-    /// Of a condition on what is there.
+    /// Converts a boolean.
     pub fn of(holds: bool) -> Self {
         if holds { Self::Yes } else { Self::No }
     }
 
-    /// Whether all hold. Looks at every one, whatever the others say.
+    /// Conjunction, without short-circuiting.
     pub fn all(each: impl Iterator<Item = Self>) -> Self {
         each.fold(Self::Yes, Ord::min)
     }
 
-    /// Whether any holds. Looks at every one, whatever the others say.
+    /// Disjunction, without short-circuiting.
     pub fn any(each: impl Iterator<Item = Self>) -> Self {
         each.fold(Self::No, Ord::max)
     }
@@ -94,7 +94,7 @@ impl Not for Truth {
 }
 
 impl Comparison {
-    /// Whether two numbers compare so.
+    /// Applies the comparison.
     pub fn holds(self, left: f64, right: f64) -> bool {
         match self {
             Self::Less => left < right,
@@ -105,7 +105,7 @@ impl Comparison {
         }
     }
 
-    /// The same with the sides changed.
+    /// Returns the equivalent comparison with the operands swapped.
     #[must_use]
     pub fn turned(self) -> Self {
         match self {
@@ -133,7 +133,7 @@ impl Filter {
         1 + self.parts().iter().map(Self::size).sum::<usize>()
     }
 
-    /// Levels of conditions within conditions.
+    /// Returns the nesting depth of the condition.
     pub(super) fn depth(&self) -> usize {
         1 + self.parts().iter().map(Self::depth).max().unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! What cells are told apart by: listed values, listed numbers, or bands of equal width.
+//! Grouping keys: listed texts, listed numbers, or bands of equal width.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Column;
 
-/// How a column divides rows into cells. Which cells there are is public, whatever the rows hold: behind the listed ones
-/// comes one for everything else (bands have none: what lies outside of all belongs to the nearest, and a band that lies
-/// wholly beyond the column's bounds is no group) and one for rows whose cell is missing.
+/// The partition of rows into cells by one column. The cells are public and independent of the data: the listed ones,
+/// one for all other values, and one for missing values. Bands have no "other" cell: outliers go to the nearest band,
+/// and a band wholly outside the column's bounds is not shown as a group.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Key {
@@ -34,12 +34,12 @@ pub enum Key {
         first: i64,
         /// Number of bands.
         count: u32,
-        /// What a band is called: k times this.
+        /// Band k is labelled k times this factor.
         times: f64,
     },
 }
 
-/// What a group of the answer is called.
+/// The label of a group in an answer.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Label {
@@ -51,7 +51,7 @@ pub enum Label {
     Number(f64),
     /// The cell is missing: SQL's NULL.
     Missing,
-    /// Everything that is not shown by itself.
+    /// All values and groups that are not shown separately.
     Others,
 }
 
@@ -65,7 +65,7 @@ impl Key {
         }
     }
 
-    /// Number of cells, the last of which is for what is missing.
+    /// Returns the number of cells. The last is for missing values.
     pub fn cells(&self, columns: &BTreeMap<String, Column>) -> usize {
         match self {
             Self::Values { column } => columns.get(column).map_or(0, |c| c.values().len()) + 2,
@@ -78,7 +78,7 @@ impl Key {
     pub fn of_number(&self, number: f64) -> Option<usize> {
         match self {
             Self::Values { .. } => None,
-            // The sum takes the sign off a zero.
+            // Adding 0.0 normalises negative zero.
             Self::Numbers { values, .. } => {
                 values.binary_search_by(|value| value.total_cmp(&(number + 0.0))).ok()
             }
@@ -89,7 +89,7 @@ impl Key {
         }
     }
 
-    /// What a cell is called.
+    /// Returns a cell's label.
     pub fn label(&self, cell: usize, columns: &BTreeMap<String, Column>) -> Label {
         if cell + 1 >= self.cells(columns) {
             return Label::Missing;

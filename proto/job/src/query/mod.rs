@@ -1,12 +1,12 @@
-//! A question about many agencies' tables: what is counted at each, and what the answer is made of.
+//! Compiled queries over several agencies' tables: the sums that each agency computes, and the answer derived from
+//! them.
 //!
-//! Each agency turns its rows into a vector of sums ([`Layout`]), of which only the total over agencies is opened, with
-//! noise. The answer is a function of the question, that total and the number of agencies in it; whoever has these three
-//! can recompute it. Bounds, values and bands are public and are in the question: they come from what is known of a
-//! column and never from records. How much one row or person adds follows from the question ([`QuerySpec::norm`]) and
-//! is typed by nobody.
+//! Each agency turns its rows into a vector of sums ([`Layout`]), and only the noisy total is unmasked. The answer can
+//! be recomputed from the query, that total and the number of survivors. Bounds, values and bands are public parts of
+//! the query and never come from records. The sensitivity is derived from the query ([`QuerySpec::norm`]), never
+//! supplied by a user.
 //!
-//! Knows no SQL, no file and no agency.
+//! This module is independent of SQL and does no I/O.
 
 mod analysis;
 mod answer;
@@ -38,54 +38,53 @@ pub use tally::{Layout, MOST_SUMS, Measure, Moments, TableLayout, Tally};
 pub use time::{TimeField, TimePart, TimeUnit};
 pub use tributary_dp::Grid;
 
-/// A question.
+/// A compiled query.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QuerySpec {
-    /// What is read of each row, with how its cells are understood: columns by their names, and what is taken of days by
-    /// names of its own.
+    /// The columns that the query reads, with their types. Parts extracted from dates have names of their own.
     pub columns: BTreeMap<String, Column>,
-    /// Which rows the question is about; all without it.
+    /// The `WHERE` condition; all rows if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<Filter>,
-    /// What the rows of the answer are told apart by; one row without any.
+    /// The `GROUP BY` keys; without any, the answer has one row.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Key>,
-    /// What is summed within each group.
+    /// The tables of sums computed within each group.
     pub tables: Vec<Tally>,
-    /// What is shown of the sums.
+    /// The output columns, and their filtering and order.
     pub answer: Selection,
-    /// Whose presence is hidden: a person with all of their rows; without it a single row.
+    /// The privacy unit: a person with all their rows or, if absent, a single row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<Person>,
-    /// Standard deviation of the honest noise over what one unit can change. Only an analysis may have 0, for exact sums.
+    /// Standard deviation of the honest noise divided by the sensitivity. Only an analysis may have 0, for exact sums.
     pub noise_multiplier: f64,
     /// The statistical analysis that takes the place of `groups`, `tables` and `answer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub analysis: Option<Analysis>,
 }
 
-/// How the cells of a column are understood.
+/// The type and public domain of a column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Column {
-    /// Numbers. In sums one outside of the bounds counts as the nearer of them; conditions see it as it is.
+    /// A numeric column. Sums clamp values to the bounds; conditions use the original values.
     Number {
         /// Public lower bound.
         min: f64,
         /// Public upper bound.
         max: f64,
     },
-    /// Texts, of which these are told apart.
+    /// A text column with a public list of values.
     Text {
         /// The values.
         values: Vec<String>,
     },
-    /// Days or moments, as numbers: see [`TimePart::of`].
+    /// A date or timestamp, converted to a number; see [`TimePart::of`].
     Time {
         /// The column of the table.
         column: String,
-        /// What is taken of each.
+        /// The part to extract.
         part: TimePart,
         /// Public lower bound.
         min: f64,
@@ -94,25 +93,25 @@ pub enum Column {
     },
 }
 
-/// A person as the unit that is protected. What noise covers is that somebody is there at all: one row more of who is
-/// there anyway may push another one of theirs out, and change the sums by up to twice what a row adds.
+/// A person as the privacy unit. The noise hides a person's presence. Adding a row to an existing person may displace
+/// another of their rows, and so change the sums by up to twice one row's contribution.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Person {
-    /// Column that says whose a row is. A row that does not say it does not count.
+    /// The person identifier column. Rows without an identifier are ignored.
     pub column: String,
-    /// Most rows of one person that count in each table of sums. Of more, each agency draws them at random, anew for each
-    /// question. `u32::MAX` is for answers without noise: all of them count.
+    /// Maximum rows per person in each table of sums. If a person has more, the agency samples them afresh for each
+    /// query. `u32::MAX`, for answers without noise, keeps all rows.
     pub records: u32,
 }
 
 impl QuerySpec {
-    /// Columns of the table that it reads, each once, without that of persons.
+    /// Returns the distinct table columns that the query reads, except the person identifier.
     pub fn sources(&self) -> BTreeSet<&str> {
         self.columns.iter().map(|(name, column)| column.source(name)).collect()
     }
 
-    /// Whether its answer has a weighted sum or mean, which agencies know since manifest version 13.
+    /// Whether the answer has a weighted sum or mean, which needs manifest version 13.
     pub fn has_weighted_figures(&self) -> bool {
         let answer = &self.answer;
         let columns = answer.columns.iter().map(|output| &output.formula);
@@ -121,14 +120,14 @@ impl QuerySpec {
         columns.chain(order).chain(having).any(Formula::is_weighted)
     }
 
-    /// Whether it reads days, which agencies know since [`Version::WITH_DAYS`](crate::Version::WITH_DAYS).
+    /// Whether the query reads dates, which needs [`Version::WITH_DAYS`](crate::Version::WITH_DAYS).
     pub fn reads_days(&self) -> bool {
         self.columns.values().any(|column| matches!(column, Column::Time { .. }))
     }
 }
 
 impl Column {
-    /// The column of the table whose cells these are, for one that a question calls so.
+    /// Returns the underlying table column for the query column `name`.
     pub fn source<'a>(&'a self, name: &'a str) -> &'a str {
         match self {
             Self::Time { column, .. } => column,
@@ -136,7 +135,7 @@ impl Column {
         }
     }
 
-    /// The public bounds of its numbers, if it holds some.
+    /// Returns the public bounds of a numeric or time column.
     pub fn bounds(&self) -> Option<(f64, f64)> {
         match self {
             Self::Number { min, max } | Self::Time { min, max, .. } => Some((*min, *max)),
@@ -144,7 +143,7 @@ impl Column {
         }
     }
 
-    /// What one of its numbers is called, if that is no number.
+    /// Formats a value as a date or timestamp, if it represents one.
     fn name(&self, number: f64) -> Option<String> {
         match self {
             Self::Time { part, .. } => part.name(number),
@@ -152,7 +151,7 @@ impl Column {
         }
     }
 
-    /// The values that are told apart; of numbers none.
+    /// Returns the listed values of a text column; empty for other columns.
     pub fn values(&self) -> &[String] {
         match self {
             Self::Number { .. } | Self::Time { .. } => &[],
@@ -160,7 +159,7 @@ impl Column {
         }
     }
 
-    /// Whether a list is that of a column of truth values.
+    /// Whether the values are those of a boolean column.
     pub fn is_truth(values: &[String]) -> bool {
         values == ["false", "true"]
     }

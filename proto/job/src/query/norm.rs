@@ -1,25 +1,24 @@
-//! How much one protected unit adds to the vector of sums: what the noise has to hide, derived and never typed.
+//! The L2 sensitivity of a query, which is always derived and never supplied by a user.
 //!
-//! **A row** falls into one cell of each table whose conditions hold, and adds there 1 if rows are counted and, for each
-//! list of columns, either its products, each within [-1, 1], or 1 for what is missing. Tables whose conditions exclude
-//! each other never get the same row: so the square of the norm is the largest total over tables that one row can be in
-//! at once (`overlap.rs`).
+//! **A row** falls into one cell of each table whose conditions it meets. There it adds 1 if rows are counted and, for
+//! each column list, either its products (each in `[-1, 1]`) or 1 to the missing count. Tables with mutually exclusive
+//! conditions never share a row, so the squared norm is the largest total over tables that one row can reach at once
+//! (`overlap.rs`).
 //!
-//! **A person** may have any rows. Each table takes up to `records` of them by itself, in the worst case all in one cell:
-//! `records` times the norm of a row. Conditions that exclude each other do not help, since another row of the same
-//! person can be in the other table. Where persons are counted each adds 1 to a cell, in no more cells than `records` and
-//! than there are.
+//! **A person** may have arbitrary rows. Each table independently takes up to `records` of them, at worst all in one
+//! cell, which gives `records` times a row's norm. Exclusive conditions do not help, because different rows can reach
+//! different tables. In a person count, each person adds 1 to at most `records` cells, and to no more cells than exist.
 //!
-//! Beside other sums persons are counted in larger steps than 1: the noise has to hide many rows of a person there, and
-//! would drown a count that one person changes by 1.
+//! Next to other sums, person counts are scaled up. Otherwise the noise that hides a person's many rows would swamp a
+//! count that the person changes by only 1.
 //!
-//! Up to version 9 all tables had the same row, whatever their conditions, and a person was in `records` cells, however
-//! few there were. That was too much, and never too little.
+//! Up to version 9, every row was assumed to reach all tables, and every person `records` cells. That bound was
+//! conservative.
 
 use super::{Person, QuerySpec, Tally, overlap};
 use crate::version::Version;
 
-/// Most that a person adds.
+/// Maximum weight of a person in a person count.
 const HEAVIEST: u32 = 1 << 10;
 
 impl Tally {
@@ -31,12 +30,12 @@ impl Tally {
 }
 
 impl QuerySpec {
-    /// Largest L2 norm that one protected unit adds to the vector, where a count adds 1; rounded upwards.
+    /// Returns the L2 sensitivity in units of one count, rounded up.
     pub fn norm(&self, version: Version) -> f64 {
         (self.norm_squared(version) as f64).sqrt().next_up()
     }
 
-    /// Its square, which is a whole number.
+    /// Returns the squared sensitivity, which is an integer.
     pub fn norm_squared(&self, version: Version) -> u64 {
         let together = version.bounds_rows_together();
         let Some(person) = &self.person else {
@@ -74,7 +73,7 @@ impl QuerySpec {
         (sum(true), sum(false))
     }
 
-    /// What a person adds where persons are counted: as much as makes the square of the norm a quarter larger at most.
+    /// Returns a person's weight in person counts: the largest that raises the squared norm by at most a quarter.
     fn weight(&self, version: Version) -> u32 {
         let bounded = self.person.as_ref().filter(|person| person.records < u32::MAX);
         let Some(person) = bounded.filter(|_| version.bounds_rows_together()) else { return 1 };
@@ -83,7 +82,7 @@ impl QuerySpec {
         u32::try_from(most.isqrt()).unwrap_or(u32::MAX).clamp(1, HEAVIEST)
     }
 
-    /// The question as agencies that know a version count it, and as its answer is read.
+    /// Sets the person weights that this manifest version uses for counting and for decoding the answer.
     #[must_use]
     pub fn weighed(mut self, version: Version) -> Self {
         let weight = self.weight(version);
@@ -132,7 +131,7 @@ mod tests {
         assert_eq!(norm(&[correlation, mean]), 6 + 2);
     }
 
-    /// The noise of three counts by port was that of three times as many rows.
+    /// Three counts with exclusive conditions need only the noise of one.
     #[test]
     fn conditions_that_exclude_each_other_share_a_norm() {
         let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
@@ -140,7 +139,7 @@ mod tests {
         let mut spec = QuerySpec { tables: tables.to_vec(), groups: Vec::new(), ..by_port() };
         let norms = |spec: &QuerySpec| [Version::NEWEST, BEFORE].map(|v| spec.norm_squared(v));
         assert_eq!(norms(&spec), [1, 3]);
-        // Somebody's rows may be at each of them.
+        // A person may have rows at every agency.
         spec.person = Some(Person { column: "who".into(), records: 1 });
         assert_eq!(norms(&spec), [3, 3]);
         spec.person = None;
@@ -157,14 +156,14 @@ mod tests {
             [Version::NEWEST, BEFORE].map(|version| spec.norm_squared(version))
         };
         assert_eq!(norms(spec(), 16, std::slice::from_ref(&persons)), [1, 16]);
-        // Three ports, others and what is missing.
+        // Three ports, one group for unlisted values and one for missing values.
         assert_eq!(norms(by_port(), 16, std::slice::from_ref(&persons)), [5, 16]);
         assert_eq!(norms(by_port(), 3, std::slice::from_ref(&persons)), [3, 3]);
         let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
         assert_eq!(norms(by_port(), 3, &[mean, persons]), [2 * 9 + 3; 2]);
     }
 
-    /// Beside 16 rows of a person the noise of 16 rows was in a count that one person changes by 1.
+    /// With 16 rows per person, an unweighted person count would carry the noise of 16 rows.
     #[test]
     fn persons_are_counted_in_steps_that_noise_does_not_drown() {
         let persons = Tally { persons: true, ..rows() };

@@ -1,18 +1,17 @@
-//! Which tables of sums one row can be in at once, by their conditions.
+//! Finds which tables of sums one row can reach at once, by branch and bound over their conditions.
 //!
-//! Rows are looked for column by column: what kind of cell each has (`possible.rs`) decides which tables may have the row,
-//! while whatever columns are still open may hold is held possible. So at every step these are never fewer tables than
-//! those that have such a row, and wherever the search ends the result is an upper bound by construction; it is exact
-//! where [`EFFORT`] suffices. Columns are taken for independent of each other, which can only add rows that do not exist.
+//! The search fixes one column at a time to a class of values (`possible.rs`) and treats the remaining columns as
+//! unconstrained. Every step therefore gives an upper bound, and the result is exact if [`EFFORT`] suffices. Columns
+//! are assumed independent, which can only overestimate.
 //!
-//! All parties of a job compute this: the order of the search and its effort belong to version 10 of the manifest.
+//! All parties compute this, so the search order and budget are part of manifest version 10.
 
 use std::cmp::Reverse;
 
 use super::Filter;
 use super::possible::{Columns, Condition};
 
-/// Conditions that are looked at before the rest is held possible: some hundredths of a second.
+/// Maximum condition evaluations before the search settles for its upper bound; a few hundredths of a second.
 const EFFORT: usize = 1 << 22;
 
 /// The largest total weight of tables, each with its condition, that one row can be in. `common` has to hold for all of
@@ -21,7 +20,7 @@ pub(super) fn heaviest(common: Option<&Filter>, tables: &[(Option<&Filter>, u64)
     heaviest_within(EFFORT, common, tables)
 }
 
-/// Whether there can be a row with this condition. Where that takes too long to find out it is held possible.
+/// Whether the condition is satisfiable. Returns true if the search budget runs out.
 pub fn is_possible(condition: Option<&Filter>) -> bool {
     heaviest(condition, &[(None, 1)]) > 0
 }
@@ -46,17 +45,17 @@ fn heaviest_within(
     search.heaviest
 }
 
-/// A row whose cells are fixed one after the other.
+/// The search state: a row whose cells are fixed one by one.
 struct Search {
     common: Condition,
     tables: Vec<(Condition, u64)>,
-    /// The kinds of each column's cells.
+    /// The value classes of each column.
     kinds: Vec<Vec<usize>>,
-    /// Conditions of all tables.
+    /// Total number of conditions, the cost of one bound.
     size: usize,
     row: Vec<Option<usize>>,
     effort: usize,
-    /// Weight of the tables of the heaviest row so far.
+    /// The largest total weight found so far.
     heaviest: u64,
 }
 
@@ -71,7 +70,7 @@ impl Search {
         having.fold(0, |sum, (_, weight)| sum.saturating_add(*weight))
     }
 
-    /// The bound for each kind of a column's cells, the largest first; `None` where that is too much to look at.
+    /// Returns the bound for each value class of a column, largest first; `None` if the budget is exhausted.
     fn bounds(&mut self, column: usize) -> Option<Vec<(u64, usize)>> {
         let kinds = self.kinds.get(column)?.clone();
         self.effort = self.effort.checked_sub(kinds.len().saturating_mul(self.size))?;
@@ -91,7 +90,7 @@ impl Search {
         }
     }
 
-    /// The columns, those first that say most about which tables have a row.
+    /// Orders the columns, most constraining first.
     fn order(&mut self) -> Vec<usize> {
         let largest = |bounds: Vec<(u64, usize)>| bounds.first().map_or(0, |(bound, _)| *bound);
         let columns = 0..self.kinds.len();
@@ -101,7 +100,7 @@ impl Search {
         order.into_iter().map(|(_, column)| column).collect()
     }
 
-    /// Looks for a heavier row among those with the cells that are fixed, of which none is above `bound`.
+    /// Searches the completions of the partial row, whose weights are at most `bound`.
     fn look(&mut self, open: &[usize], bound: u64) {
         if bound <= self.heaviest {
             return;
@@ -110,7 +109,7 @@ impl Search {
             let bounds = self.bounds(*column)?;
             Some((*column, open, bounds))
         });
-        // The row is complete, or there was too much to look at.
+        // The row is complete, or the budget is exhausted.
         let Some((column, open, bounds)) = next else {
             self.heaviest = bound;
             return;
@@ -135,7 +134,7 @@ mod tests {
 
     const PORTS: [&str; 3] = ["a", "b", "c"];
 
-    /// What a condition says of a row, once more and cell by cell.
+    /// A reference implementation of evaluating a condition on a row.
     fn holds(filter: &Filter, row: &Row) -> Truth {
         let place = |column: &str| usize::from(column.ends_with('2'));
         let text = |column: &str| row.0[place(column)];
@@ -199,7 +198,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the conditions are, the heaviest row is found; in a hurry one that is no lighter.
+        /// The search finds the exact maximum, or an upper bound if its budget is small.
         #[test]
         fn no_row_is_heavier_and_some_row_is_as_heavy(
             common in prop::option::of(filters()),
@@ -222,7 +221,7 @@ mod tests {
         }
     }
 
-    /// The largest question that is accepted, or worse, has its answer before anybody waits.
+    /// The search ends quickly even for the largest accepted query.
     #[test]
     fn a_question_of_all_columns_ends() {
         let above = |at: usize, to: usize| Filter::Compare {

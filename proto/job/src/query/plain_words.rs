@@ -1,23 +1,23 @@
-//! A question in plain words, for the data steward who has to answer for it.
+//! Describes a query in plain language for the data steward who approves it.
 //!
-//! Names and values come from whoever asks. Those that could be taken for words of the sentence around them, or that a
-//! terminal would not show as they are, stand in quotation marks.
+//! Names and values are untrusted. They are quoted if they could be mistaken for part of the sentence or contain
+//! unprintable characters.
 
 use std::borrow::Cow;
 
 use super::{Column, Comparison, Filter, Key, Moments, Person, QuerySpec, Tally};
 use crate::version::Version;
 
-/// Most values of a list that are named.
+/// Maximum number of list values that are shown.
 const NAMED: usize = 12;
 
 impl QuerySpec {
-    /// Describes the question or analysis as these agencies are asked it. The last line says what leaves an agency.
+    /// Describes the query or analysis for these agencies. The last line states what leaves an agency.
     pub fn describe(&self, agencies: &[String]) -> Vec<String> {
         self.describe_analysis(agencies).unwrap_or_else(|| self.in_words())
     }
 
-    /// What is asked, and what leaves the agency: a line for each table of sums, and one for all.
+    /// Describes a query, with one line per table of sums and a final line on what leaves the agency.
     pub fn in_words(&self) -> Vec<String> {
         let rows = match &self.filter {
             Some(filter) => format!("rows where {}", self.condition(filter)),
@@ -85,10 +85,10 @@ impl QuerySpec {
         sums.join(", ")
     }
 
-    /// What a column is called in a sentence.
+    /// Returns a column's display name.
     fn name<'a>(&'a self, column: &'a str) -> Cow<'a, str> {
         match self.columns.get(column) {
-            // A whole day or moment is called like its column.
+            // A complete date or timestamp keeps its column's name.
             Some(Column::Time { column: of, part, .. }) if of != column => {
                 Cow::Owned(format!("the {} of {}", part.in_words(), quoted(of)))
             }
@@ -96,7 +96,7 @@ impl QuerySpec {
         }
     }
 
-    /// The column that a power is of, with its bounds.
+    /// Returns the column that a power refers to, with its bounds.
     fn number(&self, columns: &[String], powers: &[u8; 2]) -> String {
         let Some(name) = columns.get(usize::from(powers.first() == Some(&0))) else {
             return String::new();
@@ -132,7 +132,7 @@ impl QuerySpec {
 }
 
 impl Person {
-    /// Which rows of each person count in an answer, for its reader.
+    /// Describes which rows of each person an answer counts.
     pub fn in_words(&self, version: Version) -> String {
         let rows = match self.records {
             1 => "1 row of each person counts".to_owned(),
@@ -170,7 +170,7 @@ impl QuerySpec {
                 let to = name.unwrap_or_else(|| to.to_string());
                 format!("{} {} {to}", self.name(column), is.in_words())
             }
-            // All of them: the one that matters may be the last.
+            // List all values, because the last one may be the one that matters.
             Filter::In { column, values } => {
                 let values: Vec<_> = values.iter().map(|value| quoted(value)).collect();
                 format!("{} is {}", self.name(column), values.join(", "))
@@ -192,7 +192,7 @@ impl Comparison {
     }
 }
 
-/// A name or value as it is if it is one plain word.
+/// Quotes a name or value unless it is one plain word.
 fn quoted(text: &str) -> Cow<'_, str> {
     let is_plain =
         |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-' | '.');
@@ -202,7 +202,7 @@ fn quoted(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// The first values and how many there are more.
+/// Formats the first values and the number of remaining ones.
 fn list<'a>(values: impl ExactSizeIterator<Item = &'a str>) -> String {
     let more = values.len().saturating_sub(NAMED);
     let named = values.take(NAMED).map(quoted).collect::<Vec<_>>().join(", ");
@@ -249,7 +249,7 @@ mod tests {
         let reader = [1, 5].map(|records| who(records).in_words(Version::NEWEST));
         let expected = ["1 row of each person counts, ", "5 rows of each person count at most, "];
         assert_eq!(reader, expected.map(|words| format!("{words}drawn at random")));
-        // Nobody knows who has answered an older question how.
+        // Under older manifest versions, it is unknown how each agency selected a person's rows.
         assert!(!who(1).in_words(Version::WITH_ROOM).contains("random"));
     }
 
@@ -289,7 +289,7 @@ mod tests {
         let values: Vec<String> = (0..40).map(|i| i.to_string()).collect();
         let text = list(values.iter().map(String::as_str));
         assert!(text.ends_with("11 and 28 more"), "{text}");
-        // Not where they say which rows are asked about.
+        // Values in a row filter are never abbreviated.
         let all = values.join(", ");
         let filter = Filter::In { column: "x".into(), values };
         assert_eq!(spec().condition(&filter), format!("x is {all}"));

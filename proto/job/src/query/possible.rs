@@ -1,10 +1,9 @@
-//! What a condition may say of a row of which only some cells are known.
+//! Abstract evaluation of a condition on a row of which only some cells are known.
 //!
-//! Conditions compare cells with constants. So of each column's cells there are but a few kinds that they tell apart: one
-//! that is missing, each text that is asked for and any other, each number that is compared with and those between. Of a
-//! cell that is not known every kind is held possible, and of two conditions every pair of what they may say: *yes*, *no*
-//! and *unknown* are followed apart, as `NOT` needs it. So what a condition says of a row is always among what it may
-//! say.
+//! Conditions compare cells with constants, so each column has only a few distinguishable classes (kinds) of values:
+//! missing, each mentioned text, any other text, each mentioned number and the gaps between them. An unknown cell may
+//! be in any class, and subconditions are treated as independent. True, false and unknown are tracked separately, as
+//! `NOT` requires. The result always contains the condition's actual truth value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +17,7 @@ struct Constants<'a> {
     numbers: Vec<f64>,
 }
 
-/// What all comparisons are about: each column with its place, its constants, and what each comparison says of its cells.
+/// For each column, the constants that it is compared with and each comparison's truth table.
 #[derive(Default)]
 pub(super) struct Columns<'a> {
     constants: BTreeMap<&'a str, Constants<'a>>,
@@ -26,7 +25,7 @@ pub(super) struct Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    /// Those of all these conditions.
+    /// Collects the columns and constants of the conditions.
     pub(super) fn of(filters: impl Iterator<Item = &'a Filter>) -> Self {
         let mut columns = Self::default();
         filters.for_each(|filter| columns.collect(filter));
@@ -52,7 +51,7 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// The kinds of each column's cells that the conditions compiled so far tell apart.
+    /// Returns, for each column, the value classes that the compiled conditions distinguish.
     pub(super) fn kinds(&self) -> Vec<Vec<usize>> {
         let of_column = |column: &&str| {
             let said = self.said.get(column).map(Vec::as_slice).unwrap_or_default();
@@ -68,8 +67,8 @@ impl<'a> Columns<'a> {
 }
 
 impl Constants<'_> {
-    /// What a comparison says of each kind of cell: one that is missing, any other text, each text that is asked for, and
-    /// the numbers before, at and behind each constant.
+    /// Returns a comparison's truth value for each class: missing, any other text, each mentioned text, and the numbers
+    /// below, at and above each constant.
     fn truths(&self, filter: &Filter) -> Vec<Truth> {
         let place = |to: &f64| 2 * self.numbers.partition_point(|number| number < to) + 1;
         let numbers = 0..=2 * self.numbers.len();
@@ -116,7 +115,7 @@ impl Possible {
         }
     }
 
-    /// Whether both hold, where neither says anything about the other.
+    /// The conjunction of two independent conditions.
     fn and(self, other: Self) -> Self {
         let may_hold = |one: Self| one.yes | one.unknown;
         Self {
@@ -136,12 +135,12 @@ pub(super) enum Condition {
     All(Vec<Condition>),
     Any(Vec<Condition>),
     Not(Box<Condition>),
-    /// On the column at a place: what it says of each kind, and what of all.
+    /// A test of one column: its index, its truth value per class, and the union of those values.
     Cell(usize, Vec<Truth>, Possible),
 }
 
 impl Condition {
-    /// `columns` are those of this filter, too; always true without one.
+    /// Compiles a filter whose constants are already in `columns`; `None` is always true.
     pub(super) fn of<'a>(filter: Option<&'a Filter>, columns: &mut Columns<'a>) -> Self {
         let mut all = |parts: &'a [Filter]| {
             parts.iter().map(|part| Self::of(Some(part), columns)).collect::<Vec<_>>()
@@ -167,13 +166,13 @@ impl Condition {
         }
     }
 
-    /// What it may say of a row of which the kinds of some cells are known, each at its column's place.
+    /// Returns the possible truth values for a partial row, given as an optional class per column.
     pub(super) fn possible(&self, row: &[Option<usize>]) -> Possible {
         match self {
             Self::All(parts) => {
                 parts.iter().fold(Possible::YES, |all, part| all.and(part.possible(row)))
             }
-            // One holds unless none does.
+            // By De Morgan's law.
             Self::Any(parts) => {
                 let none = |all: Possible, part: &Self| all.and(part.possible(row).not());
                 parts.iter().fold(Possible::YES, none).not()

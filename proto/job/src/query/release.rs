@@ -1,4 +1,4 @@
-//! From a question to its release: what noise hides how much one unit adds.
+//! Derives the privacy mechanism's parameters for a query.
 
 use tributary_dp::{NoiseScope, ReleaseParameters};
 use tributary_secagg::Thresholds;
@@ -7,8 +7,7 @@ use super::QuerySpec;
 use crate::version::Version;
 
 impl QuerySpec {
-    /// The parameters of the question's one release under a version of the manifest, for agencies of which none has
-    /// declared more than `most_rows`.
+    /// Returns the parameters of the query's single release. `max_rows` is the largest declared record count.
     pub fn release(
         &self,
         thresholds: &Thresholds,
@@ -17,7 +16,7 @@ impl QuerySpec {
     ) -> ReleaseParameters {
         ReleaseParameters {
             clip_norm: self.norm(version),
-            // Of a question that cannot be counted nothing can be released.
+            // A query without a valid layout has nothing to release.
             dimension: self.layout().map_or(0, |layout| layout.len()),
             noise_multiplier: self.noise_multiplier,
             sampling_rate: 1.0,

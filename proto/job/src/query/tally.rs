@@ -1,18 +1,18 @@
-//! A table of sums at an agency: what a row adds to its cell, and where each sum is in the vector that is sent.
+//! A query's tables of sums: each row's contribution, and the layout of the vector.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Filter, Key, QuerySpec};
 
-/// Most sums of any vector, 32 MiB at each agency. A question with noise may have fewer, see
+/// Maximum length of any query vector, 32 MiB at each agency. Queries with noise have a lower limit; see
 /// [`MAX_CELLS`](super::MAX_CELLS).
 pub const MOST_SUMS: usize = 1 << 22;
 
-/// One table. A row that counts falls into one of its cells and adds each measure there.
+/// One table of sums. Each selected row falls into one cell and adds its measures there.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tally {
-    /// Which rows count, of those that the question is about; all without it.
+    /// A row filter in addition to the query's; all rows if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<Filter>,
     /// Divides each group of the answer further, for a quantile.
@@ -24,11 +24,11 @@ pub struct Tally {
     /// Whether rows are counted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rows: bool,
-    /// What else is summed, each list of columns once.
+    /// Further sums, with each column list at most once.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moments: Vec<Moments>,
-    /// What a person adds where persons are counted: see [`QuerySpec::weighed`]. In no text, since it follows from the rest
-    /// of the question; 0 is 1.
+    /// A person's weight in a person count; see [`QuerySpec::weighed`]. It is derived from the query and not
+    /// serialised; 0 means 1.
     #[serde(skip)]
     pub weight: u32,
 }
@@ -47,7 +47,7 @@ pub struct Moments {
 /// One number that a row adds to its cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measure<'a> {
-    /// 1.
+    /// The constant 1, which counts rows.
     Rows,
     /// 1 if any of these columns is missing, else 0.
     Missing(&'a [String]),
@@ -55,8 +55,7 @@ pub enum Measure<'a> {
     Product(&'a [String], [u8; 2]),
 }
 
-/// Where the sums of a question are in its vector: group after group, in each table after table, band after band,
-/// measure after measure.
+/// The layout of a query's vector: `[group][table][band][measure]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     /// Cells of each of the answer's keys; the last key varies fastest.
@@ -69,10 +68,10 @@ pub struct Layout {
     pub width: usize,
 }
 
-/// Where a table stands within a group.
+/// A table's position within a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableLayout {
-    /// Its first sum.
+    /// Offset of the table's first sum.
     pub at: usize,
     /// Number of bands; 1 without any.
     pub bands: usize,
@@ -81,7 +80,7 @@ pub struct TableLayout {
 }
 
 impl Tally {
-    /// What a row adds, in the order of the vector.
+    /// Iterates over a row's contributions, in vector order.
     pub fn measures(&self) -> impl Iterator<Item = Measure<'_>> {
         let rows = self.rows.then_some(Measure::Rows);
         let moments = self.moments.iter().flat_map(|Moments { columns, products }| {
@@ -98,15 +97,15 @@ impl Layout {
         self.groups * self.width
     }
 
-    /// Whether there is nothing in it, which no question comes to.
+    /// Whether the vector is empty, which never holds for a valid query.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
 impl QuerySpec {
-    /// Where each sum stands; `None` if there is nothing to sum, or more than [`MOST_SUMS`]: so whoever makes room for
-    /// the sums of an unchecked question makes little.
+    /// Returns the layout; `None` if it is empty or exceeds [`MOST_SUMS`], which bounds allocations for an unvalidated
+    /// query.
     pub fn layout(&self) -> Option<Layout> {
         let keys: Vec<usize> = self.groups.iter().map(|key| key.cells(&self.columns)).collect();
         let groups = keys.iter().try_fold(1_usize, |all, cells| all.checked_mul(*cells))?;

@@ -1,4 +1,4 @@
-//! Questions that the tests of this folder start from, and what a question may not be.
+//! Query fixtures for this folder's tests, and tests of query validation.
 
 use proptest::prelude::*;
 
@@ -132,7 +132,7 @@ fn every_mistake_is_named_at_once() {
         ("more than", problems(&|spec| spec.groups = vec![bands(1.0); 4])),
         ("counts no rows", problems(&|spec| spec.tables[0].rows = false)),
         (
-            "only numbers",
+            "only numeric columns",
             problems(&|spec| {
                 spec.tables[0].moments.push(moments(&["port"], &[[1, 0]]));
             }),
@@ -144,7 +144,7 @@ fn every_mistake_is_named_at_once() {
             }),
         ),
         (
-            "who they are",
+            "has no person column",
             problems(&|spec| {
                 spec.tables.push(Tally { persons: true, rows: true, ..Tally::default() });
             }),
@@ -177,7 +177,7 @@ fn every_mistake_is_named_at_once() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever is in a question that arrives, checking it and answering it ends in a result.
+    /// Validating and answering an arbitrary query never panics.
     #[test]
     fn no_question_panics(
         first in any::<i64>(), count in any::<u32>(), width in any::<f64>(), table in 0..3_u32,

@@ -1,26 +1,26 @@
-//! Days and moments as numbers: what a question takes of each, and what such a number is called in an answer.
+//! Converts dates and timestamps to numbers for queries, and formats those numbers in answers.
 //!
-//! A day is compared, listed and divided as a number is, so that conditions, groups and sums need no second way. All clocks
-//! are those on the wall at the agency.
+//! Conditions, groups and sums can then treat dates like any numeric column. All times are the agency's local
+//! wall-clock times.
 
 use serde::{Deserialize, Serialize};
 use tributary_value::calendar::{Civil, DAY, Moment};
 
-/// What is taken of a day or moment.
+/// The part of a date or timestamp that a query uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimePart {
-    /// The unit that it lies in: how many of these after 1970-01-01.
+    /// Truncation to a unit, as the number of units since 1970-01-01.
     Unit(TimeUnit),
     /// A number that repeats: the month of a year, the hour of a day.
     Field(TimeField),
 }
 
-/// A length of time that calendars know.
+/// A calendar unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimeUnit {
-    /// A second, the finest that is told apart.
+    /// A second, the finest resolution.
     Second,
     /// A minute.
     Minute,
@@ -28,7 +28,7 @@ pub enum TimeUnit {
     Hour,
     /// A day.
     Day,
-    /// Seven days from Monday on.
+    /// A week that starts on Monday.
     Week,
     /// A month.
     Month,
@@ -67,7 +67,7 @@ pub enum TimeField {
 }
 
 impl TimePart {
-    /// The number that this is of a moment; a day alone counts as its beginning.
+    /// Extracts this part from a timestamp. A date without a time counts as midnight.
     #[must_use]
     pub fn of(self, moment: Moment) -> i64 {
         match self {
@@ -76,7 +76,7 @@ impl TimePart {
         }
     }
 
-    /// What a number is called that is no number to people: the beginning of its unit.
+    /// Formats a truncated value as the start of its unit; `None` for fields.
     #[must_use]
     pub fn name(self, number: f64) -> Option<String> {
         match self {
@@ -85,7 +85,7 @@ impl TimePart {
         }
     }
 
-    /// Whether a moment is the beginning of its unit.
+    /// Whether a timestamp is at the start of its unit.
     #[must_use]
     pub fn begins(self, moment: Moment) -> bool {
         let seconds = moment.seconds.filter(|seconds| *seconds > 0);
@@ -100,7 +100,7 @@ impl TimePart {
         }
     }
 
-    /// The least and the largest number for moments between two.
+    /// Returns the minimum and maximum value for timestamps from `first` to `last`.
     #[must_use]
     pub fn bounds(self, first: Moment, last: Moment) -> (i64, i64) {
         match self {
@@ -109,7 +109,7 @@ impl TimePart {
         }
     }
 
-    /// Whether a day without a time says what it is.
+    /// Whether a date without a time determines this part.
     #[must_use]
     pub fn is_of_days(self) -> bool {
         use TimeUnit::{Hour, Minute, Second};
@@ -120,7 +120,7 @@ impl TimePart {
         )
     }
 
-    /// For a sentence: `month of the year`.
+    /// Returns a description such as `month of the year`.
     #[must_use]
     pub fn in_words(self) -> &'static str {
         match self {
@@ -170,7 +170,7 @@ impl TimeUnit {
         }
     }
 
-    /// The first moment of a unit. What lies before the year 1 or after 9999 is none that a calendar has.
+    /// Returns the start of a unit. Years outside 1 to 9999 give an invalid date.
     fn beginning(self, number: i64) -> Moment {
         let of_months = |months: i64| {
             let (year, month) = (1970 + months.div_euclid(12), months.rem_euclid(12) as u32 + 1);
@@ -235,7 +235,7 @@ impl TimeField {
     }
 }
 
-/// A moment as SQL writes it: with a blank before the time.
+/// Formats a timestamp as in SQL, with a space before the time.
 fn written(moment: Moment) -> String {
     moment.to_string().replace('T', " ")
 }
@@ -248,7 +248,7 @@ mod tests {
         Moment::parse(text).unwrap()
     }
 
-    /// By DuckDB: `date_trunc`, and `extract` of the same moments.
+    /// The expected values come from DuckDB's `date_trunc` and `extract`.
     #[test]
     fn parts_are_those_of_other_calendars() {
         use TimeUnit::{Day, Hour, Minute, Month, Quarter, Second, Week, Year};

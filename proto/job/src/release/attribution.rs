@@ -1,4 +1,4 @@
-//! A round of attribution: what each agency's records do to the gap between two groups, beside its name.
+//! The attribution operation: each named agency's influence on the gap between two groups.
 
 use tributary_dp::ReleaseParameters;
 

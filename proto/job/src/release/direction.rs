@@ -1,4 +1,4 @@
-//! A round of direction: how the gap between two groups moves with what the model was trained on.
+//! The direction operation: how the gap between two groups depends on the training data.
 
 use super::fairness::keep;
 use super::outline::{Derived, Outline};
@@ -11,7 +11,7 @@ use crate::plan::Plan;
 pub(super) struct Direction;
 
 impl Kind for Direction {
-    /// All units take part, those that are held out, too.
+    /// All units take part, including held-out ones.
     fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let noise = job.spec.fairness.as_ref()?.noise_multiplier * FURTHER_NOISE;
         let (dimension, attempts) = (Sum::coordinates(job.spec)?, u32::from(job.max_attempts));

@@ -1,7 +1,5 @@
-//! A round of fairness: counts of held-out records by group, label and prediction. What follows from it for the job:
-//! whether two more rounds explain what it has found.
-//!
-//! Follows from the plan and a state alone. Knows no rounds of the protocol and no records.
+//! The fairness operation, which counts held-out records by group, label and prediction. Its verdict determines whether
+//! the direction and attribution rounds follow.
 
 use super::outline::{Derived, Outline};
 use super::{Kind, Operation, Reach, Round};
@@ -37,14 +35,13 @@ pub(super) fn holdout(job: &Outline<'_>) -> f64 {
     job.spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout)
 }
 
-/// The model stays as it is, and the state carries the sum: whether the job goes on, and what it sums next, follows from
-/// it.
+/// Stores the sum in the state and leaves the model unchanged. The sum determines whether and how the job continues.
 pub(super) fn keep(round: &Round<'_>, next: &mut ModelState) {
     next.completed += 1;
     next.kept_sums.get_or_insert_default().push(round.sum.to_vec());
 }
 
-/// What follows from the fairness round of a job, if it has one.
+/// Builds the job's fairness gate, if it has one.
 pub(crate) fn gate(spec: &JobSpec, planned: &[OperationPlan], n: u16) -> Option<Gate> {
     let asked = spec.fairness.as_ref()?;
     let round = planned.iter().find(|planned| planned.operation == Operation::Fairness)?;
@@ -53,13 +50,13 @@ pub(crate) fn gate(spec: &JobSpec, planned: &[OperationPlan], n: u16) -> Option<
         groups: spec.data.groups.clone(),
         scale: round.scale(),
         sigma: round.noise_in_units(usize::from(n)),
-        // Several records of a unit add their mean.
+        // A unit with several records contributes their mean.
         weight: 1.0,
     })
 }
 
 impl Plan {
-    /// What the round of fairness computes; `None` if the job has none.
+    /// Returns the plan of the fairness round, if the job has one.
     #[must_use]
     pub fn fairness(&self) -> Option<&OperationPlan> {
         self.of(Operation::Fairness)
@@ -74,11 +71,11 @@ impl Plan {
         state.completed < self.rounds && judged.is_some_and(|(gate, sum)| !gate.leaves_a_gap(sum))
     }
 
-    /// Whether a state that a peer sent, or that was stored, can be one of this job: as many sums as its rounds of fairness
-    /// have had, and none after they had ended it.
+    /// Checks that a received or stored state has one sum per completed fairness round, and none after the verdict
+    /// ended the job.
     ///
     /// # Errors
-    /// What does not fit.
+    /// A description of the mismatch.
     pub fn check_fairness(&self, state: &ModelState) -> Result<(), StateError> {
         let refuse = |text: &str| Err(StateError(text.to_owned()));
         let (gate, sums) = match (&self.gate, &state.kept_sums) {
@@ -86,27 +83,27 @@ impl Plan {
                 return Ok(());
             }
             _ if self.is_analysis => {
-                return refuse("other sums than the rounds of its analysis have had");
+                return refuse("sums that do not match the rounds of its analysis");
             }
             (None, None) => return Ok(()),
             (Some(gate), Some(sums)) => (gate, sums),
-            (None, Some(_)) => return refuse("sums about fairness, in a job without any"),
-            (Some(_), None) => return refuse("no sums about fairness, in a job that has them"),
+            (None, Some(_)) => return refuse("fairness sums, in a job without any"),
+            (Some(_), None) => return refuse("no fairness sums, in a job that has them"),
         };
         let lengths = self.check_lengths().into_iter();
         let fits = sums.iter().zip(lengths).all(|(sum, length)| sum.len() == length);
         if sums.len() != self.schedule.checks_in(state.completed) as usize || !fits {
-            return refuse("other sums about fairness than its rounds have had");
+            return refuse("fairness sums that do not match its rounds");
         }
         match sums.as_slice() {
             [first, _, ..] if !gate.leaves_a_gap(first) => {
-                refuse("rounds after its verdict on fairness had ended the job")
+                refuse("rounds after its fairness verdict had ended the job")
             }
             _ => Ok(()),
         }
     }
 
-    /// Values of the sums that a state carries of these rounds, in order.
+    /// Returns the lengths of the fairness or analysis sums that a state stores, in order.
     pub(crate) fn check_lengths(&self) -> Vec<usize> {
         if self.is_analysis {
             return vec![self.main.vector_len as usize; self.rounds as usize];
@@ -120,12 +117,12 @@ impl Plan {
         self.in_units(Operation::Direction, state.kept_sums.as_ref()?.get(1)?)
     }
 
-    /// The same of the attribution round.
+    /// Returns the attribution round's sum in real units, with its noise standard deviation.
     pub(crate) fn attribution_sum(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
         self.in_units(Operation::Attribution, state.kept_sums.as_ref()?.get(2)?)
     }
 
-    /// With the noise of the whole roster: fewer agencies make less.
+    /// Converts a sum to real units. The noise assumes the full roster, which is an upper bound.
     fn in_units(&self, kind: Operation, sum: &[i64]) -> Option<(Vec<f64>, f64)> {
         let planned = self.of(kind)?;
         let values = sum.iter().map(|value| *value as f64 / planned.scale()).collect();

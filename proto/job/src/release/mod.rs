@@ -1,6 +1,5 @@
-//! The kinds of releases: what a secure round sums and what follows from its sum, each in a file of its own.
-//!
-//! Knows no records and no rounds of the protocol.
+//! The operations of a job, one per module: how each is planned and how its sum updates the state. This module is
+//! independent of records and of the round protocol.
 
 mod analysis;
 mod attribution;
@@ -25,35 +24,35 @@ use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
 use outline::Derived;
 
-/// What a kind of release does.
+/// The behaviour of an operation.
 trait Kind {
-    /// Size, bound, noise and number of its releases; `None` if the job has none.
+    /// Plans the vector length, sensitivity, noise and number of releases; `None` if the job lacks this operation.
     fn plan(&self, job: &Outline<'_>) -> Option<Derived>;
 
-    /// What a round's sum makes of the state; `next` is that before it.
+    /// Applies a round's sum to `next`, which starts as a copy of the previous state.
     fn apply(&self, round: &Round<'_>, next: &mut ModelState);
 
     /// How much of the state [`Kind::apply`] needs.
     fn reach(&self, plan: &Plan) -> Reach;
 }
 
-/// What a round does to those vectors of a state that are as long as the model.
+/// How a round accesses the state's model-sized vectors.
 pub(crate) enum Reach {
-    /// Nothing, but that an evaluation may keep the parameters as the best.
+    /// No access, except that an evaluation may keep the parameters as the best.
     Outline,
     /// Moves each coordinate by its own sum: [`training::step`].
     Coordinates,
-    /// Anything.
+    /// Arbitrary access to the whole state.
     Whole,
 }
 
-/// A round whose sum is open.
+/// A round whose sum has been unmasked.
 #[derive(Clone, Copy)]
 pub(crate) struct Round<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) spec: &'a JobSpec,
     pub(crate) operation: &'a OperationPlan,
-    /// The state before it.
+    /// The state before the round.
     pub(crate) state: &'a ModelState,
     /// Signed integers, as many as planned.
     pub(crate) sum: &'a [i64],
@@ -62,7 +61,7 @@ pub(crate) struct Round<'a> {
 }
 
 impl Operation {
-    /// The one place of this crate that tells apart what the kinds do.
+    /// Dispatches to the operation's implementation. No other place in this crate does so.
     fn kind(self) -> &'static dyn Kind {
         match self {
             Self::Training => &training::Training,
@@ -89,7 +88,8 @@ impl Operation {
 }
 
 impl OperationPlan {
-    /// Whether [`OperationPlan::remarks`] may have any. Of training it has none, and that sum is as long as the model.
+    /// Whether [`OperationPlan::remarks`] can return warnings. Training has none, so its model-sized sum need not be
+    /// loaded.
     #[must_use]
     pub fn may_have_remarks(&self) -> bool {
         self.operation == Operation::Statistics || !self.has_room()

@@ -1,5 +1,5 @@
-//! From a job's public numbers to the plans of its kinds of rounds: each kind names size, bound and noise, and the
-//! mechanism follows.
+//! Derives the plans of a job's operations. Each operation supplies its vector length, sensitivity and noise
+//! multiplier, which determine the mechanism.
 
 use tributary_dp::{
     Encoding, JobPrivacy, Mechanism, Part, Planned, Release, ReleaseParameters, Unit,
@@ -15,36 +15,35 @@ use crate::release::schedule::Schedule;
 use crate::spec::JobSpec;
 use crate::version::{Version, has_parts};
 
-/// Records of a table up to which a plain sum is within [`FLOAT_ERROR`], and which statistics and evaluations are about
-/// as a whole. Of larger tables they take a sample of about so many: enough for means and rates, and less of a loss of
-/// privacy.
+/// Maximum records for which a plain sum stays within [`FLOAT_ERROR`]. On larger tables, statistics and evaluations
+/// sample about this many, which suffices for means and rates and costs less privacy.
 const MEASURED_RECORDS: u64 = 1 << 20;
 
-/// What is known of a job before its releases are.
+/// The inputs from which a job's operations are planned.
 pub(crate) struct Outline<'a> {
     pub(crate) spec: &'a JobSpec,
     pub(crate) version: Version,
     pub(crate) thresholds: Thresholds,
     pub(crate) schedule: Schedule,
-    /// Attempts one round may take.
+    /// Maximum number of attempts per round.
     pub(crate) max_attempts: u16,
     /// Whether spare attempts of training are charged on top of its rounds.
     pub(crate) reserves_spare_attempts: bool,
-    /// Most records that an agency has declared.
+    /// The largest declared record count.
     pub(crate) max_records: u64,
-    /// What all of them have declared.
+    /// Total declared records.
     pub(crate) records: u64,
-    /// Parameters that travel.
+    /// Number of shared parameters.
     pub(crate) parameters: usize,
     /// How the model grows, if it is made of trees.
     pub(crate) growth: Option<&'a Growth>,
-    /// The model with the tensors that stay at the agencies; absent where all travel.
+    /// The split into shared and personalised tensors; absent if all are shared.
     pub(crate) personal: Option<&'a Personal>,
     /// The constant that a sum of training is divided by.
     pub(crate) batch: f64,
-    /// Records that an agency takes in a round of training, on average over agencies and rounds.
+    /// Mean number of records that an agency samples in a training round.
     pub(crate) drawn: f64,
-    /// What the rotations of compact encoding follow from.
+    /// The seed of the rotations in compact encoding.
     pub(crate) rotation_key: [u8; 32],
 }
 
@@ -56,20 +55,20 @@ pub(crate) struct Releases {
     /// In the order of [`Operation::ALL`].
     pub(crate) others: Vec<OperationPlan>,
     pub(crate) main: OperationPlan,
-    /// What they cost together; absent in mode `none`.
+    /// The combined privacy cost; absent in mode `none`.
     pub(crate) privacy: Option<JobPrivacy>,
 }
 
 impl Outline<'_> {
-    /// A release in wide encoding, of all units.
+    /// Returns release parameters with wide (non-compact) encoding and no sampling.
     pub(super) fn wide(
         &self,
         dimension: usize,
         clip_norm: f64,
         noise_multiplier: f64,
     ) -> ReleaseParameters {
-        // Clamp and lanes are made for no more: measuring releases take a sample of so many, and gradients seldom add
-        // up in one value.
+        // Clamp and lanes are sized for this many units: measurements sample no more, and gradients rarely accumulate
+        // in one coordinate.
         let units = if self.is_large() { MEASURED_RECORDS } else { self.max_records };
         ReleaseParameters {
             clip_norm,
@@ -99,8 +98,8 @@ impl Outline<'_> {
         if adapts { parameters.for_whole_cohort() } else { parameters }
     }
 
-    /// Releases that measure records: of a large table a sample. `share` is how much of their number the records can
-    /// add to one value: as many as are held out, or less than one each.
+    /// Plans a measurement operation, sampling large tables. `share` bounds a coordinate's expected total as a fraction
+    /// of the record count: the holdout fraction, or a per-record weight below 1.
     pub(super) fn measuring(
         &self,
         kind: Operation,
@@ -125,12 +124,12 @@ impl Outline<'_> {
         Ok(OperationPlan { room, ..self.plan(kind, &parameters, attempts)? })
     }
 
-    /// Windows of text are never so many.
+    /// Whether measurements sample the table. Text datasets are never treated as large.
     fn is_large(&self) -> bool {
         self.spec.data.text.is_none() && self.max_records > MEASURED_RECORDS
     }
 
-    /// Derives every kind that the job has.
+    /// Derives the plans of all of the job's operations.
     pub(crate) fn releases(&self) -> Result<Releases, PlanError> {
         let others = self.plans(false)?;
         let Ok([main]) = <[OperationPlan; 1]>::try_from(self.plans(true)?) else {
@@ -145,8 +144,8 @@ impl Outline<'_> {
         Ok(Releases { others, main, privacy })
     }
 
-    /// The least noise multiplier with which so many releases meet the job's target epsilon. That covers every attempt of
-    /// every other kind, too, the spare ones included.
+    /// Returns the smallest noise multiplier with which `attempts` releases meet the job's target epsilon, counting all
+    /// attempts of the other operations too.
     pub(super) fn calibrated(
         &self,
         kind: Operation,
@@ -162,25 +161,26 @@ impl Outline<'_> {
         Ok(job.main.release.parameters.noise_multiplier)
     }
 
-    /// The kinds that the job is for, or those that it has besides.
+    /// Plans either the main operation or the other operations.
     fn plans(&self, main: bool) -> Result<Vec<OperationPlan>, PlanError> {
         let kinds = Operation::ALL.into_iter().filter(|kind| is_main(*kind) == main);
         kinds.filter_map(|kind| kind.kind().plan(self)).collect()
     }
 
-    /// What the accountant counts of a kind; nothing without noise.
+    /// Returns an operation's input to the accountant; `None` without noise.
     fn planned(&self, plan: &OperationPlan) -> Option<Planned> {
         let (kind, part) = (plan.operation.name().to_owned(), self.part(plan.operation));
         Some(Planned { kind, release: plan.release()?.clone(), count: plan.attempts, part })
     }
 
-    /// Which units pay for a kind: see [`Version::prices_parts_apart`].
+    /// Returns the units that are charged for an operation: see [`Version::prices_parts_apart`].
     fn part(&self, kind: Operation) -> Part {
         let apart = self.version.prices_parts_apart() && has_parts(self.spec);
         if apart { kind.part() } else { Part::All }
     }
 
-    /// The plan of a kind of which so many attempts may be charged. Without noise size, bound and sampling rate count.
+    /// Plans an operation with up to `attempts` charged attempts. Without noise, only length, clip norm and sampling
+    /// rate matter.
     pub(super) fn plan(
         &self,
         operation: Operation,
@@ -223,7 +223,7 @@ impl Outline<'_> {
     }
 }
 
-/// Whether jobs are made for this kind. All others measure records.
+/// Whether this can be a job's main operation. All others are measurements.
 fn is_main(kind: Operation) -> bool {
     kind.trains() || kind.answers()
 }

@@ -1,4 +1,4 @@
-//! A question about the agencies' tables: sums of whole numbers, of which the answer is made.
+//! The query operation: integer sums over the agencies' tables, from which the answer is computed.
 
 use super::outline::{Derived, Outline};
 use super::{Kind, Reach, Round};
@@ -9,7 +9,7 @@ use crate::plan::Plan;
 pub(super) struct Query;
 
 impl Kind for Query {
-    /// A question in SQL has one round, whose every attempt is a release by itself.
+    /// A SQL query has one round, and each attempt is a separate release.
     fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
         let query = job.spec.query.as_ref()?;
         if let Some(shape) = job.spec.analysis_shape() {

@@ -1,9 +1,8 @@
-//! Room for what agencies count.
+//! Headroom in the lanes for agencies' counts.
 //!
-//! Many agencies share the width of a lane, so each may add only so much to a value: the plan's clamp. From version 9
-//! on the sums that measure records are as coarse as it takes for all of them to fit. Before, a large table could have
-//! more, and what is beyond is cut off, unseen by all others. Whether that may have happened follows from plan and
-//! sum.
+//! All agencies share a lane's range, so each contribution is limited by the plan's clamp. From version 9, measurement
+//! sums use a scale coarse enough for all counts to fit. In earlier versions a large table's counts could be clamped
+//! without other parties noticing. The plan and the sum show whether that may have happened.
 
 use tributary_dp::{Unit, sampled_at_most};
 use tributary_secagg::Lanes;
@@ -12,15 +11,13 @@ use super::outline::Outline;
 use crate::plan::OperationPlan;
 
 impl Outline<'_> {
-    /// The most that an agency's records come to in one value, where it has as many as it declared and `share` of their
-    /// number is expected there.
+    /// Bounds one agency's total in a coordinate, assuming its declared record count and an expected fraction `share`.
     ///
-    /// That all of them fall into the same one is allowed for. Units are in the sum or not independently of each other:
-    /// they are drawn, and held out by a hash. So more come together less than once in 10^13 times, which for 2000
-    /// agencies is less than once in 10^9 rounds.
+    /// All records may fall into the same coordinate. Units are sampled and held out (by hash) independently, so the
+    /// bound fails with probability below 10^-13: less than once in 10^9 rounds for 2000 agencies.
     pub(super) fn most_in_a_value(&self, clip_norm: f64, share: f64) -> f64 {
         let records = self.max_records as f64;
-        // What a unit adds at most, and what all do. Of texts the units themselves are declared.
+        // The maximum contribution of one unit and of all units. For text, the declared count is already in units.
         let (each, all) = match self.spec.unit() {
             Unit::Silo => return clip_norm,
             _ if self.spec.data.text.is_some() => (clip_norm, clip_norm * records),
@@ -32,13 +29,14 @@ impl Outline<'_> {
 }
 
 impl OperationPlan {
-    /// Whether all that an agency counts fits. Of training nobody asks: gradients seldom add up in one value.
+    /// Whether an agency's counts always fit under the clamp. Training is not checked, because gradients rarely
+    /// accumulate in one coordinate.
     pub(crate) fn has_room(&self) -> bool {
         let measured = self.release().zip(self.room);
         measured.is_none_or(|(release, room)| release.holds(room))
     }
 
-    /// What to say of a sum of which an agency's part may have been cut off; `None` where everything fits.
+    /// Returns a warning if an agency's counts may have been clamped in this sum.
     pub(crate) fn cut_off(&self, sum: &Lanes) -> Option<String> {
         let release = self.release().filter(|_| !self.has_room())?;
         let is_full = |v: i64| v.unsigned_abs() as f64 + release.noise_tail >= self.clamp() as f64;

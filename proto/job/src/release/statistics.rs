@@ -10,9 +10,9 @@ use crate::model::state::{ModelState, Normalisation};
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
 
-/// A variance of `u` that bounds which fit let a column have: its root is a tenth of their width. Values that fill them
-/// evenly come to 0.29 of it, and a bell curve that reaches them at four deviations to 0.125. Where noise hides no more
-/// than this, the bounds are to blame.
+/// A low but plausible variance of `u` for well-chosen bounds: a standard deviation of 0.1 of their width. A uniform
+/// distribution has 0.29, and a normal one with bounds at four standard deviations 0.125. If the noise floor is below
+/// this, an unmeasurable variance is due to the bounds.
 const IN_FITTING_BOUNDS: f64 = 0.04;
 
 pub(super) struct Statistics;
@@ -26,7 +26,7 @@ impl Kind for Statistics {
         let (dimension, norm) = counts.unwrap_or((moments, moments as f64));
         let noise = job.spec.privacy.statistics_noise_multiplier;
         let wide = job.wide(dimension, norm.sqrt(), noise);
-        // What trees learn here goes into the model, so that held-out records are left out.
+        // These statistics become part of a tree model, so held-out records are excluded.
         let holdout = job.growth.and(job.spec.evaluation).map_or(0.0, |e| e.holdout);
         job.schedule.statistics.then(|| {
             let plan = job.measuring(
@@ -60,8 +60,8 @@ impl Kind for Statistics {
 }
 
 impl OperationPlan {
-    /// What to say of standardised columns whose spread cannot be told from this round's sum: a sentence for those that
-    /// noise hides, and one for those that take up too little of their bounds. Empty for rounds that standardise nothing.
+    /// Returns warnings about standardised columns whose variance is not measurable, because of noise or of bounds that
+    /// are too wide. Empty for rounds that standardise nothing.
     pub(crate) fn hidden_spreads(
         &self,
         spec: &JobSpec,
@@ -74,7 +74,7 @@ impl OperationPlan {
         let values = self.from_lanes(sum);
         let values: Vec<f64> = values.iter().map(|v| *v as f64 / self.scale()).collect();
         let hidden = Normalisation::hidden(&values, self.noise_of(survivors));
-        // The label comes behind the features, and less of it is no less to see.
+        // The label follows the features and gets its own warning.
         let (all, own) = (spec.data.numeric_count(), spec.data.label.standardised().count());
         let features = all.saturating_sub(own);
         let columns: Vec<&str> = spec.data.standardised().take(features).collect();
@@ -120,8 +120,7 @@ mod tests {
     use crate::plan::tests::JOB;
     use crate::version::Version;
 
-    /// What is said if each of five agencies has so many records, half of them this far above the middle of the bounds
-    /// and half as far below.
+    /// The warnings for five agencies with `records` records each, half at `u` and half at `-u`.
     fn said(records: u64, u: f64) -> Vec<String> {
         let spec = JobSpec::from_toml(JOB).unwrap();
         let plan = Plan::derive(&spec, &[records; 5], Version::WITH_ROOM, false, [0; 32]).unwrap();

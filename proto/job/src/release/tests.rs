@@ -1,4 +1,4 @@
-//! What held-out records and others pay, by the version of the manifest.
+//! Tests of the privacy cost of held-out and training records, by manifest version.
 
 use tributary_dp::{JobPrivacy, Part};
 
@@ -40,7 +40,7 @@ fn every_record_pays_for_training_and_for_evaluations() {
     }
 }
 
-/// From version 12 on nodes see to it that none is in both parts.
+/// From version 12, nodes ensure that no record is in both parts.
 #[test]
 fn a_record_pays_for_its_own_part_alone() {
     for [_, (job, ratio)] in noise_by_version() {
@@ -51,7 +51,7 @@ fn a_record_pays_for_its_own_part_alone() {
     }
 }
 
-/// An agency that is one unit is in the sums over both, and without noise nothing has a price.
+/// An agency that is one privacy unit contributes to both parts, and a job without noise has no privacy cost.
 #[test]
 fn jobs_without_units_in_one_part_alone_have_no_parts() {
     let toy = include_str!("../../../../simulations/scenarios/toy-job.toml");

@@ -1,4 +1,4 @@
-//! A round of training: a sum of clipped gradients, or of what training at the agencies changed.
+//! The training operation: a sum of clipped gradients or of local model updates.
 
 use tributary_dp::{ReleaseParameters, Unit, sampled_at_most};
 
@@ -56,7 +56,7 @@ impl Kind for Training {
     }
 }
 
-/// Its noise is given, or follows from the job's target epsilon.
+/// Plans training with the given noise multiplier, or one calibrated to the target epsilon.
 fn plan(job: &Outline<'_>) -> Derived {
     let (privacy, training) = (&job.spec.privacy, &job.spec.training);
     let summed = job.growth.map_or(job.parameters, |growth| growth.sum_len());
@@ -72,7 +72,7 @@ fn plan(job: &Outline<'_>) -> Derived {
             let records = job.max_records as f64;
             privacy.clip_norm * sampled_at_most(privacy.sampling_rate * records).min(records)
         }),
-        // Compact lanes go by the sample of the whole table.
+        // Compact lanes are sized for a sample of the whole table.
         max_units_per_node: match (privacy.compact, job.spec.unit()) {
             (Some(_), Unit::Record | Unit::Person) => job.max_records,
             _ => wide.max_units_per_node,
@@ -103,7 +103,7 @@ pub(crate) fn skip(plan: &Plan, state: &mut ModelState) {
     state.completed += 1;
 }
 
-/// The whole sum turned back, where agencies have turned their vectors: no coordinate of that follows from a piece.
+/// Inverts the rotation of compact encoding, if any. This needs the whole sum and cannot be chunked.
 pub(crate) fn turned(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Option<Vec<f64>> {
     let rotation = round.operation.rotation(round.state.completed)?;
     let mut turned = Vec::with_capacity(round.operation.vector_len as usize);
@@ -112,8 +112,8 @@ pub(crate) fn turned(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Optio
     Some(turned)
 }
 
-/// Moves the vectors of `next` and counts the round. They may be a piece of the model's, if the round's sum and
-/// `turned` begin where it does.
+/// Updates the vectors of `next` and counts the round. They may be a chunk of the model if the round's sum and
+/// `unrotated` start at the same offset.
 pub(crate) fn step(round: &Round<'_>, turned: Option<&[f64]>, next: &mut ModelState) {
     let Round { plan, spec, operation, state, sum, survivors } = *round;
     let number = plan.schedule.trained_in(state.completed);

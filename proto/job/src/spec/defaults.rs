@@ -1,21 +1,21 @@
-//! What a job file may leave out although every manifest has it, and which needs no counts of records.
+//! Defaults that are independent of record counts.
 //!
-//! Filled in when the file is read: manifests, and agencies with older software, see numbers and never a gap. What follows
-//! from counts, too, is in `settle/`.
+//! They are filled in when a job file is read, so manifests and older nodes always see explicit values. Defaults that
+//! depend on record counts are in `settle/`.
 
 use toml::de::DeTable;
 
 use super::settle::{CLIP_NORM, OpenSettings, SAMPLING_RATE, STAND_IN_RECORDS, UsualSettings};
 use super::{JobSpec, ModelSpec, SecureAggregationSpec};
 
-/// Delta in mode `none`, which has no use for it.
+/// Placeholder delta for mode `none`, which does not use it.
 const DELTA: f64 = 1e-6;
 
-/// Which settings a file names, whatever their values.
+/// The keys that a job file sets explicitly.
 pub(super) struct Given<'a>(DeTable<'a>);
 
 impl<'a> Given<'a> {
-    /// Nothing of a text that is no TOML.
+    /// Collects the keys; empty if the text is not valid TOML.
     pub(super) fn of(text: &'a str) -> Self {
         Self(DeTable::parse(text).map(|file| file.into_inner()).unwrap_or_default())
     }
@@ -24,13 +24,13 @@ impl<'a> Given<'a> {
         self.0.get(section).is_none_or(|section| section.get_ref().get(key).is_none())
     }
 
-    /// What follows from the model and the records of the agencies.
+    /// Returns the omitted settings whose defaults depend on the model and the record counts.
     pub(super) fn open(&self, model: &ModelSpec) -> OpenSettings {
         OpenSettings::of(model, |section, key| self.lacks(section, key))
     }
 }
 
-/// Fills in what the file has left out.
+/// Fills in defaults for the settings that the file omits.
 pub(super) fn fill(spec: &mut JobSpec, given: &Given<'_>) {
     let (agencies, thresholds) = (spec.agencies.len(), &mut spec.secure_aggregation);
     if !given.0.contains_key("secure_aggregation") {
@@ -91,7 +91,7 @@ mod tests {
             (2000, 400, 1800),
         ] {
             let s = SecureAggregationSpec::for_agencies(usize::from(n));
-            // As a plan does: one agency is always counted.
+            // As in the plan, at least one colluder is assumed.
             let share = s.corrupt_fraction.max(1.0 / f64::from(n));
             let t = Thresholds::solve(n, share, s.dropout_fraction, s.min_survivors).unwrap();
             assert_eq!((t.corrupt, t.u_min), (corrupt, least), "{n}");
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!((spec.min_survivors, spec.dropout_fraction), (5, 0.2));
     }
 
-    /// The graph of a size that has had one stays as it is.
+    /// Roster sizes that already had a feasible graph keep their thresholds.
     #[test]
     fn no_share_of_dropouts_is_filled_in_that_a_large_roster_has_no_graph_for() {
         let dropouts = |agencies: usize, lines: &str| {
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(JobSpec::from_toml(&own).unwrap().privacy.clip_norm, 3.0);
         let nan = bare.replace("\"record\"", "\"none\"\nclip_norm = nan");
         assert!(JobSpec::from_toml(&nan).is_err());
-        // With noise somebody has to say how much may be known, and how often that may go wrong.
+        // A private job must specify its privacy target and its delta.
         let error = JobSpec::from_toml(&bare).unwrap_err().to_string();
         for field in ["privacy.delta", "epsilon"] {
             assert!(error.contains(field), "{field}: {error}");

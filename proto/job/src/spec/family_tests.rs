@@ -1,4 +1,4 @@
-//! Example jobs of every family, and what the check says about them when they are wrong.
+//! Example jobs of every family, and the validation errors for invalid variants.
 
 use super::*;
 use crate::family::graph::tests::DIGITS as NETWORK;
@@ -30,7 +30,7 @@ fn defaults_are_not_written() {
     assert_eq!(job.model.parameters(job.data.input_width(), job.data.output_width()), Some(15));
 }
 
-/// A job of each family, one of its settings, and a slip.
+/// A job of each family, one of its settings, and a misspelling of it.
 const SLIPS: [(&str, &str, &str); 6] = [
     (crate::plan::tests::JOB, "hidden", "hiden"),
     (BABBLE, "layers", "layer"),
@@ -40,12 +40,12 @@ const SLIPS: [(&str, &str, &str); 6] = [
     (NETWORK, "steps", "step"),
 ];
 
-/// In a job file the setting that is meant is named; in a manifest it is enough that none gets in.
+/// For a job file, the error suggests the intended setting. A manifest only has to reject the unknown one.
 #[test]
 fn no_family_takes_a_setting_that_it_does_not_know() {
     for (text, setting, slip) in SLIPS {
         let error = refused(text, &format!("\n{setting} ="), &format!("\n{slip} ="));
-        let wanted = format!("model.{slip}: unknown field `{slip}`, is `{setting}` meant?");
+        let wanted = format!("model.{slip}: unknown field `{slip}`, did you mean `{setting}`?");
         assert!(error.contains(&wanted), "{error}");
         let model = JobSpec::from_toml(text).unwrap().model;
         let json = canonical_json(&model).unwrap();
@@ -57,7 +57,7 @@ fn no_family_takes_a_setting_that_it_does_not_know() {
     }
 }
 
-/// What people call networks elsewhere is no slip of a family's name.
+/// A network name from other software is not treated as a misspelled family.
 #[test]
 fn a_word_that_is_no_family_shows_all_of_them() {
     let words =
@@ -71,7 +71,7 @@ fn a_word_that_is_no_family_shows_all_of_them() {
     }
 }
 
-/// A node looks for the trainer program at its start if its policy has one of these words.
+/// A node looks for the trainer program at startup if its policy lists one of these families.
 #[test]
 fn policies_name_every_family_that_needs_the_trainer_program() {
     for (text, ..) in SLIPS {
@@ -120,12 +120,12 @@ fn times_to_an_event_need_durations_and_rising_intervals() {
     says("\"weeks\"", "\"age\"", "age is the duration, a part of the label");
     says("family = \"cox\"", "family = \"cox\"\nhidden = [3]", "unknown field `hidden`");
     let evaluation = "[evaluation]\nholdout = 0.2\n\n[training]";
-    says("[training]", evaluation, "evaluation: counts right and wrong answers");
+    says("[training]", evaluation, "evaluation: counts correct and incorrect predictions");
     let other = SURVIVAL
         .replace("intervals = [2, 4, 8, 12, 16, 20, 26, 39, 52]", "hidden = []")
         .replace("family = \"cox\"", "family = \"mlp\"");
     let error = JobSpec::from_toml(&other).unwrap_err().to_string();
-    assert!(error.contains("data.label.duration: family \"mlp\" learns no times"), "{error}");
+    assert!(error.contains("data.label.duration: family \"mlp\" does not support time-to-event labels"), "{error}");
 }
 
 #[test]
@@ -141,10 +141,10 @@ fn an_encoder_learns_hidden_tokens_where_there_is_no_label() {
     says(
         "masking = 0.15",
         "",
-        "model.masking: is missing: without a label an encoder learns hidden",
+        "model.masking: is missing: without a label an encoder predicts masked",
     );
     says("masking = 0.15", "masking = 0.6", "model.masking: 0.6: between 0.01 and 0.5");
-    says("masked = true", "", "data.text.masked: must be true: hidden tokens need a mask token");
+    says("masked = true", "", "data.text.masked: must be true: masking needs a mask token");
     says("vocabulary = 31", "vocabulary = 30", "are 31 tokens with the mask");
     says("positions = 32", "positions = 31", "data.text.context: 32: the model has 31 positions");
     says("heads = 4", "heads = 5", "model.heads");
@@ -158,7 +158,7 @@ fn an_encoder_learns_hidden_tokens_where_there_is_no_label() {
     says(
         "[data.text]",
         label,
-        "data.text.masked: hidden tokens are learned where there is no label",
+        "data.text.masked: masked tokens are predicted only without a label",
     );
     let base = format!("masking = 0.15\nbase = \"{}\"", "0".repeat(64));
     says("masking = 0.15", &base, "model.lora: is missing");
@@ -201,7 +201,7 @@ fn an_encoder_learns_labels_from_scratch_or_by_adapters_on_any_tokens() {
     let adapted = labelled.replace("positions = 32", &base).replace("[training]", lora);
     let job = JobSpec::from_toml(&adapted).unwrap();
     assert_eq!(job.model.parameters(32, 2), Some(2 * 64 + 2 * 33));
-    says_of(BABBLE, "context = 32", "context = 32\nmasked = true", "learns no hidden tokens");
+    says_of(BABBLE, "context = 32", "context = 32\nmasked = true", "does not support masked tokens");
     let file = format!("kind = \"file\"\nsha256 = \"{}\"\nvocabulary = 500", "0".repeat(64));
     let (from, _) = BABBLE.split_once("characters = ").unwrap();
     let listed = BABBLE[from.len()..].lines().next().unwrap();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{SpecError, require};
 use crate::serde_defaults::is_default;
 
-/// One source column, or a block of them, and what it becomes.
+/// One feature: a source column, or a block of columns, and its encoding.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum FeatureSpec {
@@ -24,7 +24,7 @@ pub enum FeatureSpec {
         /// Applied after clamping.
         #[serde(default)]
         transform: Transform,
-        /// What the input is scaled to.
+        /// The scaling of the input.
         #[serde(default, skip_serializing_if = "is_default")]
         scaling: Scaling,
     },
@@ -39,7 +39,7 @@ pub enum FeatureSpec {
     /// one input each, clamped to `[min, max]` and scaled to `[0, 1]`; an empty cell is 0. Takes no
     /// part in the statistics round.
     Block {
-        /// What the columns' names begin with.
+        /// The common prefix of the column names.
         prefix: String,
         /// Number of columns.
         count: u32,
@@ -61,7 +61,7 @@ pub enum Transform {
     Log1p,
 }
 
-/// What a numeric feature is scaled to.
+/// The scaling of a numeric feature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Scaling {
@@ -106,7 +106,7 @@ impl FeatureSpec {
         matches!(self, Self::Numeric { scaling: Scaling::Standard, .. })
     }
 
-    /// Its column, or what the columns of a block begin with.
+    /// Returns the column name, or the prefix of a block.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {

@@ -1,6 +1,5 @@
-//! Groups of people that a model's errors are compared between: which column tells them apart, and how.
-//!
-//! Values and edges are public and stand in the job. Knows no file.
+//! The groups between which a model's metrics are compared. Their columns, values and edges are public parts of the
+//! job.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{DataSpec, Mistakes, SpecError};
 
-/// Most columns that tell groups apart.
+/// Maximum number of group columns.
 const MAX_COLUMNS: usize = 8;
 
-/// Most groups of a column besides "other".
+/// Maximum number of groups per column, excluding "other".
 const MAX_GROUPS: usize = 16;
 
-/// A column that tells groups apart, by `values` or by `edges`.
+/// A sensitive attribute that defines groups, by `values` or by `edges`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupSpec {
@@ -24,20 +23,20 @@ pub struct GroupSpec {
     /// 2 to 16 values, a group each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<String>,
-    /// Or 1 to 15 numbers in rising order, between which the groups lie: `[40, 65]` are those below 40, from 40 to below
-    /// 65, and from 65 on.
+    /// Alternatively, 1 to 15 increasing boundaries between groups. `[40, 65]` gives the groups below 40, from 40 to
+    /// below 65, and 65 or more.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub edges: Vec<f64>,
 }
 
 impl GroupSpec {
-    /// How many groups there are besides "other", whose place is this number.
+    /// Returns the number of groups excluding "other", which is also the index of "other".
     #[must_use]
     pub fn count(&self) -> usize {
         if self.edges.is_empty() { self.values.len() } else { self.edges.len() + 1 }
     }
 
-    /// What they are called, in order, without "other".
+    /// Returns the group names in order, without "other".
     #[must_use]
     pub fn names(&self) -> Vec<String> {
         let (Some(first), Some(last)) = (self.edges.first(), self.edges.last()) else {
@@ -52,7 +51,7 @@ impl GroupSpec {
             .collect()
     }
 
-    /// The place of the group that a number lies in.
+    /// Returns the index of the group that contains a number.
     #[must_use]
     pub fn of_number(&self, number: f64) -> u8 {
         let place = self.edges.iter().filter(|edge| number >= **edge).count();
@@ -77,7 +76,7 @@ impl GroupSpec {
                 if fine && self.edges.len() < MAX_GROUPS {
                     return Ok(());
                 }
-                refuse("between 1 and 15 edges, finite and in rising order")
+                refuse("between 1 and 15 edges, finite and in ascending order")
             }
             _ => refuse("needs either values or edges"),
         }
@@ -95,7 +94,7 @@ pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
         let problem = if column == data.label.column {
             "is the label"
         } else if data.person_column.as_deref() == Some(column) {
-            "identifies persons and tells no groups apart"
+            "identifies persons and cannot define groups"
         } else if !columns.insert(column) {
             "is listed twice"
         } else {
@@ -139,7 +138,7 @@ mod tests {
             (values(&["a"]), "between 2 and 16"),
             (values(&["a", " a"]), "distinct"),
             (values(&["a", ""]), "none of them empty"),
-            (edges(&[2.0, 1.0]), "rising"),
+            (edges(&[2.0, 1.0]), "ascending"),
             (edges(&[1.0, f64::INFINITY]), "finite"),
             (edges(&many), "between 1 and 15"),
             (values(&[]), "either"),

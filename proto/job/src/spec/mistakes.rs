@@ -1,11 +1,11 @@
-//! What is wrong with a specification: everything that was found, the first mistake in front.
+//! Collects a specification's validation errors, in the order in which they are found.
 
 use tributary_settings::{Mistake, lines};
 
-/// Most mistakes that are kept: a list as long as a job may be helps nobody.
+/// Maximum number of mistakes reported; a longer list would not help.
 const MOST: usize = 32;
 
-/// Why a specification is refused: the field and what it must be, and what else is wrong.
+/// An invalid specification: the first mistake with its field, and any further mistakes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("job specification: {}", lines(&self.mistakes()))]
 pub struct SpecError {
@@ -13,7 +13,7 @@ pub struct SpecError {
     pub field: String,
     /// What is wrong and what is allowed.
     pub problem: String,
-    /// The mistakes after the first.
+    /// The errors after the first.
     pub others: Vec<Mistake>,
 }
 
@@ -22,13 +22,13 @@ impl SpecError {
         Self { field: field.into(), problem: problem.into(), others: Vec::new() }
     }
 
-    /// All of them, the first one in front.
+    /// Returns all mistakes in order.
     pub(crate) fn mistakes(&self) -> Vec<Mistake> {
         let first = Mistake { field: self.field.clone(), problem: self.problem.clone() };
         [first].into_iter().chain(self.others.iter().cloned()).collect()
     }
 
-    /// The same, found in a section of the job.
+    /// Prefixes every field with a section name.
     #[must_use]
     pub(crate) fn within(self, section: &str) -> Self {
         let of = |field: String| format!("{section}.{field}");
@@ -37,14 +37,14 @@ impl SpecError {
         Self { field: of(self.field), problem: self.problem, others }
     }
 
-    /// The first mistake alone, for places with room for one line.
+    /// Keeps only the first error, for single-line output.
     #[must_use]
     pub(crate) fn first(self) -> Self {
         Self { others: Vec::new(), ..self }
     }
 }
 
-/// The mistake where `fine` is false: as [`Mistakes::unless`], for checks that end with their first mistake.
+/// Returns an error unless the condition holds. Like [`Mistakes::unless`], for checks that stop at their first mistake.
 pub(crate) fn require(
     fine: bool,
     field: &str,
@@ -53,17 +53,17 @@ pub(crate) fn require(
     if fine { Ok(()) } else { Err(SpecError::new(field, problem)) }
 }
 
-/// Collects mistakes in the order in which they are found.
+/// Collects validation errors in the order in which they are found.
 #[derive(Debug, Default)]
 pub(crate) struct Mistakes(Vec<Mistake>);
 
 impl Mistakes {
-    /// Those of the file's form.
+    /// Starts with the mistakes found while parsing the file.
     pub(crate) fn of(mistakes: Vec<Mistake>) -> Self {
         Self(mistakes)
     }
 
-    /// Whether a check found nothing; keeps what it has found.
+    /// Records a check's mistakes and returns whether it passed.
     pub(crate) fn check(&mut self, result: Result<(), SpecError>) -> bool {
         let Err(SpecError { field, problem, others }) = result else { return true };
         self.say(field, problem);
@@ -71,7 +71,7 @@ impl Mistakes {
         false
     }
 
-    /// Keeps a mistake, unless there are many, or it is there already.
+    /// Records a mistake, unless it is a duplicate or the limit is reached.
     pub(crate) fn say(&mut self, field: impl Into<String>, problem: impl Into<String>) {
         let mistake = Mistake { field: field.into(), problem: problem.into() };
         if self.0.len() < MOST && !self.0.contains(&mistake) {
@@ -79,7 +79,7 @@ impl Mistakes {
         }
     }
 
-    /// Keeps a mistake where `fine` is false.
+    /// Records a mistake unless the condition holds.
     pub(crate) fn unless(&mut self, fine: bool, field: &str, problem: &str) {
         if !fine {
             self.say(field, problem);
@@ -90,7 +90,7 @@ impl Mistakes {
         self.0.is_empty()
     }
 
-    /// All of them as one error.
+    /// Returns all mistakes as one error, or `Ok` if there are none.
     pub(crate) fn end(self) -> Result<(), SpecError> {
         let mut all = self.0.into_iter();
         match all.next() {

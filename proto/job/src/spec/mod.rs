@@ -64,27 +64,27 @@ pub use text::{MAX_CONTEXT, MAX_VOCABULARY, TextSpec, TokenizerSpec};
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
 
-/// Most agencies of a simulation that masks nothing; real jobs have [`MAX_ROSTER`] at most.
+/// Maximum number of agencies in a simulation without masking; real jobs have [`MAX_ROSTER`] at most.
 pub const MAX_SIMULATED: usize = 20_000;
 
-/// Longest description, characters.
+/// Maximum characters in a description.
 pub const MAX_DESCRIPTION_CHARS: usize = 256;
 
-/// A job, before the roster is known: it trains a model, or asks a question.
+/// A job specification, before the roster's keys are known. It describes a training run or a query.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobSpec {
     /// Short name, `[a-z0-9-]`, shown everywhere.
     pub name: String,
-    /// What the model is for, in a sentence that a data steward can read: at most 256 printable characters, since nodes
-    /// show it and log it.
+    /// The model's purpose, in a sentence for data stewards. At most 256 printable characters, because nodes display
+    /// and log it.
     pub description: String,
     /// Agencies that form the roster, in roster order. Distinct, at least three.
     pub agencies: Vec<String>,
     /// Name under which every agency has registered its dataset.
     pub dataset: String,
     /// How rows become features and a label.
-    // A question has none of these three. The schema is that of the files that people write.
+    // A query has none of these three sections. The schema describes hand-written job files.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(!default, !skip_serializing_if)]
     pub data: DataSpec,
@@ -92,48 +92,47 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(!default, !skip_serializing_if)]
     pub model: ModelSpec,
-    /// Rounds and the server's optimiser. What is left out follows from the model, epsilon and the records that the agencies
-    /// declare.
+    /// Rounds and the server's optimiser. Defaults are derived from the model, epsilon and the declared records.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(default = "training::follows", !skip_serializing_if)]
     pub training: TrainingSpec,
     /// Privacy mode and its parameters.
     pub privacy: PrivacySpec,
-    /// Rounds that measure the model on held-out records: a last one, or several on the way.
+    /// Evaluation on held-out records, either at the end or periodically during training.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evaluation: Option<EvaluationSpec>,
-    /// What is compared between groups of people once the model is trained, and how far they may be apart.
+    /// The fairness gate: the metrics that are compared between groups after training, and their limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fairness: Option<FairnessSpec>,
-    /// Which records training leaves out to bring groups together.
+    /// Subsampling of training records that reduces differences between groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair: Option<RepairSpec>,
-    /// What the released model's card says besides what can be computed.
+    /// The author's text for the model card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<CardSpec>,
-    /// Thresholds of secure aggregation. Left out, they follow from the number of agencies: a fifth of them may
-    /// collude, and a fifth (one at least; above 128 agencies a tenth) may be missing from a round.
+    /// Secure aggregation thresholds. By default a fifth of the agencies may collude, and a fifth (at least one; a
+    /// tenth above 128 agencies) may drop out of a round.
     #[serde(default = "SecureAggregationSpec::usual")]
     pub secure_aggregation: SecureAggregationSpec,
-    /// What is asked of the tables, in the place of a model: see [`JobSpec::question`].
+    /// The query, for a job without a model; see [`JobSpec::question`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub query: Option<QuerySpec>,
     /// The study under which agencies have approved such jobs: its hash, as `aggregator access status` shows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub study: Option<String>,
-    /// The project that it belongs to, by its name: only its members see the job, and only agencies that have joined it take
-    /// part.
+    /// Name of the project to which the job belongs. Only its members see the job, and only agencies that have joined
+    /// it take part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// What its file leaves to [`JobSpec::settle`].
+    /// The settings that the file omits, which [`JobSpec::settle`] chooses.
     #[serde(skip)]
     #[schemars(skip)]
     pub open: OpenSettings,
 }
 
 impl JobSpec {
-    /// Whose presence is hidden.
+    /// Returns the privacy unit.
     pub fn unit(&self) -> Unit {
         let persons = self.data.person_column.is_some();
         match self.privacy.mode {
@@ -144,7 +143,7 @@ impl JobSpec {
         }
     }
 
-    /// Whether it tells groups of people apart: to compare them, or to leave records out for their sake.
+    /// Whether the job uses groups, for a fairness gate or for repair.
     #[must_use]
     pub fn names_groups(&self) -> bool {
         !self.data.groups.is_empty() || self.fairness.is_some() || self.repair.is_some()
@@ -154,10 +153,9 @@ impl JobSpec {
         let refuse = |problem| Err(SpecError::new("data.person_column", problem));
         match (self.privacy.mode, &self.data.person_column) {
             (PrivacyMode::Person, None) => {
-                refuse("mode \"person\" needs the column that says whose a record is")
+                refuse("mode \"person\" needs the column that identifies each record's person")
             }
-            // Leaving out a person's later rows makes one record decide about another: with records
-            // as units, adding one would change two.
+            // Capping a person's rows lets one record displace another, so adding one record would change two.
             (PrivacyMode::Record, Some(_)) => refuse(
                 "mode \"record\" protects single records and needs none: persons are the unit of \
                  mode \"person\"",
@@ -171,7 +169,7 @@ impl JobSpec {
         match (self.privacy.mode, &self.training.local) {
             (PrivacyMode::Silo, None) => Err(SpecError::new(
                 "training.local",
-                "mode \"silo\" protects a whole change of the model: say how agencies train",
+                "mode \"silo\" protects a whole model update: specify how agencies train locally",
             )),
             (PrivacyMode::Silo, _) if self.privacy.sampling_rate < 1.0 => Err(SpecError::new(
                 "privacy.sampling_rate",
@@ -187,8 +185,7 @@ impl JobSpec {
 
     fn validate_evaluation(&self) -> Result<(), SpecError> {
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
-        let problem = "counts right and wrong answers, which a record that was not followed to the \
-                           end has none of: leave it out";
+        let problem = "counts correct and incorrect predictions, which are undefined for censored records: leave it out";
         require(self.data.label.duration.is_none(), "evaluation", problem)?;
         evaluation.validate(Measures::of(&self.data)).map_err(|error| error.within("evaluation"))
     }
@@ -201,7 +198,7 @@ impl JobSpec {
         self.validate_with(usize::from(MAX_ROSTER))
     }
 
-    /// The same for a simulation, which may have up to [`MAX_SIMULATED`] agencies.
+    /// Validates the job of a simulation, which may have up to [`MAX_SIMULATED`] agencies.
     ///
     /// # Errors
     /// All mistakes.
@@ -221,7 +218,7 @@ impl JobSpec {
         });
         found.check(self.secure_aggregation.validate());
         if let Some(study) = &self.study {
-            // One form, or equal jobs would have several.
+            // Require one spelling of the hash, so that equal jobs have equal manifests.
             let is_hash = Digest::from_hex(study).is_ok_and(|hash| hash.to_string() == *study);
             found.unless(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
         }
@@ -231,14 +228,14 @@ impl JobSpec {
         found.end()
     }
 
-    /// Checks what a job has that trains a model.
+    /// Validates the sections of a training job.
     fn validate_learning(&self) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
         let there = |name: &str, is_missing: bool| match is_missing {
             true => Err(SpecError::new(name, format!("missing field `{name}`"))),
             false => Ok(()),
         };
-        // What follows from two parts is asked where each is right by itself.
+        // Checks across sections run only if each section is valid by itself.
         let data = there("data", is_default(&self.data)).and_then(|()| self.data.validate());
         let data = found.check(data.and_then(|()| self.data.check_label_for(&self.model)));
         let model = there("model", is_default(&self.model)).and_then(|()| self.model.validate());
@@ -274,8 +271,8 @@ fn check_agencies(agencies: &[String], most: usize) -> Result<(), SpecError> {
     let count = agencies.len();
     if count < 3 {
         let problem = format!(
-            "{count} named, between 3 and {most} are supported: in a sum of fewer, one agency that \
-             works with the aggregator would see another's part; add {} more",
+            "{count} named, between 3 and {most} are supported: in a sum of fewer, one agency that colludes with the \
+             aggregator would see another's contribution; add {} more",
             3 - count
         );
         found.say("agencies", problem);
@@ -291,7 +288,7 @@ fn check_agencies(agencies: &[String], most: usize) -> Result<(), SpecError> {
     found.end()
 }
 
-/// One printable line of at most so many characters.
+/// Checks that a text is one printable line within the length limit.
 pub(crate) fn check_line(field: &str, text: &str, most: usize) -> Result<(), SpecError> {
     let fits = text.chars().count() <= most && text.chars().all(is_printable);
     require(fits, field, format!("at most {most} printable characters on one line"))

@@ -1,13 +1,12 @@
-//! Whether a job reads the column that identifies persons a second time, by another spelling of its name.
+//! Checks that a job does not read the person identifier column under another spelling.
 //!
-//! Tables find a column whatever the case of its name: "Person_ID" beside `person_column = "person_id"` would bring the
-//! identifiers into the model. Asked of new jobs alone, so that those of before are read as they were.
+//! Column names are case-insensitive, so a feature "Person_ID" with `person_column = "person_id"` would put identifiers
+//! into the model. Only new jobs are checked, so that existing jobs stay readable.
 
 use super::{ColumnRead, JobSpec, SpecError};
 
 impl JobSpec {
-    /// Checks that no other column of a new job is the one that identifies persons. `key` gives what all spellings of a
-    /// column's name have in common.
+    /// Checks that no other column of a new job is the one that identifies persons. `key` normalises a column name.
     ///
     /// # Errors
     /// Names both.
@@ -19,8 +18,8 @@ impl JobSpec {
         match columns.find(|column| key(column) == wanted) {
             Some(column) => {
                 let problem = format!(
-                    "{person} identifies persons, and {column} is read from the same column, as upper and lower case \
-                     do not count: leave {column} out, or rename it if it is another one"
+                    "{person} identifies persons, and {column} is read from the same column, because names are \
+                     case-insensitive: leave {column} out, or rename it if it is another one"
                 );
                 Err(SpecError::new("data.person_column", problem))
             }
@@ -66,7 +65,7 @@ mod tests {
         assert!(error.contains("wh1 identifies persons, and WH1 is read"), "{error}");
     }
 
-    /// Evidence of such a job, and one that runs when its agencies update, must go on being read.
+    /// Such jobs must remain readable, both in evidence and when agencies upgrade during the job.
     #[test]
     fn a_job_of_before_is_read_as_it_was() {
         let text = JOB.replace("mode = \"record\"", "mode = \"person\"");

@@ -1,6 +1,4 @@
-//! `[privacy]`: who is protected against whom, and by which clip norm, sampling rate and noise.
-//!
-//! Numbers and their bounds only: what they cost is in `tributary-dp`.
+//! The `[privacy]` section: the privacy mode, clip norm, sampling rate and noise. The accounting is in `tributary-dp`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,21 +7,23 @@ use tributary_dp::{Compact, NoiseScope};
 use super::{Mistakes, SpecError, require};
 use crate::serde_defaults::not_given;
 
-/// Who is protected against whom.
+/// The privacy unit and threat model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum PrivacyMode {
-    /// One record, add/remove; the sum carries central-level noise made of the nodes' shares.
+    /// Protects the addition or removal of one record. The nodes' noise shares add up to the noise of central
+    /// differential privacy.
     Record,
-    /// All records of one person in an agency, add/remove; distributed noise.
+    /// Protects the addition or removal of all of one person's records at an agency, with distributed noise.
     Person,
-    /// One record (or person), add/remove; every node adds the whole noise and trusts nobody.
+    /// Protects the addition or removal of one record (or person). Every node adds the full noise and trusts no other
+    /// party.
     RecordLocal,
-    /// A whole agency's change of the model; distributed noise. For hundreds of agencies.
+    /// Protects an agency's whole model update, with distributed noise. Intended for hundreds of agencies.
     Silo,
-    /// As if a trusted aggregator added the noise: a yardstick for simulations, which no real job can have.
+    /// Behaves as if a trusted aggregator added the noise. A baseline for simulations; real jobs cannot use it.
     Central,
-    /// Secure aggregation only. Runs only where a node's policy allows it in words.
+    /// Secure aggregation only, without differential privacy. A node's policy must allow it explicitly.
     None,
 }
 
@@ -32,7 +32,7 @@ impl PrivacyMode {
     pub const ALL: [Self; 6] =
         [Self::Record, Self::Person, Self::RecordLocal, Self::Silo, Self::Central, Self::None];
 
-    /// As it is in a job file.
+    /// Returns the name used in job files.
     pub fn name(self) -> &'static str {
         match self {
             Self::Record => "record",
@@ -49,7 +49,7 @@ impl PrivacyMode {
         self != Self::None
     }
 
-    /// Whose noise the guarantee counts on.
+    /// Returns the scope of the noise on which the guarantee relies.
     pub fn noise(self) -> NoiseScope {
         match self {
             Self::RecordLocal => NoiseScope::Local,
@@ -58,7 +58,7 @@ impl PrivacyMode {
         }
     }
 
-    /// Who is protected against whom, in a sentence for whoever has to approve it.
+    /// Describes the guarantee in a sentence. Model cards store this text, so never reword it.
     pub fn promise(self) -> &'static str {
         match self {
             Self::Record => {
@@ -100,17 +100,17 @@ pub struct PrivacySpec {
     /// Delta for the whole job. Needed in every mode but `none`.
     #[serde(default = "not_given")]
     pub delta: f64,
-    /// L2 bound of one record's gradient. Left out, it follows from the model; in mode `none` it is 10.
+    /// L2 bound of one record's gradient. The default depends on the model; in mode `none` it is 10.
     #[serde(default = "not_given")]
     pub clip_norm: f64,
-    /// Poisson sampling rate of records per training round. Left out, it follows from the records that the agencies
-    /// declare; in mode `none` it is 1.
+    /// Poisson sampling rate of records per training round. The default depends on the declared records; in mode `none`
+    /// it is 1.
     #[serde(default = "not_given")]
     pub sampling_rate: f64,
-    /// Noise multiplier of the one statistics round (means and variances). Each attempt the round
-    /// may take (`max_attempts`) is charged in advance. Left out, it follows from `epsilon`, so that the round takes at
-    /// most 8 % of the job's budget, and is at least 20; in a job without `epsilon` it is 20. The first round of trees
-    /// takes about a tenth of the budget.
+    /// Noise multiplier of the one statistics round (means and variances). Each attempt the round may take
+    /// (`max_attempts`) is charged in advance. By default it is derived from `epsilon`, so that the round takes at most
+    /// 8 % of the job's budget, and is at least 20; in a job without `epsilon` it is 20. The first round of trees takes
+    /// about a tenth of the budget.
     #[serde(default = "default_statistics_noise")]
     #[schemars(default = "not_given")]
     pub statistics_noise_multiplier: f64,
@@ -125,7 +125,7 @@ pub struct PrivacySpec {
 }
 
 /// Adaptive clipping (Andrew et al. 2021, "Differentially private learning with adaptive clipping"):
-/// each training round also releases how many units were within the clip norm, and everybody computes
+/// each training round also releases how many units were within the clip norm, and every party computes
 /// the next clip norm from it.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]

@@ -1,23 +1,21 @@
-//! What a language model reads before an answer: text, with columns in braces.
-//!
-//! Knows no tokenizer and no cell.
+//! Prompt templates: the text that precedes an answer, with column names in braces.
 
 use tributary_value::matching::fold;
 
 use super::conversation::MAX_PROMPT;
 use super::{DataSpec, SpecError, TextSpec, TokenizerSpec, require};
 
-/// Most places for cells.
+/// Maximum number of column placeholders.
 const MAX_COLUMNS: usize = 64;
 
-/// What is said of a brace that stands alone.
+/// Error message for an unmatched brace.
 const OPEN: &str =
-    "a column stands in braces, as in {report}; a brace that is text is written twice";
+    "write a column in braces, as in {report}; double a literal brace";
 
 /// A piece of a prompt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PromptPart<'a> {
-    /// Text as it is.
+    /// Literal text.
     Text(&'a str),
     /// The cell of this column.
     Column(&'a str),
@@ -44,12 +42,12 @@ fn parts(prompt: &str) -> Result<Vec<PromptPart<'_>>, &'static str> {
 }
 
 impl TextSpec {
-    /// The pieces of its prompt; none of a text without one.
+    /// Returns the parts of the prompt; empty without a prompt.
     pub fn prompt_parts(&self) -> Vec<PromptPart<'_>> {
         self.prompt.as_deref().and_then(|prompt| parts(prompt).ok()).unwrap_or_default()
     }
 
-    /// Columns that its prompt names. One may come twice.
+    /// Returns the columns that the prompt names, possibly with duplicates.
     pub fn prompt_columns(&self) -> impl Iterator<Item = &str> {
         self.prompt_parts().into_iter().filter_map(|part| match part {
             PromptPart::Column(column) => Some(column),
@@ -57,7 +55,7 @@ impl TextSpec {
         })
     }
 
-    /// Whether each row is one record: what is read first, and an answer that is learned.
+    /// Whether each row is one record of a prompt and an answer.
     pub fn has_answers(&self) -> bool {
         self.prompt.is_some()
     }
@@ -67,11 +65,11 @@ impl TextSpec {
         self.end.is_some() && self.prompt.is_none() && self.conversation.is_none()
     }
 
-    /// Checks what stands around a text.
+    /// Validates the prompt, end text and conversation format.
     pub(super) fn check_prompt(&self, data: &DataSpec) -> Result<(), SpecError> {
         let writes = data.is_language_model() && !self.masked;
         if let Some(format) = &self.conversation {
-            let problem = "is for a model that writes texts: leave out prompt, label and masked";
+            let problem = "is for a model that generates text: leave out prompt, label and masked";
             require(writes && self.prompt.is_none(), "data.text.conversation", problem)?;
             let has_end = self.end.as_ref().is_some_and(|end| !end.is_empty());
             require(has_end, "data.text.end", "a conversation needs the text that ends an answer")?;
@@ -81,22 +79,22 @@ impl TextSpec {
             let Some(end) = &self.end else { return Ok(()) };
             let has_file = matches!(self.tokenizer, TokenizerSpec::File { .. });
             let problem =
-                "without data.text.prompt it needs a model that writes texts, and a tokenizer file";
+                "without data.text.prompt it needs a model that generates text, and a tokenizer file";
             require(writes && (has_file || self.conversation.is_some()), "data.text.end", problem)?;
             return require(end.len() <= MAX_PROMPT, "data.text.end", "at most 8,192 bytes");
         };
         let field = "data.text.prompt";
         let longest = prompt.len().max(self.end.as_ref().map_or(0, String::len));
         require(longest <= MAX_PROMPT, field, "at most 8,192 bytes, and data.text.end likewise")?;
-        let problem = "goes before an answer that is learned: leave it out where texts have a label or hidden tokens";
+        let problem = "goes before an answer that is learned: leave it out where texts have a label or masked tokens";
         require(writes, field, problem)?;
         parts(prompt).map_err(|problem| SpecError::new(field, problem))?;
-        require(self.prompt_columns().count() <= MAX_COLUMNS, field, "has room for 64 cells")?;
+        require(self.prompt_columns().count() <= MAX_COLUMNS, field, "may refer to at most 64 cells")?;
         let person = data.person_column.as_deref();
         self.prompt_columns().try_for_each(|column| {
-            // As a table finds its columns.
+            // Compare names as table headers are compared.
             require(fold(column) != fold(&self.column), field, "names the answer itself")?;
-            require(Some(column) != person, field, "names the column that tells persons apart")
+            require(Some(column) != person, field, "names the person identifier column")
         })
     }
 }

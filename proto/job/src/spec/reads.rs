@@ -1,7 +1,7 @@
-//! Which columns a job reads: told here and nowhere else.
+//! The single authoritative list of the columns that a job reads.
 //!
-//! Whoever decides what a job may read asks for this list. Every field of a specification is named below, so that the
-//! compiler asks about a new one.
+//! All access checks use this list. Specifications are destructured exhaustively below, so a new field causes a compile
+//! error here.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,13 +11,13 @@ use tributary_value::matching::fold;
 use super::{DataSpec, FeatureSpec, GroupSpec, JobSpec, LabelSpec, TextSpec};
 use crate::query::{Person, QuerySpec};
 
-/// A column that a job reads, or several that are called alike and numbered from 0.
+/// A column that a job reads, or a block of columns with a common prefix, numbered from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ColumnRead<'a> {
     name: &'a str,
-    /// How many are numbered; `None` for a single column.
+    /// Number of columns in a block; `None` for a single column.
     count: Option<u32>,
-    /// Whether it is read to tell persons apart, and for nothing else.
+    /// Whether the column is read only as the person identifier.
     pub identifies: bool,
 }
 
@@ -26,7 +26,7 @@ impl<'a> ColumnRead<'a> {
         Self { name, count: None, identifies: false }
     }
 
-    /// All columns that are called so and numbered.
+    /// Matches the prefix followed by any number.
     pub(crate) fn numbered(prefix: &'a str) -> Self {
         Self { count: Some(u32::MAX), ..Self::one(prefix) }
     }
@@ -43,19 +43,19 @@ impl<'a> ColumnRead<'a> {
         })
     }
 
-    /// Its name as [`fold`] has it, or what numbered ones are called.
+    /// Returns the name or prefix, normalised by [`fold`].
     pub(crate) fn key(&self) -> String {
         fold(self.name)
     }
 
-    /// Whether a table would take one of the columns for that of this name: `key` is the name as [`fold`] has it.
+    /// Whether one of the columns matches `key`, a name normalised by [`fold`].
     pub(crate) fn has(&self, key: &str) -> bool {
         let Some((name, count)) = self.numbers() else { return self.key() == key };
         numbered(key).any(|(other, number)| other == name && number < count)
     }
 
-    /// What the names of numbered columns begin with, as [`fold`] has them, and how many there are; `None` for a single
-    /// column. Blanks at the end of the name stand before the number.
+    /// Returns a block's prefix, normalised by [`fold`], and its column count; `None` for a single column. Trailing
+    /// spaces in the prefix are kept, because the number follows them.
     pub(crate) fn numbers(&self) -> Option<(String, u32)> {
         let count = self.count?;
         let mut first = fold(&format!("{}0", self.name));
@@ -64,11 +64,11 @@ impl<'a> ColumnRead<'a> {
     }
 }
 
-/// Every way to take the end of a name for the number of a column: `px12` is number 12 of `px` and number 2 of `px1`, and
+/// Returns every split of a name into prefix and column number: `px12` is number 12 of `px` and number 2 of `px1`, and
 /// `px07` is number 7 of `px0` alone.
 pub(crate) fn numbered(key: &str) -> impl Iterator<Item = (&str, u32)> {
     let digits = key.bytes().rev().take_while(u8::is_ascii_digit).count();
-    // The largest number has ten.
+    // A u32 has at most ten digits.
     (key.len() - digits.min(10)..key.len()).filter_map(|at| {
         let (name, digits) = key.split_at_checked(at)?;
         let is_number = digits == "0" || !digits.starts_with('0');
@@ -88,16 +88,16 @@ impl fmt::Display for ColumnRead<'_> {
 }
 
 impl JobSpec {
-    /// Every column that the job reads of a table, whatever for. One may come twice.
+    /// Returns every column that the job reads for any purpose, possibly with duplicates.
     #[must_use]
     pub fn columns_read(&self) -> Vec<ColumnRead<'_>> {
         let Self {
             data,
             query,
-            // Compare and repair by columns of `data.groups` alone.
+            // These use only the columns of `data.groups`.
             fairness: _,
             repair: _,
-            // Know inputs by their places.
+            // These refer to inputs by index, if at all.
             model: _,
             evaluation: _,
             name: _,
@@ -168,7 +168,7 @@ impl FeatureSpec {
 
 fn of_question(query: &QuerySpec) -> Vec<ColumnRead<'_>> {
     let QuerySpec {
-        // All that a row is asked for, see `QuerySpec::sources`; the rest refers to them.
+        // `QuerySpec::sources` covers `columns`; the other fields only refer to them.
         columns: _,
         filter: _,
         groups: _,

@@ -1,4 +1,4 @@
-//! How a number becomes an input by its public bounds, and back.
+//! Scales numbers to model inputs by their public bounds, and inverts that scaling.
 
 use super::{FeatureSpec, Transform};
 
@@ -24,7 +24,7 @@ impl Scale {
         fits.then_some(Self { min, max, transform, centred, low, width })
     }
 
-    /// That of a feature's columns; `None` of a category, and as for [`Self::new`].
+    /// Returns a feature's scale; `None` for a category or as for [`Self::new`].
     #[must_use]
     pub fn of(feature: &FeatureSpec) -> Option<Self> {
         match *feature {
@@ -59,8 +59,8 @@ impl Scale {
         }
     }
 
-    /// The least number that becomes this input or a larger one, as an f32, which is what others keep of cells; infinity if
-    /// none does.
+    /// Returns the smallest value that scales to at least `input`, as an f32, the precision that other libraries use
+    /// for cells. Infinity if there is none.
     #[must_use]
     pub fn least(&self, input: f32) -> f32 {
         self.least_exact(input) as f32
@@ -89,7 +89,7 @@ fn transformed(transform: Transform, value: f64) -> f64 {
     }
 }
 
-/// Whole numbers in the order of the floats.
+/// Maps floats to integers, preserving their order.
 fn key(value: f64) -> i64 {
     let bits = value.abs().to_bits() as i64;
     if value.is_sign_negative() { -bits } else { bits }
@@ -104,7 +104,7 @@ fn of_key(key: i64) -> f64 {
 mod tests {
     use super::*;
 
-    /// A cell of 0.7 that lies on a split goes the same way where cells are f32.
+    /// A value of 0.7 that lies exactly on a split takes the same branch in f32.
     #[test]
     fn numbers_with_few_digits_stay_on_their_side() {
         let scale = Scale::new((0.0, 1.4), Transform::Identity, true).unwrap();

@@ -8,13 +8,13 @@ use super::{Mistakes, SpecError};
 use crate::serde_defaults::is_default;
 use crate::version::Version;
 
-/// Most attempts of a round.
+/// Maximum number of attempts per round.
 pub const MOST_ATTEMPTS: u16 = 16;
 
-/// Fewest survivors: what follows from the rest is never less.
+/// The lowest survivor threshold; derived thresholds are never below it.
 const MIN_SURVIVORS: u16 = 3;
 
-/// The share that may be missing from a sparse graph of any size without making it dense.
+/// A dropout fraction that a sparse graph of any size tolerates.
 const SPARSE_DROPOUT: f64 = 0.1;
 
 /// Thresholds of secure aggregation (see `proto/secagg`).
@@ -23,19 +23,19 @@ const SPARSE_DROPOUT: f64 = 0.1;
 pub struct SecureAggregationSpec {
     /// Fraction gamma of the roster that may collude with the aggregator; at least one agency is counted.
     pub corrupt_fraction: f64,
-    /// Fraction delta of the roster that may drop out of a round. If it is left out and the roster is too large for 0.2
-    /// (from some 360 agencies on where a fifth may collude), it is 0.1. A job in mode "none" waits for everybody.
+    /// Fraction delta of the roster that may drop out of a round. The default falls to 0.1 if the roster is too large
+    /// for 0.2 (from about 360 agencies if a fifth may collude). A job in mode "none" waits for all agencies.
     pub dropout_fraction: f64,
-    /// Smallest survivor set whose sum may be opened, if larger than what follows from the rest.
+    /// Minimum number of survivors whose sum may be unmasked. It applies if it exceeds the derived threshold.
     pub min_survivors: u16,
     /// Attempts per round before the job stops.
     pub max_attempts: u16,
-    /// Paid attempts that the whole job may lose. Each lost attempt of training leaves one round empty, and attempts that
-    /// are not lost cost nothing. They are reserved as with `reserve_spare_attempts` if the job has fewer than 4 rounds, or
-    /// if this is more than 10 and more than half of its rounds.
+    /// Number of charged attempts that may fail in the whole job. Each failed training attempt leaves one round empty,
+    /// and unused spare attempts cost nothing. They are reserved as with `reserve_spare_attempts` if the job has fewer
+    /// than 4 rounds, or if this is more than 10 and more than half of its rounds.
     pub spare_attempts: u32,
-    /// Repeat a training round whose paid attempt was lost. The spare attempts are then charged in advance, on top of the
-    /// rounds, which takes more noise for the same epsilon.
+    /// Repeat a training round whose charged attempt failed. The spare attempts are then charged in advance, on top of
+    /// the rounds, which takes more noise for the same epsilon.
     #[serde(skip_serializing_if = "is_default")]
     pub reserve_spare_attempts: bool,
     /// Calibrate the noise of every attempt for the fewest survivors. By default a round is first tried with noise for its
@@ -59,7 +59,7 @@ impl Default for SecureAggregationSpec {
 }
 
 impl SecureAggregationSpec {
-    /// What holds for so many agencies where a job says nothing: a fifth may collude, and a fifth, but at
+    /// Returns the defaults for this number of agencies: a fifth may collude, and a fifth, but at
     /// least one agency, may be missing from a round. In the sparse graph of more than
     /// [`MAX_COMPLETE_GRAPH`] agencies a tenth may be missing.
     #[must_use]
@@ -72,7 +72,7 @@ impl SecureAggregationSpec {
         Self { dropout_fraction, min_survivors: MIN_SURVIVORS, ..section }
     }
 
-    /// Asks for attempts as manifest version 12 has them, so that the job needs no later version for their sake.
+    /// Selects the attempt behaviour of manifest version 12, so that attempts do not require a later version.
     pub fn keep_attempts_of_version_12(&mut self) {
         (self.reserve_spare_attempts, self.always_allow_dropouts) = (true, true);
     }
@@ -92,12 +92,12 @@ impl SecureAggregationSpec {
         !(self.reserve_spare_attempts && self.always_allow_dropouts)
     }
 
-    /// As [`Self::for_agencies`] for a handful: what a reader of the type sees.
+    /// The defaults of [`Self::for_agencies`] for five agencies, used by serde and the settings reference.
     pub(super) fn usual() -> Self {
         Self::for_agencies(5)
     }
 
-    /// Lowers the share that may be missing to that of sparse graphs, if none of so many agencies bears this one.
+    /// Lowers the dropout fraction to the sparse default if no graph of this size tolerates it.
     pub(super) fn fit_dropouts(&mut self, agencies: usize) {
         let solve = |n| {
             Thresholds::solve(n, self.corrupt_fraction, self.dropout_fraction, self.min_survivors)

@@ -1,6 +1,4 @@
-//! The text part of a specification: which column, how much of it at a time, and what a token is.
-//!
-//! Everything here is public and never derived from records. Knows no file and no cell.
+//! The text settings of a job: column, context length and tokenizer. All are public and never derived from records.
 
 use std::collections::BTreeSet;
 
@@ -10,51 +8,50 @@ use serde::{Deserialize, Serialize};
 use super::data::DataSpec;
 use super::{ChatFormat, LabelValues, SpecError, require};
 
-/// Most tokens of a vocabulary: their numbers are exact in f32.
+/// Maximum vocabulary size. All token IDs are exact in f32.
 pub const MAX_VOCABULARY: u32 = 1 << 20;
 
-/// Fewest tokens of a window: with fewer, texts of ordinary size would become more windows than a node
+/// Minimum context length. With fewer tokens, texts of ordinary size would become more windows than a node
 /// may hold ([`MAX_WINDOWS_PER_NODE`](crate::plan::MAX_WINDOWS_PER_NODE)).
 const MIN_CONTEXT: u32 = 8;
 
-/// Most tokens that a model sees at a time.
+/// Maximum context length, in tokens.
 pub const MAX_CONTEXT: u32 = 8192;
 
-/// A column of text, and how it becomes windows of tokens.
+/// A text column, and how it is split into windows of tokens.
 ///
-/// Without a label a text is cut into windows of `context` tokens, for a decoder with the one that
-/// follows; a window is a record. Without a person column every cell is cut by itself. With one, the cells
-/// of a person are joined in file order with a separator between them, and cut together. The separator is a
-/// line feed; of a tokenizer's file the token that ends a text. With a label a text is one record, cut at the
-/// context.
+/// Without a label, a text is split into windows of `context` tokens (plus the next token for a decoder), and each
+/// window is a record. Without a person column, each cell is split separately. With one, a person's cells are joined in
+/// file order and split together. The separator is a line feed, or the end-of-text token of a tokenizer file. With a
+/// label, each text is one record, truncated to the context length.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TextSpec {
-    /// Source column, UTF-8. Where there is a prompt it has the answers.
+    /// The source column, in UTF-8. If there is a prompt, this column holds the answers.
     #[serde(alias = "answer")]
     pub column: String,
-    /// Tokens that the model sees at a time.
+    /// The context length, in tokens.
     pub context: u32,
-    /// What a token is.
+    /// The tokenizer.
     #[serde(alias = "tokeniser")]
     pub tokenizer: TokenizerSpec,
-    /// Whether hidden tokens are learned and not the next one: for an encoder without a label, see
-    /// `model.masking`. There is a mask token then: one more than the bytes or characters, or the one
-    /// that the tokenizer's file has (`[MASK]`, `<mask>`).
+    /// Whether the model predicts masked tokens instead of the next token, for an encoder without a label; see
+    /// `model.masking`. The mask token is added after the bytes or characters, or taken from the tokenizer file
+    /// (`[MASK]`, `<mask>`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub masked: bool,
-    /// For language models that are to answer: what stands before each text, read and never learned, with columns in
-    /// braces, as in `"Summarise this report:\\n{report}\\n"`. A brace that is text is written twice. A row is one record
-    /// then. If a row is longer than the context, the prompt keeps at least half of it: long cells and the answer lose
-    /// their ends.
+    /// The prompt that precedes each answer and is excluded from the loss, with column names in braces, as in
+    /// `"Summarise this report:\\n{report}\\n"`. Write a literal brace twice. With a prompt, each row is one record. If
+    /// a row is longer than the context, the prompt keeps at least half of it: long cells and the answer are truncated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
-    /// What is learned after each answer; the token that ends a text if left out. Without a prompt it is the one token
-    /// that separates texts. Here and in `prompt` special tokens may stand by their names; in cells they are text.
+    /// The text that the model learns to write after each answer; by default the end-of-text token. Without a prompt,
+    /// it is the single token that separates texts. Special tokens may be written by name here and in `prompt`; in
+    /// cells, such names are plain text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<String>,
-    /// Another column of text: the label says whether the two of a row belong together, as a question and its answer do.
-    /// Each has half of the context.
+    /// A second text column. The label states whether a row's two texts belong together, like a question and its
+    /// answer. Each text gets half of the context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pair: Option<String>,
     /// For a column of conversations: what the model's chat template writes around the messages. Name the column as
@@ -67,7 +64,7 @@ pub struct TextSpec {
     pub prefers_answer: bool,
 }
 
-/// What a token is. Everything here is public and never derived from records.
+/// The tokenizer. It is public and never derived from records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum TokenizerSpec {
@@ -78,7 +75,7 @@ pub enum TokenizerSpec {
         /// The characters, each once; a line feed among them.
         characters: String,
     },
-    /// As a `tokenizer.json` of Hugging Face's tokenizers says, with its special tokens where texts have a
+    /// A Hugging Face `tokenizer.json`, with its special tokens where texts have a
     /// label. Every node must have the file.
     File {
         /// SHA-256 of the file, hex.
@@ -97,12 +94,12 @@ pub(crate) fn check_sha256(field: &str, text: &str) -> Result<(), SpecError> {
 
 impl TextSpec {
     pub(super) fn validate(&self, data: &DataSpec) -> Result<(), SpecError> {
-        let problem = "text and columns do not go together in one job: leave features out";
+        let problem = "text and columns cannot be combined in one job: leave features out";
         require(data.features.is_empty(), "data.features", problem)?;
         require(self.column != data.label.column, "data.text.column", "is the label")?;
         let problem = format!("{}: between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
         require((MIN_CONTEXT..=MAX_CONTEXT).contains(&self.context), "data.text.context", problem)?;
-        let problem = "hidden tokens are learned where there is no label: leave one of the two out";
+        let problem = "masked tokens are predicted only without a label: leave one of the two out";
         require(!self.masked || data.is_language_model(), "data.text.masked", problem)?;
         if let Some(pair) = &self.pair {
             let is_binary = matches!(data.label.values, LabelValues::Binary { .. });
@@ -110,13 +107,13 @@ impl TextSpec {
                 "needs a label of two values, which says whether the texts belong together";
             require(is_binary, "data.text.pair", problem)?;
             let is_other = ![&self.column, &data.label.column].contains(&pair);
-            require(is_other, "data.text.pair", "is another column")?;
+            require(is_other, "data.text.pair", "must differ from the text and label columns")?;
         }
         self.check_prompt(data)?;
         self.tokenizer.validate()
     }
 
-    /// Most tokens of one text.
+    /// Returns the maximum number of tokens per text.
     pub fn longest(&self) -> u32 {
         if self.pair.is_some() { self.context / 2 } else { self.context }
     }
@@ -134,7 +131,7 @@ impl TextSpec {
 }
 
 impl TokenizerSpec {
-    /// Number of tokens; of bytes and characters without a mask.
+    /// Returns the number of tokens. For bytes and characters this excludes the mask token.
     pub fn vocabulary(&self) -> u32 {
         match self {
             Self::Bytes => 256,
@@ -159,7 +156,7 @@ impl TokenizerSpec {
         let field = "data.text.tokenizer.characters";
         let distinct: BTreeSet<char> = characters.chars().collect();
         let (count, most) = (characters.chars().count(), MAX_VOCABULARY as usize);
-        let problem = "each character once, and fewer than a million";
+        let problem = "characters must be distinct, and fewer than a million";
         require(distinct.len() == count && count < most, field, problem)?;
         require(distinct.contains(&'\n'), field, "a line feed must be among them: it ends a text")
     }

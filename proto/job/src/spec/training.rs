@@ -13,25 +13,26 @@ use crate::serde_defaults::is_default;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TrainingSpec {
-    /// Training rounds, one secure sum each. Left out, they follow from the model, epsilon and the records that the
-    /// agencies declare.
+    /// Number of training rounds, each with one secure sum. The default depends on the model, epsilon and the declared
+    /// records.
     #[schemars(default = "follows")]
     pub rounds: u32,
     /// How many of the last `rounds` fit a scale and a shift of the model's scores instead of training, so that its
-    /// probabilities or amounts are right on average. They cost what any round costs. Left out, it is an eighth of the rounds
-    /// (3 to 12) in a private job with a label that leaves `privacy.clip_norm` out, and otherwise 0. Needs manifest version 13.
+    /// probabilities or amounts are right on average. They cost what any round costs. The default is an eighth of the
+    /// rounds (3 to 12) in a private job with a label that leaves `privacy.clip_norm` out, and otherwise 0. Needs
+    /// manifest version 13.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(default = "follows")]
     pub calibration_rounds: u32,
-    /// Learning rate of the first round. Left out, it follows likewise, and so does the optimiser where nothing is said
-    /// of the step.
+    /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
+    /// sets no optimiser setting at all, the optimiser is chosen in the same way.
     #[schemars(default = "follows")]
     pub learning_rate: f32,
     /// Learning rate of the last round; linear in between. Defaults to `learning_rate`.
     pub final_learning_rate: Option<f32>,
     /// Heavy-ball momentum in `[0, 1)`; with Adam the decay of the first moment.
     pub momentum: f32,
-    /// The server's rule; `sgd` if left out.
+    /// The server's optimiser; `sgd` by default.
     #[serde(alias = "optimizer", skip_serializing_if = "is_default")]
     pub optimiser: OptimiserKind,
     /// An adaptive step at the server by Reddi et al.; without it the rule is `optimiser`.
@@ -39,14 +40,14 @@ pub struct TrainingSpec {
     pub server: Option<ServerRule>,
     /// Seed of the initial model.
     pub seed: u64,
-    /// Training at the agency between two rounds: then what travels is the change of the model and
-    /// not one gradient. Needed in mode `silo`, possible in mode `none`.
+    /// Local training between rounds. Agencies then send a model update instead of one gradient. Required in mode
+    /// `silo`, optional in mode `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local: Option<LocalSpec>,
     /// Tensors that every agency keeps for itself, by name, by layer (`"layers.1"`) or with `*` for any
     /// characters (`"*norm*"`): the last layer (FedPer, Arivazhagan et al. 2019, "Federated learning with
     /// personalization layers"), normalisations (FedBN, Li et al. 2021, "FedBN: Federated learning on
-    /// non-IID features via local batch normalization"), or others. They begin as `seed` says, are trained
+    /// non-IID features via local batch normalization"), or others. They are initialised from `seed`, are trained
     /// at the agency and never leave it: vectors, sums and the released model have the other tensors
     /// alone. Needs `local`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -73,14 +74,14 @@ pub enum OptimiserKind {
 pub struct LocalSpec {
     /// Passes over the agency's records in a round.
     pub epochs: u32,
-    /// Records of a minibatch.
+    /// Number of records per minibatch.
     pub batch_size: u32,
     /// Learning rate at the agency; the server's multiplies the mean change.
     pub learning_rate: f32,
     /// Heavy-ball momentum in `[0, 1)`; not with Adam, whose decays are 0.9 and 0.999.
     #[serde(default)]
     pub momentum: f32,
-    /// The agency's rule, `sgd` if left out; it starts afresh in every round.
+    /// The local optimiser; `sgd` by default. Its state is reset in every round.
     #[serde(default, alias = "optimizer", skip_serializing_if = "is_default")]
     pub optimiser: OptimiserKind,
     /// Training round r (from 0) trains at `learning_rate * decay^r`; in `(0, 1]`, 1 if left
@@ -184,7 +185,7 @@ impl LocalSpec {
     }
 }
 
-/// What the page of settings shows as the default of those that follow from others: nothing.
+/// The schema default of derived settings, so that the settings reference shows none.
 pub(super) fn follows() -> Option<u32> {
     None
 }

@@ -11,14 +11,14 @@ use crate::family::graph::Target;
 pub struct FeatureUse<'a> {
     /// The feature.
     pub feature: &'a FeatureSpec,
-    /// Which of its numbers; in a block these are columns.
+    /// The range of the feature's values; for a block, its columns.
     pub numbers: Range<usize>,
     /// Whether the model predicts them and does not read them.
     pub is_learned: bool,
 }
 
 impl FeatureUse<'_> {
-    /// The column, or the first and the last of a block.
+    /// Returns the column's name, or the first and last names of a block.
     #[must_use]
     pub fn name(&self) -> String {
         let (name, Range { start, end }) = (self.feature.name(), &self.numbers);
@@ -32,15 +32,15 @@ impl FeatureUse<'_> {
 }
 
 impl JobSpec {
-    /// Whether its sums can give away the numbers of a single record: it learns such numbers, and no noise hides them. If
-    /// one record alone has a feature, the gradient there is that record's, whatever the network.
+    /// Whether the sums can reveal a single record's numeric targets, because there is no noise. If only one record has
+    /// a feature, that feature's gradient is the record's own, in any network.
     #[must_use]
     pub fn gives_numbers_away(&self) -> bool {
         self.data.answers_are_numbers() && !self.privacy.mode.is_private()
     }
 
-    /// Whether its sums can give away what a single record is labelled as: no noise hides them, and any feature can be cut so
-    /// that one record alone has it. Then the gradient there has the sign of that record's label.
+    /// Whether the sums can reveal a single record's label, because there is no noise. Any feature can be defined so
+    /// that only one record has it, and its gradient's sign then gives that record's label.
     #[must_use]
     pub fn gives_labels_away(&self) -> bool {
         self.query.is_none() && !self.privacy.mode.is_private()
@@ -52,8 +52,8 @@ impl JobSpec {
         self.data.used_by(&self.model)
     }
 
-    /// For each feature whether any of its numbers is learned, in the place of a label: behind those that a regression
-    /// reads, or all that an autoencoder does.
+    /// Returns, for each feature, whether any of its values is a target: those after a regression's inputs, or all for
+    /// an autoencoder.
     #[must_use]
     pub fn learned_features(&self) -> Vec<bool> {
         let network = self.model.family().own_network();

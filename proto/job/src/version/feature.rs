@@ -1,16 +1,16 @@
-//! What a job may have from some version of the manifest on, and what is said where that version is lacking.
+//! Job features that need a minimum manifest version, with the messages for older versions.
 
 use crate::spec::JobSpec;
 
-/// Something that came with a version.
+/// A job feature that a manifest version introduced.
 pub(crate) struct Feature {
-    /// Whether a job has it.
+    /// Whether a job uses the feature.
     pub(super) is_in: fn(&JobSpec) -> bool,
-    /// The field where it stands.
+    /// The job field that enables the feature.
     pub(crate) field: &'static str,
-    /// What earlier manifests do not know.
+    /// The feature's name in error messages.
     pub(crate) what: &'static str,
-    /// What an agency with older software is said to lack.
+    /// The wait message for an agency with older software.
     pub(super) lacks: &'static str,
 }
 
@@ -18,33 +18,33 @@ pub(super) const QUESTIONS: Feature = Feature {
     is_in: JobSpec::is_question,
     field: "query",
     what: "questions",
-    lacks: "the one there cannot answer questions",
+    lacks: "the installed version cannot answer queries",
 };
 
 pub(super) const DAYS: Feature = Feature {
     is_in: |spec| spec.query.as_ref().is_some_and(|query| query.reads_days()),
     field: "query.columns",
-    what: "columns of days",
-    lacks: "the one there cannot answer questions about days",
+    what: "date columns",
+    lacks: "the installed version cannot answer queries on dates",
 };
 
 pub(super) const STUDIES: Feature = Feature {
     is_in: |spec| spec.study.is_some(),
     field: "study",
     what: "studies",
-    lacks: "the one there knows no studies",
+    lacks: "the installed version does not support studies",
 };
 
 pub(super) const GROUPS: Feature = Feature {
     is_in: JobSpec::names_groups,
     field: "data.groups",
     what: "groups of people",
-    lacks: "the one there cannot compare groups of people",
+    lacks: "the installed version cannot compare groups of people",
 };
 
 pub(super) const NETWORKS: Feature = Feature {
     is_in: |spec| spec.model.family().own_network().is_some(),
     field: "model.family",
     what: "networks that a job brings",
-    lacks: "the one there cannot train networks that a job brings",
+    lacks: "the installed version cannot train custom networks",
 };

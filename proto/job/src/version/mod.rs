@@ -1,21 +1,24 @@
-//! Versions of the manifest: what all parties of a job compute alike, and since when.
+//! Manifest versions, which fix every computation that the parties of a job must agree on.
 //!
-//! Agencies upgrade at different times. A job keeps the version that it began with to its end, and evidence is
-//! verified by the version that it names; so whatever a node, the aggregator and an auditor must agree on may
-//! change here and nowhere else.
+//! Agencies upgrade at different times. A job keeps its version until it ends, and evidence is verified under the
+//! version that it names. Shared behaviour may therefore change only through a version defined here.
 //!
-//! Version 2 made promises hold that version 1 gave: see the methods of [`Version`]. Version 3 knows labels whose
-//! negative value is every other one; nothing else is computed in another way. Version 4 is for jobs that go on from
-//! another job's model, version 5 for questions, version 6 for jobs that name a study, version 7 for jobs that compare
-//! groups of people and version 8 for jobs that bring a network of their own. Version 8 also explains a gap between
-//! groups in another way. Version 9 makes room for the counts of large tables, whatever else a job does, and only
-//! those jobs have it that need it. Version 10 is for questions: they know days, draw at random which rows of a person
-//! count, and have no more noise than they need. Version 11 is for jobs with a target epsilon, whatever else they do: they
-//! have the noise that it takes by the distribution of their privacy loss. Version 12 is for jobs with something that came
-//! with it, and for those that evaluate, whose held-out records and others each pay for their own part alone
-//! (`version/twelve.rs`), whatever else they do. Version 13 is for all jobs and questions with noise, which pay for
-//! dropouts and retries only when they happen, and for jobs that use a feature listed in `version/thirteen.rs`.
-//! All others have version 3 at most.
+//! - 2: fixes guarantees that version 1 did not meet; see the methods of [`Version`].
+//! - 3: one-versus-rest labels. No computation changes.
+//! - 4: jobs that continue another job's model.
+//! - 5: queries.
+//! - 6: jobs that name a study.
+//! - 7: jobs that compare groups.
+//! - 8: custom networks, and fairness attribution that accounts for clipping.
+//! - 9: headroom for the counts of large tables, for any job that needs it.
+//! - 10: queries with dates, random sampling of a person's rows, and tight sensitivity.
+//! - 11: any job with a target epsilon, whose noise is calibrated by its privacy loss distribution.
+//! - 12: the features in `version/twelve.rs`, and any job with evaluation, whose held-out and training records are
+//!   charged separately.
+//! - 13: all jobs and queries with noise, which pay for dropouts and retries only when they happen, and the features in
+//!   `version/thirteen.rs`.
+//!
+//! All other jobs have at most version 3.
 
 pub(crate) mod chosen;
 mod feature;
@@ -28,66 +31,68 @@ use self::feature::Feature;
 use crate::spec::{JobSpec, LabelValues};
 pub(crate) use twelve::has_parts;
 
-/// The newest version that this software speaks.
+/// The newest supported manifest version.
 pub const MANIFEST_VERSION: u32 = 13;
 
-/// The newest version that a job gets which trains a model from its beginning with a given noise, or without any, unless
-/// it evaluates, or its tables are so large that it needs [`Version::WITH_ROOM`].
+/// The newest version for a job that trains from scratch with an explicit noise multiplier or no noise, unless it
+/// evaluates or needs [`Version::WITH_ROOM`].
 pub const FRESH_VERSION: u32 = 3;
 
-/// A version that this software speaks.
+/// A supported manifest version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version(u32);
 
 impl Version {
-    /// The newest.
+    /// The newest version.
     pub const NEWEST: Self = Self(MANIFEST_VERSION);
 
-    /// The newest that a job gets which trains a model from its beginning with a given noise, or without any.
+    /// The newest version for a job that trains from scratch with an explicit noise multiplier or no noise.
     pub const FRESH: Self = Self(FRESH_VERSION);
 
-    /// The first under which a job can go on from another job's model.
+    /// The first version that can continue another job's model.
     pub const GOING_ON: Self = Self(4);
 
-    /// The first under which a job can be a question.
+    /// The first version with queries.
     pub const ASKING: Self = Self(5);
 
-    /// The first under which a job can name a study.
+    /// The first version with studies.
     pub const WITH_STUDY: Self = Self(6);
 
-    /// The first under which a job can compare groups of people, or leave records out for their sake.
+    /// The first version with fairness gates and repair.
     pub const WITH_GROUPS: Self = Self(7);
 
-    /// The newest that a job gets which does so: see [`Self::explains_clipped_gradients`].
+    /// The version that jobs with groups get; see [`Self::explains_clipped_gradients`].
     pub const NEWEST_WITH_GROUPS: Self = Self(8);
 
-    /// The first under which a job can bring a network of its own.
+    /// The first version with custom networks.
     pub const WITH_NETWORK: Self = Self(8);
 
-    /// The first under which all that agencies count fits into a sum: see [`Self::makes_room`].
+    /// The first version in which counts are never clamped; see [`Self::makes_room`].
     pub const WITH_ROOM: Self = Self(9);
 
-    /// The newest that a question gets, and the first under which it can read days: see [`Self::bounds_rows_together`].
+    /// The first version whose queries can read dates and have tight sensitivity; see [`Self::bounds_rows_together`].
     pub const WITH_DAYS: Self = Self(10);
 
-    /// The first whose software can read a study that names its columns. Its jobs need no later version than others.
+    /// The first version whose software can read a study that lists its columns. Jobs under such a study need no later
+    /// version than other jobs.
     pub const WITH_STUDY_COLUMNS: Self = Self(10);
 
-    /// The one that a job with a target epsilon gets: see [`Self::accountant`].
+    /// The version for jobs with a target epsilon; see [`Self::accountant`].
     pub const BY_LOSSES: Self = Self(11);
 
-    /// The one that a job gets which has something of `version/twelve.rs`.
+    /// The version for jobs that use a feature in `version/twelve.rs`.
     pub const TWELVE: Self = Self(12);
 
     /// The version of a job with noise, a prompt or a pretrained decoder, and of one that uses a feature listed in `version/thirteen.rs`.
     pub const THIRTEEN: Self = Self(13);
 
-    /// What an agency whose software is older than [`Self::GOING_ON`] cannot do, for whoever waits for it.
-    pub const BEFORE_GOING_ON: &'static str = "the one there cannot go on from another job's model";
+    /// The wait message for an agency whose software predates [`Self::GOING_ON`].
+    pub const BEFORE_GOING_ON: &'static str = "the installed version cannot continue from another job's model";
 
-    /// The same of [`Self::WITH_ROOM`], where a job [needs](Self::needs_room) it.
-    pub const BEFORE_ROOM: &'static str = "the one there has no room for the counts of tables as large as these, and \
-                                           the model, or the verdict on it, would be wrong";
+    /// The wait message for software that predates [`Self::WITH_ROOM`], if a job [needs](Self::needs_room) that
+    /// version.
+    pub const BEFORE_ROOM: &'static str = "the installed version has no room for the counts of tables as large as these, and the model, or the verdict on \
+     it, would be wrong";
 
     /// `None` for a version that this software does not know.
     #[must_use]
@@ -95,13 +100,13 @@ impl Version {
         (1..=MANIFEST_VERSION).contains(&version).then_some(Self(version))
     }
 
-    /// Its number, as manifests have it.
+    /// Returns the number used in manifests.
     #[must_use]
     pub fn number(self) -> u32 {
         self.0
     }
 
-    /// The version that a job with a given noise gets, if all that its agencies count fits into a sum.
+    /// Returns the version for a job with an explicit noise multiplier whose counts need no extra headroom.
     #[must_use]
     pub fn usual_for(spec: &JobSpec, goes_on: bool) -> Self {
         match (&spec.query, goes_on) {
@@ -116,7 +121,7 @@ impl Version {
         }
     }
 
-    /// The first version under which a job can be read and its promise holds, whatever its agencies have.
+    /// Returns the oldest version that can express the job and meets its guarantee.
     #[must_use]
     pub fn least_for(spec: &JobSpec) -> Self {
         if let Some((since, _)) = newest_feature(spec) {
@@ -135,15 +140,15 @@ impl Version {
         }
     }
 
-    /// What an agency whose software is too old for a job would do, for whoever waits for it.
+    /// Returns the wait message for an agency whose software is too old for the job.
     #[must_use]
     pub fn if_outdated(spec: &JobSpec) -> &'static str {
         if let Some((_, feature)) = newest_feature(spec) {
             feature.lacks
         } else if has_open_label(spec) {
-            "the one there cannot read a label without `negative`; name that value to go on without an update"
+            "the installed version cannot read a label without `negative`; name that value to continue without an update"
         } else {
-            "the one there would protect less than this job promises"
+            "the installed version would protect less than this job promises"
         }
     }
 
@@ -154,14 +159,14 @@ impl Version {
         self >= Self::THIRTEEN
     }
 
-    /// Whether a question may be over more records than a job may train on. Its sums are whole numbers, so the rounding that
-    /// limits training does not concern it; they only have to fit the lanes.
+    /// Whether a query may be over more records than a job may train on. Its sums are whole numbers, so the rounding
+    /// that limits training does not concern it; they only have to fit the lanes.
     #[must_use]
     pub fn counts_large_tables(self) -> bool {
         self >= Self::TWELVE
     }
 
-    /// Whether a job may go on from another job's model.
+    /// Whether a job may continue another job's model.
     #[must_use]
     pub fn goes_on(self) -> bool {
         self >= Self::GOING_ON
@@ -173,23 +178,22 @@ impl Version {
         self >= Self::WITH_STUDY
     }
 
-    /// Whether what is said of an agency's part in a gap goes by the gradients as training clips them, and its interval by
-    /// what such a prediction is off by. In version 7 both went by whole gradients and noise alone: where training clips
-    /// most of them, changes came out a quarter too small.
+    /// Whether attribution accounts for gradient clipping, and its intervals for approximation error. Version 7 used
+    /// unclipped gradients and noise alone, which underestimated changes by a quarter if most gradients were clipped.
     #[must_use]
     pub fn explains_clipped_gradients(self) -> bool {
         self >= Self::NEWEST_WITH_GROUPS
     }
 
-    /// Whether the sums that measure records are as coarse as it takes for all of them to fit, however many agencies
-    /// there are. Up to version 8 what had no room was cut off (`release/room.rs`).
+    /// Whether measurement sums are scaled so that all counts fit for any number of agencies. Up to version 8, large
+    /// counts were clamped (`release/headroom.rs`).
     #[must_use]
     pub fn makes_room(self) -> bool {
         self >= Self::WITH_ROOM
     }
 
-    /// Whether the noise of a question is over what one row, or one person, can change in all of its tables together. Up to
-    /// version 9 it was over the sum of what each table alone would allow.
+    /// Whether a query's sensitivity is bounded jointly over its tables. Up to version 9, the per-table bounds were
+    /// added.
     #[must_use]
     pub fn bounds_rows_together(self) -> bool {
         self >= Self::WITH_DAYS
@@ -202,37 +206,36 @@ impl Version {
         self >= Self::WITH_DAYS
     }
 
-    /// By what epsilon and noise follow from a job's releases. Up to version 10 it was the Renyi divergence alone, which
-    /// takes a tenth more noise for the same promise.
+    /// Returns the privacy accountant. Up to version 10 it used only the Renyi divergence, which needs a tenth more
+    /// noise for the same guarantee.
     #[must_use]
     pub fn accountant(self) -> Accountant {
         if self >= Self::BY_LOSSES { Accountant::Losses } else { Accountant::Renyi }
     }
 
-    /// Whether a unit pays either for what is told of held-out units or for what is told of the others, and not for both.
-    /// Nodes then hold on to the table by which the units were told apart first. Up to version 11 a table could change
-    /// during a job.
+    /// Whether held-out and training units are charged separately (parallel composition). Nodes then keep the table on
+    /// which the split was first made. Up to version 11, a table could change during a job.
     #[must_use]
     pub fn prices_parts_apart(self) -> bool {
         self >= Self::TWELVE
     }
 
-    /// Whether nodes keep held-out records from showing in sums over the others, and the others in evaluations, to the last
-    /// bit. Up to version 10 the order of equal records could.
+    /// Whether held-out records cannot affect any bit of training sums, nor training records any bit of evaluations. Up
+    /// to version 10, the order of equal records could.
     #[must_use]
     pub fn tells_parts_apart(self) -> bool {
         self >= Self::BY_LOSSES
     }
 
-    /// Whether evaluations count each person once where very many are held out. Up to version 10 somebody counted for more
+    /// Whether evaluations count each person once if very many are held out. Up to version 10, a person weighed more
     /// the more the predictions for their records differed.
     #[must_use]
     pub fn counts_persons_once(self) -> bool {
         self >= Self::BY_LOSSES
     }
 
-    /// Whether the thresholds stand against one colluder at least, which is what a job's epsilon counts on.
-    /// In version 1 `corrupt_fraction = 0` solved them for none.
+    /// Whether the thresholds tolerate at least one colluder, as a job's epsilon assumes. In version 1,
+    /// `corrupt_fraction = 0` gave thresholds for no colluder.
     #[must_use]
     pub fn expects_a_colluder(self) -> bool {
         self.0 >= 2
@@ -244,36 +247,36 @@ impl Version {
         self.0 >= 2
     }
 
-    /// Whether equal records are told apart by their number when some are held out. In version 1 all of them
-    /// went together.
+    /// Whether duplicate records are numbered so that they are held out independently. In version 1, duplicates were
+    /// held out together.
     #[must_use]
     pub fn numbers_equal_records(self) -> bool {
         self.0 >= 2
     }
 
-    /// Whether an evaluation counts the records of a binary model by its log-odds. In version 1 by the
-    /// probability, whose bins have no room for rare outcomes.
+    /// Whether an evaluation bins a binary model's records by log-odds. Version 1 bins by probability, which cannot
+    /// resolve rare outcomes.
     #[must_use]
     pub fn counts_by_log_odds(self) -> bool {
         self.0 >= 2
     }
 
-    /// Whether the least spread of a standardised column follows from the noise of its sums. In version 1 it
-    /// was a hundredth of the bounds' half width.
+    /// Whether the minimum standard deviation of a standardised column follows from the noise of its sums. In version 1
+    /// it was a hundredth of the bounds' half width.
     #[must_use]
     pub fn scales_by_noise(self) -> bool {
         self.0 >= 2
     }
 
-    /// Whether a job without noise waits for all of its agencies and may repeat a round. In version 1 its
-    /// sums were opened without those who had left, and so no round could be made twice.
+    /// Whether a job without noise waits for all of its agencies and may repeat a round. In version 1 its sums were
+    /// unmasked without the dropouts, so no round could be repeated.
     #[must_use]
     pub fn repeats_exact_rounds(self) -> bool {
         self.0 >= 2
     }
 }
 
-/// What came with versions before the newest.
+/// The features introduced before version 12.
 const EARLIER: [(Version, &Feature); 5] = [
     (Version::ASKING, &feature::QUESTIONS),
     (Version::WITH_DAYS, &feature::DAYS),
@@ -282,7 +285,7 @@ const EARLIER: [(Version, &Feature); 5] = [
     (Version::WITH_NETWORK, &feature::NETWORKS),
 ];
 
-/// What a job has that some version does not know, each with the first one that does.
+/// Returns the versioned features that a job uses, each with the version that introduced it.
 pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'static Feature)> {
     let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
     let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
@@ -290,7 +293,7 @@ pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'stati
     all.filter(move |(_, feature)| (feature.is_in)(spec))
 }
 
-/// The first of those that came last.
+/// Returns the first of the job's features that need the highest version.
 fn newest_feature(spec: &JobSpec) -> Option<(Version, &'static Feature)> {
     features(spec).min_by_key(|(since, _)| std::cmp::Reverse(*since))
 }
@@ -300,13 +303,13 @@ pub(crate) fn needs(spec: &JobSpec, version: Version) -> bool {
     features(spec).any(|(since, _)| since == version)
 }
 
-/// Whether the noise of training follows from an epsilon.
+/// Whether the training noise is calibrated to a target epsilon.
 pub(crate) fn has_target(spec: &JobSpec) -> bool {
     let privacy = &spec.privacy;
     privacy.mode.is_private() && privacy.epsilon.is_some() && privacy.noise_multiplier.is_none()
 }
 
-/// Whether the label's negative value is every other one.
+/// Whether the label is one-versus-rest.
 fn has_open_label(spec: &JobSpec) -> bool {
     matches!(spec.data.label.values, LabelValues::Binary { negative: None, .. })
 }
@@ -371,7 +374,7 @@ mod tests {
         let spec = job.spec();
         assert_eq!((Version::least_for(spec), Version::WITH_NETWORK.number()), (Version(8), 8));
         assert_eq!(Version::known_for(spec, &[1000; 5], false, 10), Version::WITH_NETWORK);
-        assert!(Version::if_outdated(spec).contains("networks that a job brings"));
+        assert!(Version::if_outdated(spec).contains("custom networks"));
         let older = crate::Manifest { version: 7, ..job.manifest().clone() };
         let error = older.validate().unwrap_err().to_string();
         let wanted = "model.family: version 7 of the manifest knows no networks that a job brings";

@@ -11,7 +11,7 @@ pub(super) static ALL: &[Feature] = &[
         is_in: |spec| spec.analysis().is_some(),
         field: "query.analysis",
         what: "statistical analyses",
-        lacks: "the one there answers only questions in SQL",
+        lacks: "the installed version answers only SQL queries",
     },
     Feature {
         is_in: |spec| {
@@ -19,51 +19,51 @@ pub(super) static ALL: &[Feature] = &[
         },
         field: "model.method",
         what: "greedy or centred trees",
-        lacks: "the one there knows only trees with random splits; set model.method = \"random\" to go on without an update",
+        lacks: "the installed version supports only trees with random splits; set model.method = \"random\" to continue without an update",
     },
     Feature {
         is_in: |spec| spec.query.as_ref().is_some_and(|query| query.has_weighted_figures()),
         field: "query.answer",
         what: "weighted sums and means",
-        lacks: "the one there knows neither SUM(w * x) nor WEIGHTED_AVG",
+        lacks: "the installed version supports neither SUM(w * x) nor WEIGHTED_AVG",
     },
     Feature {
         is_in: |spec| spec.training.calibration_rounds > 0,
         field: "training.calibration_rounds",
         what: "calibration rounds",
-        lacks: "the one there cannot recalibrate a model; set training.calibration_rounds = 0 to go on without an update",
+        lacks: "the installed version cannot recalibrate a model; set training.calibration_rounds = 0 to continue without an update",
     },
     Feature {
         is_in: |spec| spec.data.bounds_from == BoundsFrom::Table,
         field: "data.bounds_from",
         what: "bounds that were read from a table",
-        lacks: "the one there cannot warn of bounds that were read from a table; put in public bounds and values, and delete \
-            data.bounds_from, to go on without an update",
+        lacks: "the installed version cannot warn of bounds that were read from a table; put in public bounds and values, \
+         and delete data.bounds_from, to continue without an update",
     },
     Feature {
         is_in: |spec| spec.data.text.as_ref().is_some_and(|text| text.conversation.is_some()),
         field: "data.text.conversation",
         what: "conversations",
-        lacks: "the one there cannot read conversations",
+        lacks: "the installed version cannot read conversations",
     },
     Feature {
         is_in: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_own_separator),
         field: "data.text.end",
         what: "a chosen token between whole texts",
-        lacks: "the one there would end texts with another token than the base expects; delete data.text.end to go on \
-            without an update",
+        lacks: "the installed version would end texts with a different token than the base expects; delete data.text.end to \
+         continue without an update",
     },
     Feature {
         is_in: |spec| matches!(spec.model, ModelSpec::Transformers(_)),
         field: "model.family",
         what: "models for the transformers trainer",
-        lacks: "the one there has no transformers trainer",
+        lacks: "the installed version has no transformers trainer",
     },
     Feature {
         is_in: |spec| matches!(&spec.model, ModelSpec::Pretrained(model) if model.has_long_texts(&spec.data)),
         field: "data.text.context",
         what: "a context of this length with a vocabulary of this size",
-        lacks: "the one there refuses a context of this length with this base; lower data.text.context to go on without an \
-            update",
+        lacks: "the installed version refuses a context of this length with this base; lower data.text.context to continue \
+         without an update",
     },
 ];

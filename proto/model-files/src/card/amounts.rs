@@ -1,11 +1,11 @@
-//! The figures of a model whose label is a number or a count, in the unit of its column.
+//! Metrics of regression and count models, in the unit of the label column.
 
 use tributary_job::evaluation::{Interval, Measured, Misses};
 use tributary_job::{JobSpec, LabelRange, ModelState};
 
 use super::figures::{Figure, figure};
 
-/// What an evaluation says in the label's unit; empty of other labels, or where noise hides it.
+/// Converts an evaluation to the label's unit. Empty for other label types or if noise hides the result.
 pub(super) fn figures(
     (spec, state): (&JobSpec, &ModelState),
     (alone, among): (&Measured, &Measured),

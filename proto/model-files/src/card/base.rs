@@ -1,4 +1,4 @@
-//! What a card says about the pretrained model below a job's adapters, and about the prompt that they expect.
+//! The model card's entries for the base model and for the prompt that the adapters expect.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::spec::{ChatRole, ModelSpec, TextSpec};
@@ -15,9 +15,9 @@ pub struct Base {
     pub revision: Option<String>,
     /// Its licence, as its own card states it.
     pub licence: Option<String>,
-    /// What preceded each answer in training, with columns or roles in braces.
+    /// The prompt template used in training, with columns or roles in braces.
     pub prompt: Option<String>,
-    /// What followed each answer or text, if the job names it.
+    /// The terminator appended to each answer or text, if the job sets one.
     pub end: Option<String>,
 }
 
@@ -66,7 +66,7 @@ impl Base {
     }
 }
 
-/// The job's prompt, or what precedes the answer in a conversation of one exchange.
+/// Returns the job's prompt, or the text before the answer in a single-turn conversation.
 fn prompt(text: &TextSpec) -> Option<String> {
     let Some(format) = &text.conversation else { return text.prompt.clone() };
     let parts = format.parts(&[(ChatRole::User, "{user}"), (ChatRole::Assistant, "")], "")?;

@@ -12,10 +12,10 @@ use tributary_render::{Section, Table, Text};
 
 const TITLE: &str = "Calibration";
 
-/// Most biased classes that a warning names.
+/// Maximum number of biased classes that a warning names.
 const MAX_NAMED: usize = 3;
 
-/// What a card knows about the calibration of a classifier or a regression.
+/// The calibration of a classifier or regression model, as stored in its card.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum CardCalibration {
@@ -66,7 +66,7 @@ pub fn section(calibration: &Calibration) -> Section {
     describe(Section::new(TITLE), calibration)
 }
 
-/// What is wrong with the model, each as a sentence without its capital letter and full stop.
+/// Returns calibration warnings, each as a sentence without initial capital or full stop.
 #[must_use]
 pub fn warnings(calibration: &Calibration) -> Vec<String> {
     let Calibration { kind, loss, means, .. } = calibration;
@@ -104,7 +104,7 @@ pub fn mean_in_words(kind: PredictionKind, mean: &Mean) -> String {
     format!("{predicted} predicted, {observed} observed ({})", mean.outcome)
 }
 
-/// What the loss of such predictions is called.
+/// Returns the name of the loss for this kind of prediction.
 #[must_use]
 pub fn loss_name(kind: PredictionKind) -> &'static str {
     match kind {

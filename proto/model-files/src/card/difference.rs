@@ -1,12 +1,11 @@
-//! Where two JSON documents differ that should say the same.
+//! Finds the first difference between two JSON documents that should be equal.
 
 use serde_json::Value;
 
-/// How far figures may lie apart that two machines computed, relatively: their mathematical libraries differ
-/// in last digits.
+/// Relative tolerance for numbers, because maths libraries on different machines differ in the last digits.
 const TOLERANCE: f64 = 1e-9;
 
-/// The first place, below `at`, at which two values differ, numbers by more than what two machines may.
+/// Returns the path, prefixed by `at`, of the first difference. Numbers are compared within the tolerance.
 #[must_use]
 pub fn first_difference(a: &Value, b: &Value, at: &str) -> Option<String> {
     match (a, b) {

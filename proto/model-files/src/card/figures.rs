@@ -1,6 +1,5 @@
-//! The figures of a card with their intervals, units and the way they are computed.
-//!
-//! From the evaluation that measured the released parameters. Knows no files.
+//! A model card's metrics with their confidence intervals, units and methods, taken from the evaluation of the released
+//! parameters.
 
 use super::amounts;
 use serde::{Deserialize, Serialize};
@@ -11,49 +10,51 @@ use tributary_job::{Job, LabelScale, ModelState};
 /// [`SQUARED_ERROR`](tributary_job::evaluation::SQUARED_ERROR) as the name of a figure.
 const NUMBERS: &str = "mean_squared_error";
 
-/// All names that a model's loss has as a figure.
+/// All metric names under which a loss can appear.
 const LOSSES: [&str; 4] = ["log_loss", "bits_per_token", NUMBERS, amounts::MEAN_DEVIANCE];
 
-/// How good a model is on the agencies' held-out records.
+/// A model's metrics on the agencies' held-out records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Quality {
     /// Training rounds of the parameters that were measured.
     pub measured_after: u32,
-    /// Whether those are the released ones. If not, the job ended between two evaluations.
+    /// Whether the measured parameters are the released ones. If not, the job ended between two evaluations.
     pub of_released: bool,
-    /// Held-out records, about: noise moves the count. Of a language model, windows' worth of tokens.
+    /// Noisy count of held-out records. For a language model, the token count in units of windows.
     pub records: f64,
-    /// Standard deviation of the noise in each count, in records.
+    /// Standard deviation of the noise in each count, in units of records.
     pub noise: f64,
-    /// Evaluations that may have had a say in what is released.
+    /// Number of evaluations that could influence model selection.
     pub readings: u32,
-    /// The figures.
+    /// The metrics.
     pub figures: Vec<Figure>,
-    /// How much better than it is the chosen model may look because it was chosen, at most and on average:
-    /// metric and amount in its unit. Absent if nothing was chosen by a reading.
+    /// Upper bound on the expected selection bias, as the metric's name and an amount in its unit. Absent if no
+    /// evaluation influenced the selection.
     pub optimism: Option<(String, f64)>,
 }
 
-/// One figure.
+/// One metric with its confidence intervals.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Figure {
-    /// Its name: `accuracy`, `log_loss`, `auc` or `calibration_error`; of a language model `accuracy`,
-    /// `bits_per_token` or `perplexity`; of one that learns numbers `mean_squared_error`, with `r_squared` and `mean_absolute_error` where the
-    /// label is one; of counts `explained_deviance`, `mean_poisson_deviance` and `mean_absolute_error`.
+    /// The metric's name. Classifiers: `accuracy`, `log_loss`, `auc`, `calibration_error`. Language models: `accuracy`,
+    /// `bits_per_token`, `perplexity`. Numeric targets: `mean_squared_error`, plus `r_squared` and
+    /// `mean_absolute_error` for a numeric label. Counts: `explained_deviance`, `mean_poisson_deviance`,
+    /// `mean_absolute_error`.
     pub name: String,
-    /// Its unit.
+    /// The metric's unit.
     pub unit: String,
-    /// The figure, with a 95 % interval for it alone.
+    /// The estimate with its pointwise 95 % interval.
     pub interval: Interval,
-    /// The same with an interval that holds at once for all evaluations, and so whichever was chosen.
+    /// The estimate with an interval that holds simultaneously for all evaluations, and so remains valid after
+    /// selection.
     pub among_all: Interval,
-    /// Where the interval comes from.
+    /// The method used to compute the interval.
     pub method: String,
 }
 
-/// The figures of the released parameters; of the newest evaluation if none measured them.
+/// Returns the metrics of the released parameters, or of the latest evaluation if none measured them.
 pub(super) fn quality(
     (job, state): (&Job, &ModelState),
     choice: &Choice,
@@ -138,7 +139,7 @@ pub(super) fn quality(
     })
 }
 
-/// A figure, with its intervals alone and among all evaluations.
+/// Builds a metric from its pointwise and simultaneous intervals.
 pub(super) fn figure(
     name: &str,
     unit: &str,
@@ -148,18 +149,18 @@ pub(super) fn figure(
     Figure { name: name.into(), unit: unit.into(), interval, among_all, method: method.into() }
 }
 
-/// Nats as bits.
+/// Converts nats to bits.
 pub(super) fn bits(nats: &Interval) -> Interval {
     let bits = |nats: f64| nats / std::f64::consts::LN_2;
     Interval { value: bits(nats.value), low: bits(nats.low), high: bits(nats.high) }
 }
 
-/// Nats of a token as a number of tokens that are equally probable.
+/// Converts nats per token to perplexity.
 fn perplexity(nats: &Interval) -> Interval {
     Interval { value: nats.value.exp(), low: nats.low.exp(), high: nats.high.exp() }
 }
 
-/// Whether readings had a say in what is released, or in when training ended.
+/// Whether evaluations influenced model selection or early stopping.
 fn decides(rules: &Rules, choice: &Choice) -> bool {
     choice.readings > 1 && (rules.keep == Keep::Best || rules.patience.is_some())
 }

@@ -1,9 +1,9 @@
-//! The card of a released model: what it is for, how good it is and how sure that is, what it cost in
-//! privacy, whose data it saw, and how to compute all of it again.
+//! The model card: intended use, metrics with confidence intervals, privacy cost, training data and instructions for
+//! verification.
 //!
-//! Everything but the author's words follows from the manifest, the certified state and the published sums
-//! of the evaluation rounds, so that whoever has the evidence gets the same card. Knows no files but its
-//! own two, no training and no rounds of the protocol.
+//! Except for the author's text, the card is derived from the manifest, the certified state and the published
+//! evaluation sums, so it can be reproduced from the job's evidence. This module is independent of training and of the
+//! round protocol.
 
 mod amounts;
 mod base;
@@ -33,14 +33,14 @@ pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use figures::{Figure, Quality};
 
-/// Version of the form.
+/// Format identifier and version.
 pub const FORMAT: &str = "tributary-model-card/1";
-/// The card for programs.
+/// Name of the machine-readable card file.
 pub const JSON: &str = "model-card.json";
-/// The card for people.
+/// Name of the human-readable card file.
 pub const MARKDOWN: &str = "model-card.md";
 
-/// A card.
+/// A model card.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ModelCard {
@@ -48,59 +48,59 @@ pub struct ModelCard {
     pub format: String,
     /// Hash of the job, hex.
     pub job_hash: String,
-    /// Its name.
+    /// Name of the job.
     pub job: String,
-    /// What the model is for, as the job says.
+    /// The job's description.
     pub description: String,
-    /// Who should use it for what, in the author's words.
+    /// Intended users and uses, in the author's words.
     pub intended_use: Option<String>,
-    /// What it must not be used for, in the author's words.
+    /// Uses that are out of scope, in the author's words.
     pub limits: Option<String>,
-    /// A warning that stands before everything else, such as that the run was a simulation.
+    /// A warning shown at the top, for example that the run was a simulation.
     pub warning: Option<String>,
-    /// What it is.
+    /// Model family, size, inputs and target.
     pub model: Model,
-    /// How it was trained and chosen.
+    /// Training rounds and model selection.
     pub training: Training,
-    /// How good it is; absent if the job does not evaluate, or nothing could be read.
+    /// Evaluation metrics; absent if the job has no evaluation or no usable result.
     pub quality: Option<Quality>,
-    /// Whether its predictions can be taken at face value; absent for models without a label, and on cards that were
+    /// Calibration of the predictions; absent for models without a label, and on cards that were
     /// written before calibration was reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibration: Option<CardCalibration>,
     /// Every evaluation, in order.
     pub evaluations: Vec<EvaluationPoint>,
-    /// Whether it treats groups of people as its job asks; absent if the job does not ask.
+    /// Fairness results; absent if the job does not request them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fairness: Option<Fairness>,
-    /// What it cost.
+    /// The privacy guarantee.
     pub privacy: Privacy,
-    /// Whose data it saw.
+    /// The agencies that contributed data.
     pub silos: Silos,
-    /// What these data mean for it; absent where nobody has asked.
+    /// Terms, markings and withdrawals inherited from the datasets; absent if no lineage was attached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
 }
 
-/// What a model is.
+/// A model's family, size, inputs and target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Model {
     /// Family, as in the job.
     pub family: String,
-    /// Parameters.
+    /// Number of parameters.
     pub parameters: u64,
-    /// Names of the tensors that each agency keeps for itself, which the released file does not have.
+    /// Names of the personalised tensors, which stay at the agencies and are not in the released file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
-    /// Columns that it reads.
+    /// Input columns.
     pub inputs: Vec<String>,
-    /// What it predicts.
+    /// The prediction target.
     pub label: String,
-    /// Whether that is tokens of text: then losses are in bits a token, and windows of text are counted.
+    /// Whether the model predicts tokens. If so, losses are in bits per token and counts refer to text windows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tokens: bool,
-    /// Where that is numbers, which: then losses are mean squared errors, and nothing is right or wrong.
+    /// The numeric target of a custom network, if any. Losses are then mean squared errors, and there is no accuracy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
     /// The pretrained model that the adapters belong to. Cards of jobs before manifest version 13 have none.
@@ -108,7 +108,7 @@ pub struct Model {
     pub base: Option<Base>,
 }
 
-/// How a model was trained and chosen.
+/// Training rounds and model selection.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Training {
@@ -124,20 +124,20 @@ pub struct Training {
     pub stopped_early: bool,
     /// How the released parameters were chosen, in words.
     pub choice: String,
-    /// Hash of the job from whose model this one went on, hex; absent if it started afresh.
+    /// Hex hash of the job whose model this one continues; absent if training started from scratch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_job: Option<String>,
 }
 
-/// What a model cost in privacy: for every attempt that was reserved, used or not.
+/// A model's privacy cost, counting every reserved attempt whether or not it was used.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Privacy {
     /// Mode, as in the job.
     pub mode: String,
-    /// Who is protected against whom.
+    /// The mode's guarantee and threat model, in words.
     pub promise: String,
-    /// Whose presence is hidden.
+    /// The privacy unit.
     pub unit: String,
     /// Epsilon of the whole job against the aggregator with the tolerated colluders; absent in mode `none`.
     pub epsilon: Option<f64>,
@@ -145,10 +145,10 @@ pub struct Privacy {
     pub delta: f64,
     /// Releases charged in advance: statistics, training, evaluation.
     pub releases: [u32; 3],
-    /// Those that compare groups of people; left out if there are none.
+    /// Releases reserved for fairness comparisons; omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub comparisons: u32,
-    /// What epsilon does not cover, if the job's bounds and values were read from a table.
+    /// A caveat on epsilon, present if the job's bounds and categories were read from a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
 }
@@ -157,34 +157,34 @@ fn is_zero(releases: &u32) -> bool {
     *releases == 0
 }
 
-/// Whose data a model saw, as far as the job lets the card say it.
+/// The contributing agencies, in as much detail as the job permits.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Silos {
     /// Number of agencies.
     pub agencies: u32,
-    /// Records that they declared together.
+    /// Total declared records.
     pub declared_records: u64,
-    /// Each of them with its declared records; empty unless the job says so (`card.name_agencies`).
+    /// Each agency with its declared records; empty unless `card.name_agencies` is set.
     pub named: Vec<(String, u64)>,
-    /// Fewest agencies whose sum was opened; 0 where no evidence says how many.
+    /// Minimum number of agencies in an unmasked sum; 0 if no evidence gives the number.
     pub min_survivors: u16,
 }
 
-/// What follows for a model from the datasets that it has seen. Names nobody: see [`Silos::named`].
+/// Restrictions that a model inherits from its datasets. No agency is named here; see [`Silos::named`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Origin {
-    /// What they may be used for.
+    /// The combined terms of use.
     pub terms: InheritedTerms,
-    /// How their agencies mark them.
+    /// Markings that the agencies put on the datasets.
     pub markings: Vec<String>,
-    /// Days on which one of them was withdrawn, `YYYY-MM-DD`.
+    /// Dates on which a dataset was withdrawn, as `YYYY-MM-DD`.
     pub withdrawn: Vec<String>,
 }
 
 impl ModelCard {
-    /// Of a state of a job and the published sums (round and packed lanes, in order of rounds).
+    /// Builds the card from a job's state and its published sums, given as (round, packed lanes) in round order.
     ///
     /// # Errors
     /// From the accountant.
@@ -241,15 +241,14 @@ impl ModelCard {
         })
     }
 
-    /// The same with what the aggregator alone knows about groups, as somebody has stated it; as it is where groups are not
-    /// compared.
+    /// Adds the fairness details that only the aggregator can supply. Has no effect if the job does not compare groups.
     #[must_use]
     pub fn with_stated(self, stated: Option<Fairness>) -> Self {
         let fairness = self.fairness.map(|found| found.with_stated(stated.unwrap_or_default()));
         Self { fairness, ..self }
     }
 
-    /// The same with terms, markings and withdrawals of the datasets in the model.
+    /// Adds the terms, markings and withdrawals of the model's datasets.
     #[must_use]
     pub fn with_lineage(self, lineage: &Lineage) -> Self {
         let uses = || lineage.in_model().map(|(_, used)| used);
@@ -265,7 +264,7 @@ impl ModelCard {
         Self { origin: Some(origin), ..self }
     }
 
-    /// The card as JSON, one form a card.
+    /// Serialises the card as deterministic JSON.
     ///
     /// # Errors
     /// If a figure cannot be written as JSON.
@@ -282,7 +281,7 @@ impl ModelCard {
         Ok([(JSON, self.to_json()?), (MARKDOWN, self.to_string())])
     }
 
-    /// Writes both files beside a model file; returns the path of the one for people.
+    /// Writes both card files next to a model file and returns the Markdown file's path.
     ///
     /// # Errors
     /// As [`Self::to_json`], or [`ExportError::Io`].
@@ -304,13 +303,13 @@ fn inputs(spec: &JobSpec) -> Vec<String> {
     columns(spec, false).chain(text).collect()
 }
 
-/// The columns that a model learns, or those that it reads.
+/// Returns the names of either the target features or the input features.
 fn columns(spec: &JobSpec, learned: bool) -> impl Iterator<Item = String> {
     let uses = spec.feature_uses().into_iter().filter(move |each| each.is_learned == learned);
     uses.map(|each| each.name())
 }
 
-/// The label's column, or what takes its place.
+/// Returns the label column, or a description of the target if there is no label.
 fn label(spec: &JobSpec) -> String {
     let data = &spec.data;
     match &data.text {
@@ -342,7 +341,7 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
         unit: unit(spec.privacy.mode, spec.data.person_column.is_some()).to_owned(),
         epsilon: plan.epsilon()?.map(|e| e.epsilon),
         delta: spec.privacy.delta,
-        // Three numbers, as cards on file have them.
+        // Exactly three counts, for compatibility with stored cards.
         releases: ["statistics", "training", "evaluation"].map(reserved),
         comparisons: compares.map(|kind| reserved(kind.name())).sum(),
         not_covered: spec.data.bounds_from.warning().map(str::to_owned),

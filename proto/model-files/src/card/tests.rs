@@ -1,4 +1,4 @@
-//! A card says what the sums say, and no more than the job lets it.
+//! Tests that a model card matches the published sums and discloses no more than the job permits.
 
 use tributary_job::manifest::{MANIFEST_VERSION, RosterEntry};
 use tributary_job::{JobSpec, Manifest, Operation, Start};
@@ -56,7 +56,7 @@ pub(crate) fn manifest(text: &str) -> Manifest {
     }
 }
 
-/// The card after these evaluations: 1000 records, so many in a thousand right, with this loss in all.
+/// Builds a card from evaluations of 1000 records, each given as (correct predictions, total loss).
 fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
     let job = Job::new(manifest(text)).unwrap();
     let mut state = job.initial_state();
@@ -115,11 +115,11 @@ fn the_card_of_the_best_of_three() {
     ] {
         assert!(text.contains(part), "{part} is missing:\n{text}");
     }
-    // What the job does not allow is not on it.
+    // The card omits the agency names that the job does not allow it to show.
     assert!(!text.contains("north") && !card.to_json().unwrap().contains("north"));
 }
 
-/// What a loss is counted in follows from the job's kind and not from how somebody named a column.
+/// The unit of the loss depends on the type of job, not on a column's name.
 #[test]
 fn a_column_with_the_name_of_tokens_is_still_a_column() {
     let job = JOB.replace("column = \"y\"", "column = \"hidden tokens\"");

@@ -1,4 +1,4 @@
-//! What a card says to people, as Markdown beside the model and on a page of the portal.
+//! Renders a model card as Markdown and as sections for the portal.
 
 use std::fmt;
 
@@ -9,10 +9,10 @@ use tributary_render::{Section, Table, Text, literal};
 use super::figures::bits;
 use super::{CardCalibration, Fairness, Figure, ModelCard, Origin, Quality};
 
-/// The cells that an evaluation has beside its records; `None` if it was not read.
+/// Formats an evaluation's metric cells; `None` if the evaluation has no usable result.
 type Cells = fn(&Measured) -> Option<Vec<String>>;
 
-/// How far off a model is whose label is a number or a count.
+/// Column heading for the error of regression and count models.
 const OFF: &str = "mean absolute error, in standard deviations of the label";
 
 /// How the released parameters were chosen.
@@ -29,7 +29,7 @@ pub(super) fn choice(plan: &Plan, choice: &Choice) -> String {
     }
 }
 
-/// The page for people. Whoever verifies a card compares it with this text: another word makes cards on file wrong.
+/// The Markdown card. Verification compares stored cards with this text, so any change of wording invalidates them.
 impl fmt::Display for ModelCard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Model card: {}\n\n{}", self.job, Text::from(&self.description).markdown())?;
@@ -41,7 +41,7 @@ impl fmt::Display for ModelCard {
 }
 
 impl ModelCard {
-    /// What it says besides title, description and warning.
+    /// Returns the card's sections, without the title, description and warning.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
         let author = |title: &str, text: &Option<String>| {
@@ -143,7 +143,7 @@ impl ModelCard {
             .say(Text::marked(planned))
     }
 
-    /// What evaluations are told by: what stands above the columns, and their cells.
+    /// Returns the headings and cell formatter of the evaluations table.
     fn curve_of(&self) -> (&'static [&'static str], Cells) {
         let mut measured = self.evaluations.iter().filter_map(|point| point.measured.as_ref());
         if self.model.target.is_some() {
@@ -164,7 +164,7 @@ impl ModelCard {
         }
     }
 
-    /// Every evaluation; `None` where there are not several.
+    /// Returns the table of all evaluations; `None` if there are fewer than two.
     fn curve(&self) -> Option<Section> {
         let (headings, figures) = self.curve_of();
         let row = |point: &EvaluationPoint| {
@@ -273,7 +273,7 @@ fn range(interval: &Interval) -> String {
     format!("{:.4} to {:.4}", interval.low, interval.high)
 }
 
-/// A figure and how far the true one may be away.
+/// Formats an estimate with its margin of error.
 pub(super) fn within(interval: &Interval) -> String {
     let half = (interval.high - interval.value).max(interval.value - interval.low);
     format!("{:.4} ± {half:.4}", interval.value)

@@ -1,5 +1,4 @@
-//! What a model is made of, as a bill of materials in CycloneDX 1.6: the model with its card, and each dataset with who
-//! answers for it.
+//! The CycloneDX 1.6 bill of materials: the model with its card, and each dataset with its custodian.
 
 use serde_json::{Map, Value, json};
 use tributary_job::catalogue::DatasetCard;
@@ -10,10 +9,10 @@ use tributary_job::spec::printable;
 use super::lineage::{DatasetUse, Lineage};
 use crate::card::{Fairness, ModelCard};
 
-/// How documents of this kind call the model.
+/// The model's `bom-ref`.
 const MODEL: &str = "model";
 
-/// The bill of a model whose file has this SHA-256, released at this time.
+/// Builds the bill of materials from the model file's SHA-256 digest and the release time.
 pub(super) fn document(lineage: &Lineage, card: &ModelCard, model: &str, at: &str) -> Value {
     let datasets: Vec<String> = lineage.in_model().map(|(job, used)| used.address(job)).collect();
     let components = lineage.in_model().map(|(job, used)| dataset(job, used));
@@ -76,7 +75,7 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
     put(&mut considerations, "technicalLimitations", json!(limits), !limits.is_empty());
     let assessments = card.fairness.as_ref().map(assessments).unwrap_or_default();
     put(&mut considerations, "fairnessAssessments", json!(assessments), !assessments.is_empty());
-    // There is room for one interval: the one that holds whichever evaluation was chosen.
+    // The format allows one interval, so use the simultaneous one, which is valid after model selection.
     let figures = measured.iter().flat_map(|quality| &quality.figures);
     let figures = figures.map(|figure| metric(&figure.name, &figure.among_all));
     let by_group = card.fairness.as_ref().map(by_group).unwrap_or_default();
@@ -102,7 +101,7 @@ fn metric(name: &str, interval: &Interval) -> Value {
     json!({"type": name, "value": value, "confidenceInterval": interval})
 }
 
-/// The figures of every group of people.
+/// Returns the metrics of every group.
 fn by_group(fairness: &Fairness) -> Vec<Value> {
     let columns = fairness.checked.iter().flat_map(|checked| &checked.figures);
     let groups = columns.flat_map(|of| of.groups.iter().map(move |group| (&of.column, group)));
@@ -116,7 +115,7 @@ fn by_group(fairness: &Fairness) -> Vec<Value> {
     of_group.collect()
 }
 
-/// Each line of the job's gate: between whom, and what came of it.
+/// Returns one fairness assessment per gate criterion, with its groups and verdict.
 fn assessments(fairness: &Fairness) -> Vec<Value> {
     let mitigation = fairness.mitigation();
     let Some(checked) = &fairness.checked else {
@@ -142,7 +141,7 @@ fn privacy(card: &ModelCard) -> String {
         Some(epsilon) => format!(
             "Differential privacy for {}: epsilon {:.4} at delta {:e} in this job{more}",
             privacy.unit,
-            // Never less than it is: a price is an upper bound.
+            // Round up, because epsilon is an upper bound.
             (epsilon * 1e4).ceil() / 1e4,
             privacy.delta
         ),
@@ -150,7 +149,7 @@ fn privacy(card: &ModelCard) -> String {
     }
 }
 
-/// A dataset, with who answers for it and how it is marked, as its card says.
+/// Builds a dataset component, with the governance and markings from its dataset card.
 fn dataset(job: &Lineage, used: &DatasetUse) -> Value {
     let (address, name, card) = (used.address(job), used.name(), used.card.as_ref());
     let facts = used.facts(job).into_iter();
@@ -189,7 +188,7 @@ fn governance(used: &DatasetUse) -> Value {
     out
 }
 
-/// Terms are no licence that a list would have: they stand in words.
+/// Terms of use have no licence identifier, so they are given as a name.
 fn license(terms: &str) -> Value {
     json!([{"license": {"name": terms}}])
 }

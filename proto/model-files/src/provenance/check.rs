@@ -1,6 +1,6 @@
-//! Whether a release is what it says: every file as it was signed, and all of them about the same job.
+//! Checks that every file of a release matches its signature and that all files describe the same job.
 //!
-//! Believes [`KEY`] and no more: whose key that is, and whether the lineage is true, shows elsewhere.
+//! Only [`KEY`] is trusted. The key's owner and the truth of the lineage are verified elsewhere.
 
 use std::collections::BTreeMap;
 
@@ -17,26 +17,26 @@ use crate::description::{KEY_FROM_JOB, KEY_JOB, ModelDescription};
 use crate::export::{ExportError, Files, metadata};
 use crate::hugging_face;
 
-/// What was found in a release.
+/// The result of checking a release.
 #[derive(Debug)]
 pub struct Checked {
-    /// Where its model comes from; `None` if that cannot be read.
+    /// The model's lineage; `None` if it cannot be parsed.
     pub lineage: Option<Lineage>,
-    /// Whether its forms are those of this software. The texts of others are not compared word for word.
+    /// Whether the documents have this build's version. Other versions are not compared word for word.
     pub same_forms: bool,
-    /// When it was made, as it says: RFC 3339.
+    /// The stated release time, in RFC 3339 format.
     pub released_at: Option<String>,
-    /// Everything that is wrong with it.
+    /// All problems found.
     pub findings: Vec<Finding>,
 }
 
-/// Something wrong with a file.
+/// A problem with one file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{file}: {problem}")]
 pub struct Finding {
-    /// Its name.
+    /// The file name.
     pub file: String,
-    /// What is wrong. May repeat what the file holds.
+    /// The problem. May quote untrusted content of the file.
     pub problem: String,
 }
 
@@ -80,7 +80,7 @@ pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> Checked {
     Checked { lineage, same_forms, released_at, findings: release.findings }
 }
 
-/// What lies beside the model with these bytes, so that other software loads it.
+/// Regenerates the companion files for other libraries from the model's bytes.
 fn loaders(model: &[u8]) -> Result<Files, ExportError> {
     let description = ModelDescription::from_metadata(&metadata(model)?)?;
     description.check_model()?;
@@ -116,7 +116,7 @@ impl Release<'_> {
         read.map_err(|error| self.say(file, format!("cannot be read: {error}"))).ok()
     }
 
-    /// The statement in an envelope.
+    /// Verifies an envelope's signature and returns its statement.
     fn open(&mut self, file: &str, envelope: &Envelope) -> Option<Value> {
         let key = self.files.get(KEY).map(|pem| String::from_utf8_lossy(pem));
         let opened = envelope.open(&key.unwrap_or_default(), self.verify);
@@ -125,7 +125,7 @@ impl Release<'_> {
         Some(statement)
     }
 
-    /// Every file against the signature over all of them.
+    /// Checks every file against the release signature.
     fn signature(&mut self) {
         let bundle = self.read::<Bundle>(SIGNATURE);
         let statement = bundle.and_then(|bundle| self.open(SIGNATURE, &bundle.dsse_envelope));
@@ -153,11 +153,11 @@ impl Release<'_> {
             self.unless(
                 job.format == FORMAT,
                 LINEAGE,
-                "of a form that this software does not know",
+                "has a format that this software does not support",
             );
-            self.unless(!job.is_question, LINEAGE, "is that of a question, which has no model");
+            self.unless(!job.is_question, LINEAGE, "belongs to a query, which has no model");
             let names = job.datasets.iter().any(|used| used.together.is_none());
-            let problem = "names agencies, and their job lets nobody do that";
+            let problem = "names agencies, although their job does not permit that";
             self.unless(!(job.hides_agencies && names), LINEAGE, problem);
             let problem = "its terms are not those of its datasets";
             self.unless(job.terms == job.inherited(before), LINEAGE, problem);
@@ -166,7 +166,7 @@ impl Release<'_> {
                     card.to_canonical().map(|text| card_digest(text.as_bytes()).to_string()).ok()
                 });
                 let same = hash.is_none_or(|hash| hash.is_some() && hash == used.card_hash);
-                self.unless(same, LINEAGE, format!("the card of {} is another", used.name()));
+                self.unless(same, LINEAGE, format!("the card of {} does not match its hash", used.name()));
             }
         }
     }
@@ -181,7 +181,7 @@ impl Release<'_> {
         let same = metadata.get(KEY_JOB) == Some(&lineage.job_hash);
         self.unless(same, MODEL, format!("the model of another job than {LINEAGE}"));
         let same = metadata.get(KEY_FROM_JOB) == from;
-        self.unless(same, MODEL, format!("went on from another job than {LINEAGE} says"));
+        self.unless(same, MODEL, format!("continues a different job than {LINEAGE} states"));
     }
 
     fn card(&mut self, lineage: &Lineage, card: &ModelCard, same_forms: bool) {
@@ -192,7 +192,7 @@ impl Release<'_> {
         self.unless(same, card::JSON, format!("has other terms than {LINEAGE}"));
         let may_leave = card.fairness.as_ref().is_none_or(Fairness::may_leave);
         let problem =
-            "the model did not pass its job's gate, and nobody is said to have let it out";
+            "the model did not pass its job's gate, and the card records no waiver";
         self.unless(may_leave, card::JSON, problem);
         let same = card.silos.named.is_empty() == lineage.hides_agencies;
         let problem =
@@ -208,8 +208,8 @@ impl Release<'_> {
         }
     }
 
-    /// Files that are no papers: those by which other software loads the model, written again from it. Nobody can check
-    /// what else there is, whoever has signed it.
+    /// Checks the remaining files, which must be companion files that can be regenerated from the model. Any other file
+    /// is unverifiable and is reported even if it is signed.
     fn others(&mut self) {
         let files = self.files;
         let written = files.get(MODEL).and_then(|model| loaders(model).ok()).unwrap_or_default();
@@ -222,7 +222,7 @@ impl Release<'_> {
                     self.unless(content == same, name, format!("not what {MODEL} gives"));
                 }
                 None => {
-                    self.say(name, "no part of a release: nothing here shows whether it is true")
+                    self.say(name, "not part of a release: its content cannot be verified")
                 }
             }
         }
@@ -234,7 +234,7 @@ impl Release<'_> {
         }
     }
 
-    /// A form of other software: at least the same model, job and datasets.
+    /// Checks that a document of another version at least names the same model, job and datasets.
     fn is_about(&mut self, file: &str, stated: &Value, lineage: &Lineage, model: &str) {
         let text = stated.to_string();
         let datasets = lineage.in_model().map(|(job, used)| used.id(job));

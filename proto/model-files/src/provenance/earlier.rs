@@ -1,7 +1,7 @@
-//! The jobs before that of a lineage, as they stand in a file: a single one as it is, several as a list. So neither a file
-//! nor the memory of whoever reads it grows deep with their number.
+//! Serialises a lineage's predecessor jobs: a single job as an object, several as a flat list, so that nesting depth
+//! does not grow with their number.
 //!
-//! Older software has put each within the one after it. That is read, too, as far as JSON may be deep (128 levels).
+//! Older versions nested each job inside its successor. That form is still read, up to the JSON depth limit of 128.
 
 use std::fmt;
 

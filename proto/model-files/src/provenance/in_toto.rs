@@ -1,7 +1,7 @@
-//! How a model was made, as an in-toto statement: subject is the model's file, materials are the datasets. And the
-//! envelope (DSSE) in which such statements are signed.
+//! The in-toto statement of how a model was built, and the DSSE envelope that signs such statements. The subject is the
+//! model file; the materials are the datasets.
 //!
-//! The predicate is SLSA's provenance, which tools for software supply chains read. Knows no key.
+//! The predicate is SLSA provenance, which supply-chain tools read.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,13 +12,13 @@ use tributary_job::canonical_json;
 use super::lineage::Lineage;
 use super::{FORMS, MODEL, ProvenanceError, ReleaseSigner, Verify, sha256};
 
-/// What an envelope of this software holds.
+/// The DSSE payload type.
 const PAYLOAD_TYPE: &str = "application/vnd.in-toto+json";
 
-/// Where a statement says when its model was released.
+/// JSON pointer to the release time in a statement.
 pub(super) const TIME: &str = "/predicate/runDetails/metadata/finishedOn";
 
-/// Where it says by which [`FORMS`] all of the release was written.
+/// JSON pointer to the release's [`FORMS`] in a statement.
 pub(super) const WRITTEN_BY: &str = "/predicate/runDetails/builder/version/forms";
 
 /// A signed statement.
@@ -72,8 +72,7 @@ pub(super) fn statement(lineage: &Lineage, model: &str, at: &str) -> Value {
     })
 }
 
-/// The name by which securesystemslib knows a public key unless it is told another: without it, its verifiers pass a
-/// signature over.
+/// Returns securesystemslib's default ID for a public key. Its verifiers skip signatures without this ID.
 fn key_id(pem: &str) -> String {
     // Its canonical JSON escapes nothing but quotation marks and backslashes.
     let key = format!(
@@ -99,7 +98,7 @@ impl Envelope {
         })
     }
 
-    /// The statement in it, and whether this key has signed it.
+    /// Returns the statement and whether the given key signed it.
     pub(super) fn open(&self, pem: &str, verify: Verify<'_>) -> Result<(Value, bool), String> {
         if self.payload_type != PAYLOAD_TYPE {
             return Err(format!("holds no {PAYLOAD_TYPE}"));
@@ -115,7 +114,7 @@ impl Envelope {
     }
 }
 
-/// What is signed of a payload: its type and both lengths, too (DSSE's pre-authentication encoding).
+/// Returns DSSE's pre-authentication encoding: the payload with its type and both lengths.
 fn signed(payload: &[u8]) -> Vec<u8> {
     let mut out =
         format!("DSSEv1 {} {PAYLOAD_TYPE} {} ", PAYLOAD_TYPE.len(), payload.len()).into_bytes();

@@ -1,7 +1,7 @@
-//! Where a model comes from: which datasets it has seen, in which rounds, under which terms and by whose approval.
+//! A model's lineage: its datasets, their rounds, their terms of use and their approvals.
 //!
-//! One value, from which every form of a release follows. Made of what is signed: the job, its certified rounds, and
-//! what agencies said when they accepted it. Knows no file, no store and no form.
+//! All provenance documents are generated from this value. It is built from signed inputs: the manifest, the certified
+//! rounds and the agencies' source statements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
@@ -14,10 +14,10 @@ use tributary_job::{Job, ModelState, RosterEntry};
 use super::ProvenanceError;
 use super::unnamed::{Together, each};
 
-/// Version of the form.
+/// Format identifier and version.
 pub const FORMAT: &str = "tributary-lineage/1";
 
-/// Where the model, or the answer, of one job comes from.
+/// The provenance of one job's model or query answer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lineage {
@@ -25,74 +25,73 @@ pub struct Lineage {
     pub format: String,
     /// Name of the job.
     pub job: String,
-    /// Its hash, hex.
+    /// The job's hash, hex.
     pub job_hash: String,
-    /// What it is for, as it says itself.
+    /// The job's description.
     pub description: String,
-    /// Whether it asks a question, and has an answer instead of a model.
+    /// Whether the job is a query, which has an answer instead of a model.
     pub is_question: bool,
-    /// Whether it lets nobody name its agencies: then a release has their datasets as one.
+    /// Whether the job forbids naming its agencies. If so, a release merges their datasets into one entry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_agencies: bool,
     /// Certified rounds that the released parameters have seen.
     pub rounds: u32,
     /// The datasets of its agencies, in the order of the roster.
     pub datasets: Vec<DatasetUse>,
-    /// What holds for the model, by the terms of all datasets that it has seen.
+    /// The terms that the model inherits from all its training datasets.
     pub terms: InheritedTerms,
-    /// Of the job from whose model it went on, and of those before that one, the newest first. None of them has earlier
-    /// ones itself.
+    /// Lineages of the predecessor jobs, newest first. The list is flat: their own `earlier` is empty.
     #[serde(default, rename = "from", with = "super::earlier")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Lineage>,
 }
 
-/// What an agency's dataset has to do with a model.
+/// One agency's dataset and its contribution to a model.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DatasetUse {
     /// The agency.
     pub agency: String,
-    /// Its dataset.
+    /// The dataset's name.
     pub dataset: String,
-    /// Records that it declares.
+    /// The dataset's declared records.
     pub declared_records: u64,
-    /// Of the model's rounds, those whose sum has the agency in it. With none the dataset is not in the model.
+    /// Number of the model's rounds in which the agency was a survivor. If 0, the dataset is not in the model.
     pub rounds: u32,
-    /// Versions of the dataset in these rounds, by the names that the agency has for them.
+    /// The agency's identifiers of the dataset versions used in these rounds.
     pub versions: Vec<String>,
-    /// Why the job could run there; absent if the agency's software did not say yet.
+    /// How the job was approved; absent if the node's version did not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<ApprovalKind>,
     /// Hash of the study under which it ran, hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub study: Option<String>,
-    /// Until when it could, RFC 3339.
+    /// Expiry of the approval, in RFC 3339 format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
-    /// What the agency publishes about the dataset.
+    /// The dataset card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<DatasetCard>,
     /// Hash of that card, hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card_hash: Option<String>,
-    /// The day on which the agency has withdrawn the dataset, `YYYY-MM-DD`.
+    /// The date on which the agency withdrew the dataset, `YYYY-MM-DD`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<String>,
-    /// Of all datasets of a job that lets nobody name its agencies; what else is here says nothing of a single one. The
-    /// newest day counts as that of their withdrawal.
+    /// Present if this entry merges all datasets of a job that forbids naming agencies. The other fields then describe
+    /// no single dataset, and `withdrawn` is the latest withdrawal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub together: Option<Together>,
 }
 
 impl Lineage {
-    /// Of a job: its certified rounds with their survivors, what its agencies have signed, the oldest first, and the
-    /// day on which an agency has withdrawn the job's dataset. `seen` is what [`Self::rounds_seen`] says. `from` is that
-    /// of the job from whose model it went on.
+    /// Builds a job's lineage from its certified rounds with their survivors, the source statements (oldest first) and
+    /// the withdrawal dates by agency. `seen` is the result of [`Self::rounds_seen`], and `from` is the predecessor
+    /// job's lineage.
     ///
     /// # Errors
-    /// If a source is not what an agency of the job has signed for it, or `from` is of another job than the manifest
-    /// names.
+    /// If a source statement was not signed for this job by one of its agencies, or `from` is not the predecessor in
+    /// the manifest.
     pub fn of(
         job: &Job,
         seen: u32,
@@ -111,7 +110,7 @@ impl Lineage {
         Self::by_agency(job, seen, &present, sources, withdrawn, from)
     }
 
-    /// The same where it is known of each agency in which of the rounds that were seen it was, in order.
+    /// Builds a lineage from each agency's ordered list of the model's rounds in which it was a survivor.
     ///
     /// # Errors
     /// As [`Self::of`].
@@ -156,33 +155,33 @@ impl Lineage {
         Ok(lineage)
     }
 
-    /// Certified rounds that the parameters have seen which a release of this state holds. Rounds that only measured
-    /// them afterwards, and those after the best ones, are not among them.
+    /// Returns the number of certified rounds behind the released parameters. Later evaluation rounds, and rounds after
+    /// the best model, do not count.
     #[must_use]
     pub fn rounds_seen(job: &Job, state: &ModelState) -> u32 {
         let sums = state.evaluations.as_ref().map_or(&[][..], |evaluations| &evaluations.sums[..]);
         job.plan().rounds_behind(state.completed, sums)
     }
 
-    /// This job and those from whose models it went on, the newest first.
+    /// Iterates over this job and its predecessors, newest first.
     pub fn jobs(&self) -> impl Iterator<Item = &Self> {
         once(self).chain(&self.earlier)
     }
 
-    /// The same, each with those before it.
+    /// Iterates over the jobs, each paired with its predecessors.
     pub fn line(&self) -> impl Iterator<Item = (&Self, &[Self])> {
         let earlier = self.earlier.as_slice();
         self.jobs().enumerate().map(move |(i, job)| (job, earlier.get(i..).unwrap_or_default()))
     }
 
-    /// The same, none with earlier ones.
+    /// Flattens the lineage into a list of jobs, newest first.
     pub(super) fn into_jobs(mut self) -> Vec<Self> {
         let mut jobs = std::mem::take(&mut self.earlier);
         jobs.insert(0, self);
         jobs
     }
 
-    /// Every dataset that the model has seen, each with the job in which it did.
+    /// Iterates over the datasets that contributed to the model, each with its job.
     pub fn in_model(&self) -> impl Iterator<Item = (&Self, &DatasetUse)> {
         self.jobs().flat_map(|job| {
             let seen = job.datasets.iter().filter(|used| used.rounds > 0);
@@ -190,7 +189,7 @@ impl Lineage {
         })
     }
 
-    /// What the terms of its datasets come to, with those of the newest job `before` it.
+    /// Combines the terms of this job's datasets with those of the newest job in `before`.
     pub(super) fn inherited(&self, before: &[Self]) -> InheritedTerms {
         let seen = self.datasets.iter().filter(|used| used.rounds > 0);
         let terms = seen.flat_map(DatasetUse::terms);
@@ -201,8 +200,8 @@ impl Lineage {
 
 impl DatasetUse {
     fn of(member: &RosterEntry, dataset: &str, rounds: &[u32], said: &[Said]) -> Self {
-        // What an agency said last before a round holds in it. Software that was updated on the way had said nothing
-        // at first.
+        // The latest statement before a round applies to it. A node that was upgraded during the job has no statement
+        // for the early rounds, so its first one is used.
         let before = |round: &u32| said.iter().rposition(|one| one.from_round <= *round);
         let held: BTreeSet<usize> = rounds.iter().map(|r| before(r).unwrap_or(0)).collect();
         let held: Vec<&Said> = held.into_iter().filter_map(|at| said.get(at)).collect();
@@ -236,17 +235,17 @@ impl DatasetUse {
         format!("{}/{}", self.agency, self.dataset)
     }
 
-    /// The dataset as this job has used it, by a name that no other use has.
+    /// Returns a unique identifier for this job's use of the dataset.
     pub(super) fn id(&self, job: &Lineage) -> String {
         format!("{}#{}", self.name(), job.job_hash)
     }
 
-    /// The same as an address, by which catalogues know datasets. Nobody can open it.
+    /// Returns the identifier as a URI for catalogues. The URI cannot be dereferenced.
     pub(super) fn address(&self, job: &Lineage) -> String {
         format!("node://{}", self.id(job))
     }
 
-    /// What every form says of this use, in the same words.
+    /// Returns the properties that all provenance documents list for this dataset.
     pub(super) fn facts(&self, job: &Lineage) -> Vec<(&'static str, String)> {
         let facts = [
             ("job", Some(job.job_hash.clone())),
@@ -267,7 +266,7 @@ impl DatasetUse {
     }
 }
 
-/// A source statement that was believed.
+/// A verified source statement.
 struct Said {
     from_round: u32,
     statement: SourceStatement,

@@ -1,8 +1,8 @@
-//! A signed release: the model's file with where it comes from, in the forms that others read and check.
+//! Signed releases: a model file with its provenance in standard formats.
 //!
-//! All forms follow from one [`Lineage`], the model's card, the hash of its file and the time, byte for byte: whoever
-//! verifies a release writes them again and compares. Signing is the matter of a function that is passed in: no key and
-//! no path is known here.
+//! All documents are derived deterministically from the [`Lineage`], the model card, the model's hash and a timestamp,
+//! so a verifier can regenerate and compare them. The caller supplies the signer; this module handles no private keys
+//! or paths.
 
 mod bom;
 mod check;
@@ -30,15 +30,15 @@ pub use lineage::{DatasetUse, FORMAT, Lineage};
 pub use unnamed::Together;
 pub use verify::verify_release;
 
-/// The model.
+/// File name of the model.
 pub const MODEL: &str = "model.safetensors";
-/// The [`Lineage`].
+/// File name of the [`Lineage`].
 pub const LINEAGE: &str = "lineage.json";
 /// How the model was made: a signed in-toto statement.
 pub const IN_TOTO: &str = "provenance.intoto.json";
-/// Where the model comes from, in W3C PROV.
+/// The provenance in W3C PROV.
 pub const PROV: &str = "prov.json";
-/// What it is made of, in CycloneDX.
+/// The CycloneDX bill of materials.
 pub const BOM: &str = "bom.cdx.json";
 /// The public key that signs the release.
 pub const KEY: &str = "release-key.pem";
@@ -47,23 +47,23 @@ pub const SIGNED_KEY: &str = "release-key.json";
 /// The signature over all other files.
 pub const SIGNATURE: &str = "model.sig";
 
-/// Version of what is written of given facts, with the card's page for people and the files by which other software
-/// loads the model. Another one is compared by what it is about and not word for word, so whoever changes a text or a
-/// form raises this.
+/// Version of the generated documents, including the Markdown card and the companion files for other libraries.
+/// Increase it with every change of wording or format. Documents of other versions are checked for their subject only,
+/// not word for word.
 const FORMS: &str = "2";
 
-/// Files that make a folder a release. The model and its cards lie elsewhere, too.
+/// The files that distinguish a signed release from a plain export, which also has the model and its card.
 pub const FILES: [&str; 7] = [LINEAGE, IN_TOTO, PROV, BOM, KEY, SIGNED_KEY, SIGNATURE];
 
-/// Whoever signs releases.
+/// A key that signs releases.
 pub trait ReleaseSigner {
-    /// Signs a message: ECDSA P-384 with SHA-384, ASN.1 DER.
+    /// Signs a message with ECDSA P-384 and SHA-384, encoded as ASN.1 DER.
     ///
     /// # Errors
-    /// Why it cannot.
+    /// A description of the signing failure.
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, String>;
 
-    /// The public key: PEM as OpenSSL writes it, since verifiers know the key by the hash of that text.
+    /// The public key: PEM as OpenSSL writes it, since verifiers identify the key by the hash of that text.
     fn public_pem(&self) -> String;
 }
 
@@ -78,13 +78,13 @@ impl<S: Fn(&[u8]) -> Result<Vec<u8>, String>> ReleaseSigner for (String, S) {
     }
 }
 
-/// Whether a public key (PEM) has signed a message: key, message, signature.
+/// A signature verification function that takes a public key (PEM), a message and a signature.
 pub type Verify<'a> = &'a dyn Fn(&str, &[u8], &[u8]) -> Result<(), String>;
 
-/// Why there is no lineage, or no release.
+/// A lineage or release cannot be built.
 #[derive(Debug, thiserror::Error)]
 pub enum ProvenanceError {
-    /// What an agency is said to have taken part with is not believed.
+    /// An agency's source statement failed verification.
     #[error(transparent)]
     Source(#[from] SourceError),
     /// The card of an agency's dataset cannot be read.
@@ -92,10 +92,10 @@ pub enum ProvenanceError {
     Card {
         /// The agency.
         agency: String,
-        /// What is wrong with it.
+        /// The parse error.
         problem: String,
     },
-    /// The lineage of the job from whose model this one went on is missing, or is that of another one.
+    /// The predecessor job's lineage is missing or belongs to a different job.
     #[error("{}", predecessor(.0.as_deref()))]
     Predecessor(Option<String>),
     /// There is no model to release.
@@ -107,14 +107,15 @@ pub enum ProvenanceError {
     /// Something cannot be written as JSON.
     #[error("a release cannot be written: {0}")]
     Json(String),
-    /// The key that signs releases does not.
+    /// Signing failed.
     #[error("the release cannot be signed: {0}")]
     Signer(String),
 }
 
-/// All files of a release, the signature last: those that `model export` writes (the card is written again, with what
-/// follows from the lineage), perhaps [`SIGNED_KEY`], and the forms. `at` is the time, RFC 3339. But for the signatures
-/// the same gives the same. No file names agencies whose job does not let it: see [`Lineage::into_released`].
+/// Returns all files of a release, with the signature last: the files of `model export` (the card is regenerated with
+/// the lineage), optionally [`SIGNED_KEY`], and the provenance documents. `at` is an RFC 3339 timestamp. The output is
+/// deterministic except for signatures. Agencies are named only if their job permits it; see
+/// [`Lineage::into_released`].
 ///
 /// # Errors
 /// If there is no model among the files, or signing fails.
@@ -147,7 +148,7 @@ pub fn release_files(
     Ok(files.into_iter().chain([signature]).collect())
 }
 
-/// SHA-256, hex: how files are known in every form.
+/// Returns the hex SHA-256 digest, which identifies a file in all documents.
 #[must_use]
 pub fn sha256(bytes: &[u8]) -> String {
     hex::encode(digest(&SHA256, bytes))
@@ -165,9 +166,9 @@ fn pretty(value: &impl Serialize) -> Result<String, ProvenanceError> {
 fn predecessor(job: Option<&str>) -> String {
     match job {
         Some(job) => {
-            format!("the model goes on from that of job {job}: the lineage of that job is needed")
+            format!("the model continues the model of job {job}: the lineage of that job is needed")
         }
-        None => "the model began afresh: it has no lineage of an earlier job".to_owned(),
+        None => "the model was trained from scratch: it has no lineage of an earlier job".to_owned(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The same history in W3C PROV, as PROV-JSON: datasets and models are entities, jobs activities, agencies and the
+//! A model's lineage in W3C PROV, as PROV-JSON: datasets and models are entities, jobs activities, agencies and the
 //! aggregator agents.
 
 use serde_json::{Map, Value, json};
@@ -7,7 +7,7 @@ use super::lineage::{DatasetUse, Lineage};
 
 const AGGREGATOR: &str = "tributary:aggregator";
 
-/// Everything that one document says, by kind and identifier.
+/// The records of a PROV document, by kind and identifier.
 #[derive(Default)]
 struct Document(Map<String, Value>);
 
@@ -22,7 +22,7 @@ pub(super) fn document(lineage: &Lineage, model: &str, at: &str) -> Value {
         let rounds = job.rounds.to_string();
         document.put("activity", &run, json!({"prov:label": job.job, "tributary:rounds": rounds}));
         let label = format!("model of job {}", job.job);
-        // Of the models before it no file is here.
+        // Predecessor models have no file in the release, and so no hash.
         if std::ptr::eq(job, lineage) {
             document.put("entity", &made, json!({"prov:label": label, "tributary:sha256": model}));
             let time = json!({"prov:entity": made, "prov:activity": run, "prov:time": at});
@@ -58,7 +58,7 @@ impl Document {
         }
     }
 
-    /// Relations have no names of their own, and PROV-JSON wants one for each.
+    /// Adds a relation under a generated identifier, which PROV-JSON requires.
     fn relate(&mut self, kind: &str, ends: Value) {
         let others = self.0.get(kind).and_then(Value::as_object).map_or(0, Map::len);
         self.put(kind, &format!("_:{kind}{}", others + 1), ends);
@@ -74,7 +74,7 @@ impl Document {
         self.relate("wasAssociatedWith", ends);
     }
 
-    /// A job has used something, and so what it made comes from it.
+    /// Records that an activity used one entity and derived another from it.
     fn derive(&mut self, activity: &str, made: &str, used: &str) {
         self.relate("used", json!({"prov:activity": activity, "prov:entity": used}));
         let ends = json!({"prov:generatedEntity": made, "prov:usedEntity": used});

@@ -12,7 +12,8 @@ use super::{ProvenanceError, ReleaseSigner, SIGNATURE, sha256};
 
 const PREDICATE: &str = "https://model_signing/signature/v1.0";
 
-/// What is read of a signature. What else it says tells a verifier how to get a key that it has.
+/// The part of a Sigstore bundle that verification needs. The rest only locates the key, which the verifier already
+/// has.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Bundle {
@@ -25,7 +26,7 @@ pub(super) fn sign(
     files: &BTreeMap<String, Vec<u8>>,
     signer: &dyn ReleaseSigner,
 ) -> Result<Value, ProvenanceError> {
-    // The subject is known by the hash of all hashes, one behind the other.
+    // The subject's digest is the hash of the concatenated file hashes.
     let (mut resources, mut whole) = (Vec::new(), Vec::new());
     for (name, content) in files {
         let hash = digest(&SHA256, content);

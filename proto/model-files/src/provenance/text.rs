@@ -1,7 +1,7 @@
-//! A lineage for people at a terminal, and its parts for pages.
+//! Renders a lineage for terminals and web pages.
 //!
-//! Cards hold anything printable, and a file from elsewhere may hold more: no text here can end its line, steer the
-//! terminal, or pass for two.
+//! Dataset cards and lineage files are untrusted. Their text cannot break a line, control the terminal or pose as two
+//! list items.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,11 +14,11 @@ use tributary_render::{Section, Table, in_lines};
 
 use super::lineage::{DatasetUse, Lineage};
 
-/// Agencies that are named where a whole list would only repeat the table.
+/// Maximum number of agencies named in a sentence; the table has the full list.
 const NAMED: usize = 5;
 
 impl Lineage {
-    /// The datasets of its job and of those from whose models that went on, a section for each job.
+    /// Returns one section of datasets for this job and for each predecessor.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
         let section = |(at, (job, before)): (usize, (&Self, &[Self]))| {
@@ -39,7 +39,7 @@ impl Lineage {
         self.line().enumerate().map(section).collect()
     }
 
-    /// What to do about withdrawn data, if there are any in what this job releases.
+    /// Returns a warning if withdrawn data contributed to the job's result.
     fn about_withdrawn(&self) -> Option<String> {
         let is_gone = self.datasets.iter().any(|used| used.rounds > 0 && used.withdrawn.is_some());
         let (what, again) = if self.is_question { ("answer", "ask") } else { ("model", "train") };
@@ -51,8 +51,8 @@ impl Lineage {
         })
     }
 
-    /// Terms and markings, each with those from whom it comes unless it comes from all. `before` are the jobs before this
-    /// one, as [`Self::line`] has them.
+    /// Describes the terms and markings, naming their agencies unless all share them. `before` lists the predecessors,
+    /// as returned by [`Self::line`].
     fn terms_in_words(&self, before: &[Self]) -> Vec<String> {
         let uses = once(self).chain(before).flat_map(|job| &job.datasets);
         let uses = uses.filter(|used| used.rounds > 0);
@@ -101,7 +101,7 @@ impl Lineage {
     }
 }
 
-/// For a terminal.
+/// Formats the lineage for a terminal.
 impl fmt::Display for Lineage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&in_lines(&self.sections()))
@@ -139,7 +139,7 @@ impl DatasetUse {
             Some(ApprovalKind::Steward) => "a steward".to_owned(),
             Some(ApprovalKind::Study) => format!("study {}", short(study)),
             None if self.together.is_some() => "not told: the job names no agency".to_owned(),
-            // By older software, or somebody has left out what it said.
+            // The node ran an older version, or its source statement was omitted.
             None => "not said".to_owned(),
         };
         if let Some(day) = self.until.as_deref().map(|until| until.get(..10).unwrap_or(until)) {
@@ -153,12 +153,12 @@ impl DatasetUse {
     }
 }
 
-/// The beginning of a hash, which tells it from others.
+/// Abbreviates a hash to eight characters.
 fn short(hash: &str) -> String {
     hash.chars().take(8).collect()
 }
 
-/// Names, the first few of many.
+/// Joins distinct names, abbreviating a long list.
 fn some(names: &[&str]) -> String {
     let mut distinct: Vec<&str> = Vec::new();
     for name in names {
@@ -172,7 +172,7 @@ fn some(names: &[&str]) -> String {
     if more == 0 { names } else { format!("{names} and {more} more") }
 }
 
-/// Whether a text cannot be taken for more than one of those that stand in a row.
+/// Whether a text is free of list separators and so needs no quotes.
 fn is_plain(text: &str) -> bool {
     !text.contains([';', '(', ')', '"'])
 }

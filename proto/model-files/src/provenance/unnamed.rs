@@ -1,7 +1,7 @@
-//! What a release says of agencies that their job lets nobody name: their datasets are one there.
+//! Merges datasets into one anonymous entry when a job forbids naming its agencies.
 //!
-//! A name is not all that tells agencies apart. Cards, versions and times stand in the catalogue or in other releases
-//! beside it, so that none of them can stay. Knows no form.
+//! Dataset cards, versions and timestamps are removed too, because the catalogue or other releases link them to agency
+//! names.
 
 use std::collections::BTreeSet;
 use std::slice::from_ref;
@@ -11,26 +11,26 @@ use tributary_job::catalogue::{InheritedTerms, Terms};
 
 use super::lineage::{DatasetUse, Lineage};
 
-/// What stands where the agency's name would.
+/// Placeholder for the agency's name.
 const UNNAMED: &str = "unnamed";
 
-/// What is said of several datasets together.
+/// Aggregate information about merged datasets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Together {
-    /// Agencies whose data the model has seen.
+    /// Number of agencies whose data the model was trained on.
     pub agencies: u32,
-    /// Those of them whose dataset has no card, so that nobody knows its terms.
+    /// Number of those agencies without a dataset card, whose terms are unknown.
     pub without_card: u32,
-    /// What the others may be used for.
+    /// Combined terms of the datasets that have a card.
     pub terms: InheritedTerms,
-    /// How their agencies mark them.
+    /// The datasets' markings.
     pub markings: Vec<String>,
 }
 
 impl Lineage {
-    /// The same as it stands in a release, which anybody may be given: without agencies that their job lets nobody name
-    /// (`card.name_agencies`, which they have approved with the job). Whoever has a role at the aggregator sees them.
+    /// Converts the lineage for a release, which may be made public. Agencies are anonymised unless their job sets
+    /// `card.name_agencies`, which they approved with the job. Users with a role at the aggregator still see the names.
     #[must_use]
     pub fn into_released(mut self) -> Self {
         self.earlier = self.earlier.into_iter().map(Self::into_released).collect();
@@ -40,7 +40,7 @@ impl Lineage {
         self
     }
 
-    /// The datasets that the model has seen as one; `None` if there are none.
+    /// Merges the contributing datasets into one entry; `None` if there are none.
     fn unnamed(&self) -> Option<DatasetUse> {
         let seen: Vec<&DatasetUse> = self.datasets.iter().filter(|used| used.rounds > 0).collect();
         let cards: Vec<_> = seen.iter().filter_map(|used| used.card.as_ref()).collect();
@@ -54,9 +54,9 @@ impl Lineage {
         Some(DatasetUse {
             agency: UNNAMED.to_owned(),
             dataset: seen.first()?.dataset.clone(),
-            // All that the model's card counts: the difference would be the records of those who were away.
+            // Use the model card's total: a difference would reveal the record count of the absent agencies.
             declared_records: self.datasets.iter().map(|used| used.declared_records).sum(),
-            // Each sum has most of them in it.
+            // Every round includes most of the agencies.
             rounds: self.rounds,
             versions: Vec::new(),
             approval: None,
@@ -71,7 +71,7 @@ impl Lineage {
 }
 
 impl DatasetUse {
-    /// The codes of its terms, as they are written.
+    /// Returns the codes of the dataset's terms of use.
     pub(super) fn codes(&self) -> Vec<&str> {
         let (permissions, modifiers) = match (&self.card, &self.together) {
             (Some(card), _) => (from_ref(&card.terms.permission), &card.terms.modifiers),
@@ -81,13 +81,13 @@ impl DatasetUse {
         permissions.iter().chain(modifiers).map(String::as_str).collect()
     }
 
-    /// Its terms, from which those of the model follow.
+    /// Returns the terms that the model inherits from this entry.
     pub(super) fn terms(&self) -> Vec<Terms> {
         let card = self.card.iter().map(|card| card.terms.clone());
         card.chain(self.together.iter().flat_map(|all| each(&all.terms))).collect()
     }
 
-    /// How it is marked.
+    /// Returns the dataset's markings.
     pub(crate) fn markings(&self) -> Vec<&str> {
         let card = self.card.iter().map(|card| card.marking.as_str());
         let together = self.together.iter().flat_map(|all| &all.markings).map(String::as_str);
@@ -95,7 +95,7 @@ impl DatasetUse {
     }
 }
 
-/// Terms of datasets from which these would follow: one for each permission.
+/// Splits inherited terms into equivalent dataset terms, one per permission.
 pub(super) fn each(inherited: &InheritedTerms) -> impl Iterator<Item = Terms> {
     let InheritedTerms { permissions, modifiers } = inherited;
     let terms = move |permission: &String| Terms {

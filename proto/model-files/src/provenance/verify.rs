@@ -4,10 +4,10 @@ use aws_lc_rs::signature::{ECDSA_P384_SHA384_ASN1, UnparsedPublicKey};
 use rustls_pki_types::SubjectPublicKeyInfoDer;
 use rustls_pki_types::pem::PemObject as _;
 
-/// Whether this public key (PEM) has signed a message, as the aggregator's release key does: ECDSA P-384 with SHA-384, ASN.1 DER.
+/// Verifies a release signature (ECDSA P-384 with SHA-384, ASN.1 DER) against a public key in PEM format.
 ///
 /// # Errors
-/// Why it has not.
+/// If the key is malformed or the signature is invalid.
 pub fn verify_release(public_pem: &str, message: &[u8], signature: &[u8]) -> Result<(), String> {
     let key = SubjectPublicKeyInfoDer::from_pem_slice(public_pem.as_bytes());
     let key = key.map_err(|_| "the release key is no public key in PEM")?;

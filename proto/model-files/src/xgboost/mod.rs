@@ -1,8 +1,8 @@
-//! Released trees in XGBoost's own form: `xgboost.Booster(model_file = "xgboost.json")`, and so in whatever reads that.
+//! Exports boosted trees in XGBoost's JSON format, for `xgboost.Booster(model_file = "xgboost.json")` and compatible
+//! readers.
 //!
-//! A tree whose levels ask one question each is written out as an ordinary one. Its columns are those of the job, with
-//! numbers as they are in the table. Categories are those of the job in its order, by name, so that data frames can be given
-//! as they are.
+//! Each oblivious tree is expanded into an ordinary tree. The columns are the job's, with unscaled numbers. Categories
+//! are stored by name in the job's order, so data frames need no recoding.
 
 mod categories;
 mod column;
@@ -24,13 +24,13 @@ use crate::export::{ExportError, ModelFile, decode_model};
 /// Name of the file.
 pub const FILE: &str = "xgboost.json";
 
-/// The version of XGBoost whose form this is.
+/// The XGBoost version whose format is written.
 const VERSION: [u32; 3] = [3, 2, 0];
 
-/// The file of a released model, whose own file has these bytes.
+/// Converts the bytes of a model file to XGBoost's format.
 ///
 /// # Errors
-/// If that one does not have the parameters of such a model.
+/// If the file's parameters do not match the model.
 pub fn file(
     bytes: &[u8],
     trees: &Trees,
@@ -100,10 +100,10 @@ fn write_trees(
     context: &Context<'_>,
     file: &mut Vec<u8>,
 ) {
-    // What an output is in XGBoost's unit: of a number that of the table, of a count the logarithm of its rate.
+    // Convert outputs to XGBoost's unit: the label's unit for regression, the log rate for counts.
     let baseline: f64 = forest.baseline().iter().map(|rate| f64::from(*rate)).sum();
     let (unit, mean) = match (scale, &data.label.values) {
-        // Of a time to an event the logarithm of how many are to be expected by the last end.
+        // For time to event, the log of the cumulative hazard at the end of the last interval.
         _ if data.label.duration.is_some() => (1.0, baseline.ln() as f32),
         (Some(scale), LabelValues::Count { .. }) => (1.0, scale.answer(0.0, None).ln() as f32),
         (Some(scale), _) => (scale.unit as f32, scale.mean as f32),
@@ -115,7 +115,7 @@ fn write_trees(
             if number < forest.grown() { forest.tree(number) } else { (Vec::new(), &[][..]) };
         let (tree, weight) = (Tree::new(splits, leaves, context), forest.weight(number));
         for output in 0..outputs {
-            // What all records begin with is in the first tree of each output.
+            // The intercept is folded into the first tree of each output.
             let start = if number == 0 { mean + unit * forest.start()[output] } else { 0.0 };
             let value = |leaf: usize| {
                 leaves
@@ -189,7 +189,7 @@ fn enclosing_objects(
     ]
 }
 
-/// What `Booster.attributes` says of a model of times to an event.
+/// Returns the `Booster.attributes` of a time-to-event model.
 fn attributes(forest: &Forest<'_>, data: &DataSpec) -> Value {
     let (all, mut sum) = (forest.baseline().iter().sum::<f32>(), 0.0);
     let shares = forest.baseline().iter().zip(forest.intervals()).map(|(rate, end)| {

@@ -12,7 +12,7 @@ use tributary_job::family::trees::{Split, bin};
 use super::categories::Categories;
 use super::column::Column;
 
-/// What XGBoost has in the place of the root's parent.
+/// XGBoost's sentinel for the root's parent.
 const NO_PARENT: usize = i32::MAX as usize;
 
 /// TreeSHAP divides by covers, so none may round to zero.
@@ -21,7 +21,7 @@ const MIN_COVER: f32 = 1e-30;
 /// Splits of categories with more values move towards the root: in memory XGBoost keeps the list once for each node.
 const MAX_VALUES_IN_PLACE: usize = 32;
 
-/// What all trees of a model share.
+/// Data shared by all trees of a model.
 pub(super) struct Context<'a> {
     pub(super) columns: &'a [Column],
     pub(super) categories: &'a Categories,
@@ -47,12 +47,12 @@ struct Node {
     test: Test,
 }
 
-/// What an inner node asks of a record, in XGBoost's terms.
+/// The split condition of an inner node, in XGBoost's terms.
 #[derive(Default, Clone)]
 struct Test {
     column: usize,
     threshold: f32,
-    /// Of a category, where the codes that go right stand in the tree's list. All nodes of a level share them.
+    /// For a categorical split, the range of the tree's code list that goes right. All nodes of a level share it.
     codes: Range<usize>,
     missing_goes_left: bool,
 }
@@ -60,7 +60,7 @@ struct Test {
 /// A level of the oblivious tree.
 struct Level {
     split: Split,
-    /// What going right adds to the number of the leaf.
+    /// The bit that going right sets in the leaf index.
     bit: usize,
     test: Test,
     /// Whether XGBoost's sides are the opposite of the model's.

@@ -1,7 +1,6 @@
-//! Who shares keys, masks and shares with whom; fixed for an epoch. It knows
-//! no key and no message, and not how the coin was tossed.
+//! The communication graph of an epoch. Neighbours in it share keys, masks and secret shares.
 //!
-//! Up to 128 nodes everybody is everybody's neighbour. Above, the nodes are in
+//! Up to 128 nodes the graph is complete. Above that, the nodes are in
 //! a ring in random order and each has the k/2 next ones on either side as
 //! neighbours: the Harary graph of Bell, Bonawitz, Gascon, Lepoint, Raykova,
 //! *Secure Single-Server Aggregation with (Poly)Logarithmic Overhead*, CCS 2020.
@@ -23,7 +22,7 @@ use crate::digest::{Digest, hash};
 use crate::ids::{NodeIndex, NodeSet};
 use crate::params::Thresholds;
 
-/// Who shares keys, masks and shares with whom; fixed for an epoch.
+/// The communication graph of an epoch, which determines the pairs of nodes that share keys, masks and secret shares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Graph {
     n: u16,
@@ -46,8 +45,8 @@ enum Shape {
 }
 
 impl Graph {
-    /// The graph of an epoch. If `thresholds.degree` says complete, the coin is
-    /// ignored. The thresholds are those of a [`crate::Roster`], hence checked.
+    /// Builds the graph of an epoch. The coin is ignored if `thresholds.degree` implies a complete graph. The
+    /// thresholds must come from a [`crate::Roster`], which has validated them.
     #[must_use]
     pub fn of(thresholds: &Thresholds, coin: &Digest) -> Self {
         let n = thresholds.n;
@@ -78,8 +77,7 @@ impl Graph {
         self.shape == Shape::Complete
     }
 
-    /// The neighbours of a node, without itself; nobody for an index outside the
-    /// roster.
+    /// Returns the neighbours of a node, excluding itself. The set is empty for an index outside the roster.
     #[must_use]
     pub fn peers(&self, node: NodeIndex) -> NodeSet {
         if node.0 >= self.n {
@@ -106,9 +104,8 @@ impl Graph {
         }
     }
 
-    /// Who holds shares of a dealer's seeds. In the complete graph all nodes do,
-    /// the dealer too; in the sparse one its neighbours. Nobody for an index
-    /// outside the roster.
+    /// Returns the holders of a dealer's shares: all nodes including the dealer in the complete graph, and its
+    /// neighbours in the sparse graph. The set is empty for an index outside the roster.
     #[must_use]
     pub fn holders(&self, dealer: NodeIndex) -> NodeSet {
         match &self.shape {
@@ -117,8 +114,8 @@ impl Graph {
         }
     }
 
-    /// The largest part of a set in which everybody has at least `shamir_t` holders of
-    /// its shares: only such sets can be summed up and opened.
+    /// Returns the largest subset in which every node has at least `shamir_t` holders of its shares. Only the sum over
+    /// such a set can be unmasked.
     #[must_use]
     pub fn openable(&self, set: NodeSet, shamir_t: u16) -> NodeSet {
         let mut set = set;
@@ -133,7 +130,7 @@ impl Graph {
         }
     }
 
-    /// How many holders within a set the worst of its nodes has; 0 for nobody.
+    /// Returns the minimum number of holders within `set` over all its nodes, or 0 for an empty set.
     pub(crate) fn fewest_holders(&self, set: &NodeSet) -> usize {
         set.iter().map(|node| self.holders(node).intersection(set).len()).min().unwrap_or(0)
     }
@@ -181,7 +178,7 @@ fn shuffled(n: u16, coin: &Digest) -> Vec<NodeIndex> {
     ring
 }
 
-/// The stream of words that follows from a coin.
+/// The stream of pseudorandom words derived from a coin.
 struct Words<'a> {
     coin: &'a Digest,
     counter: u64,

@@ -1,11 +1,11 @@
-//! The ring's order against an independent implementation, its uniformity, and
-//! the property that the thresholds rest on, by exhaustion.
+//! Tests the ring order against an independent implementation and for uniformity, and exhaustively checks the property
+//! on which the thresholds rely.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// A sparse graph of any size; its thresholds protect nobody.
+/// Builds a sparse graph of any size, with insecure thresholds.
 fn sparse(n: u16, degree: u16, coin: Digest) -> Graph {
     let thresholds = Thresholds { n, corrupt: 0, quorum: n, shamir_t: 1, u_min: n, degree };
     Graph::of(&thresholds, &coin)

@@ -1,5 +1,4 @@
-//! AES-NI: one block in an instruction, eight blocks in flight. It knows lanes only
-//! by their width.
+//! The AES-NI mask kernel: one block per instruction, eight blocks in flight.
 #![expect(unsafe_code, reason = "loads and stores of vectors go through pointers")]
 
 use core::arch::x86_64::*;
@@ -13,8 +12,8 @@ use super::schedule::{RoundKeys, Schedule};
 #[target_feature(enable = "aes")]
 pub(super) fn expand(key: &[u8; 32]) -> Schedule {
     Schedule::expand(key, |word| {
-        // All four columns are the word: to shift rows changes nothing, and what
-        // remains of the last round under a zero key is the S-box.
+        // All four columns hold the same word, so `ShiftRows` has no effect, and the last round under a zero key
+        // reduces to the S-box.
         let columns = _mm_set1_epi32(word.cast_signed());
         _mm_cvtsi128_si32(_mm_aesenclast_si128(columns, _mm_setzero_si128())).cast_unsigned()
     })
@@ -29,8 +28,8 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
 ) {
     let batches = groups.as_flattened_mut().as_chunks_mut::<16>().0.as_chunks_mut::<8>().0;
     for (batch, number) in batches.iter_mut().zip(first.wrapping_mul(BLOCKS as u64 / 8)..) {
-        // Read again for each batch: otherwise the compiler would keep copies of
-        // the round keys on the stack, where nobody wipes them.
+        // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
+        // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
         let counter = number.wrapping_mul(8).swap_bytes().cast_signed();
         let base = _mm_xor_si128(_mm_set_epi64x(counter, 0), load(whitening));

@@ -1,5 +1,4 @@
-//! Which instructions this machine has for the mask stream, asked at run time and
-//! remembered. It knows no key and no vector of a round.
+//! Selection of the mask kernel by CPU feature detection at run time. The result is cached.
 
 use core::fmt;
 use std::sync::OnceLock;
@@ -25,7 +24,7 @@ pub enum Kernel {
 }
 
 impl Kernel {
-    /// All of them, the quickest first.
+    /// All kernels, fastest first.
     const ALL: [Self; 6] = [
         Self::VaesAvx512,
         Self::VaesAvx2,
@@ -48,14 +47,14 @@ impl Kernel {
         }
     }
 
-    /// The kernels that run here, the quickest first; [`Kernel::Portable`] is the last.
+    /// Returns the kernels that this machine supports, fastest first; [`Kernel::Portable`] is the last.
     #[must_use]
     pub fn available() -> Vec<Self> {
         Self::ALL.into_iter().filter(|kernel| kernel.is_available()).collect()
     }
 
-    /// Whether the processor (and the operating system) has the instructions. The
-    /// standard library remembers the answer; to ask again costs a load.
+    /// Returns whether the processor and operating system support the kernel. The standard library caches the
+    /// detection, so a repeated call costs one load.
     pub(super) fn is_available(self) -> bool {
         match self {
             #[cfg(target_arch = "x86_64")]
@@ -83,8 +82,8 @@ impl Kernel {
         }
     }
 
-    /// Known answer at the first use: a kernel that disagrees with the portable one
-    /// on this processor is passed over, since one wrong lane spoils a sum unseen.
+    /// Self-test at first use. A kernel that disagrees with the portable one on this processor is skipped, because one
+    /// wrong lane would silently corrupt a sum.
     fn agrees_with_portable(self) -> bool {
         fn agrees<L: Lane>(kernel: Kernel, sign: Sign) -> bool {
             let key = MaskKey::copied(&[0x5a; 32]);
@@ -108,8 +107,8 @@ impl fmt::Display for Kernel {
     }
 }
 
-/// The kernel in use: the quickest that this machine has and that passes its known
-/// answers, or in FIPS mode the module's. Found at the first call, then remembered.
+/// Returns the fastest available kernel that passes its self-test, or the cryptographic module's in FIPS mode. The
+/// choice is cached.
 #[must_use]
 pub fn kernel() -> Kernel {
     static IN_USE: OnceLock<Kernel> = OnceLock::new();

@@ -1,4 +1,4 @@
-//! The two lane types and their view as bytes. It knows no cipher.
+//! The two lane types and their byte views.
 #![expect(unsafe_code, reason = "a slice of integers is seen as its bytes without a copy")]
 
 use core::fmt::Debug;

@@ -1,5 +1,4 @@
-//! Expansion of mask keys into lanes, added to or taken from a vector. It knows
-//! nothing of who shares a key or what a lane means.
+//! Expansion of mask keys into lanes, which are added to or subtracted from a vector.
 //!
 //! The stream of a key is AES-256-CTR (NIST SP 800-38A, 6.5) from an all-zero
 //! 128-bit big-endian counter block: every key is used for exactly one stream.
@@ -40,7 +39,7 @@ pub use tile::{apply_all, apply_all_then, apply_all_with};
 
 use stream::Stream;
 
-/// Whether a mask is put on or taken off.
+/// Whether a mask is added or subtracted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sign {
     /// Add modulo 2^16 or 2^32, whichever the lane holds.
@@ -50,7 +49,7 @@ pub enum Sign {
 }
 
 impl Sign {
-    /// The other one.
+    /// Returns the opposite sign.
     #[must_use]
     pub fn opposite(self) -> Self {
         match self {
@@ -65,9 +64,8 @@ pub fn apply<L: Lane>(key: &MaskKey, sign: Sign, lanes: &mut [L]) {
     apply_from(key, sign, 0, lanes);
 }
 
-/// Adds (or subtracts) the mask stream of `key` to `lanes`, where `lanes[0]` meets
-/// lane number `first` of the stream. Any `first` will do; one that is a multiple
-/// of 512 bytes is a little quicker.
+/// Adds (or subtracts) the mask stream of `key` to `lanes`, starting at lane `first` of the stream. Any offset is
+/// valid; one aligned to 512 bytes is slightly faster.
 pub fn apply_from<L: Lane>(key: &MaskKey, sign: Sign, first: u64, lanes: &mut [L]) {
     Stream::new(kernel(), key).apply(sign, first.into(), lanes);
 }

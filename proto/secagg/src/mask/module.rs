@@ -1,4 +1,4 @@
-//! The stream by the cryptographic library's AES-CTR: the kernel of FIPS mode. It knows no instruction set.
+//! The mask kernel for FIPS mode, which uses the cryptographic library's AES-CTR.
 
 use aws_lc_rs::cipher::{AES_256, EncryptingKey, EncryptionContext, UnboundCipherKey};
 use zeroize::Zeroize as _;

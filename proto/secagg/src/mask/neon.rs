@@ -1,5 +1,4 @@
-//! The ARMv8 cryptographic extension: one block in an instruction, eight blocks in
-//! flight. It knows lanes only by their width.
+//! The mask kernel for the ARMv8 cryptographic extension: one block per instruction, eight blocks in flight.
 #![expect(unsafe_code, reason = "loads and stores of vectors go through pointers")]
 
 use core::arch::aarch64::*;
@@ -13,8 +12,8 @@ use super::schedule::{RoundKeys, Schedule};
 #[target_feature(enable = "neon,aes")]
 pub(super) fn expand(key: &[u8; 32]) -> Schedule {
     Schedule::expand(key, |word| {
-        // All four columns are the word: to shift rows changes nothing, and what
-        // remains of the instruction under a zero key is the S-box.
+        // All four columns hold the same word, so `ShiftRows` has no effect, and the instruction under a zero key
+        // reduces to the S-box.
         let columns = vreinterpretq_u8_u32(vdupq_n_u32(word));
         vgetq_lane_u32::<0>(vreinterpretq_u32_u8(vaeseq_u8(columns, vdupq_n_u8(0))))
     })
@@ -29,8 +28,8 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
 ) {
     let batches = groups.as_flattened_mut().as_chunks_mut::<16>().0.as_chunks_mut::<8>().0;
     for (batch, number) in batches.iter_mut().zip(first.wrapping_mul(BLOCKS as u64 / 8)..) {
-        // Read again for each batch: otherwise the compiler would keep copies of
-        // the round keys on the stack, where nobody wipes them.
+        // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
+        // wiped.
         let [rounds @ .., before, last] = &black_box(keys).0;
         let counter = number.wrapping_mul(8).swap_bytes();
         let mut state = [vdupq_n_u8(0); 8];

@@ -1,5 +1,5 @@
-//! The stream by the `aes` and `ctr` crates: runs everywhere in constant time, and
-//! the other kernels are measured against it. It knows no instruction set.
+//! The portable, constant-time mask kernel, built on the `aes` and `ctr` crates. It is the reference for the other
+//! kernels.
 
 use aes::Aes256;
 use ctr::cipher::generic_array::GenericArray;

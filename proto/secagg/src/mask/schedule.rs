@@ -1,5 +1,4 @@
-//! Round keys of AES-256 (FIPS 197, 5.2), without a table: the S-box is the
-//! processor's, handed in by the kernel. It knows no counter and no lane.
+//! The AES-256 key schedule (FIPS 197, 5.2), without lookup tables. The kernel supplies the processor's S-box.
 
 use zeroize::{Zeroize as _, Zeroizing};
 
@@ -7,7 +6,7 @@ use zeroize::{Zeroize as _, Zeroizing};
 /// place on the heap and are wiped when dropped.
 pub(super) struct Schedule(Box<RoundKeys>);
 
-/// What a kernel reads; aligned so that no round key straddles two cache lines.
+/// The round keys, aligned so that none straddles two cache lines.
 #[repr(align(64))]
 pub(super) struct RoundKeys(pub(super) [[u8; 16]; 15]);
 

@@ -1,5 +1,5 @@
-//! The stream of one key, over any range of lanes: whole groups go to a kernel, a
-//! ragged head or tail through a group of its own. It knows no tile and no thread.
+//! The mask stream of one key, over any range of lanes. Whole groups go directly to a kernel, and an unaligned head or
+//! tail goes through a temporary group.
 #![expect(
     unsafe_code,
     reason = "a kernel needs instructions that the compiler cannot see detected"
@@ -23,8 +23,8 @@ use super::{aesni, vaes, vaes512};
 /// An expanded key, ready for its kernel.
 pub(super) struct Stream(Engine);
 
-/// A variant with instructions of its own is made in [`Stream::new`] only, after
-/// these were detected.
+/// A kernel with its expanded key. Only [`Stream::new`] constructs a hardware variant, after detecting its
+/// instructions.
 enum Engine {
     #[cfg(target_arch = "x86_64")]
     VaesAvx512(Schedule),
@@ -88,7 +88,7 @@ impl Stream {
         self.part::<L, MINUS>(number + groups.len() as u64, 0, tail);
     }
 
-    /// Less than a group: `bytes` meet group `number` from byte `inside` on.
+    /// Applies a partial group: `bytes` corresponds to group `number`, starting at byte `offset`.
     fn part<L: Lane, const MINUS: bool>(&self, number: u64, inside: usize, bytes: &mut [u8]) {
         if bytes.is_empty() {
             return;
@@ -101,7 +101,7 @@ impl Stream {
         bytes.copy_from_slice(&group[place]);
     }
 
-    /// Whole groups, of which `first` is the number of the first.
+    /// Applies whole groups, starting at group number `first`.
     fn groups<L: Lane, const MINUS: bool>(&self, first: u64, groups: &mut [Group]) {
         match &self.0 {
             // SAFETY: the variant says that `Stream::new` detected VAES, AVX2 and

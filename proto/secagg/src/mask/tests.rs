@@ -1,5 +1,4 @@
-//! Known answers of the mask stream, and agreement of everything with everything:
-//! kernels, lane types, ways to cut a vector, numbers of threads.
+//! Known-answer tests of the mask stream, and consistency across kernels, lane types, vector splits and thread counts.
 
 use std::num::NonZeroUsize;
 use std::sync::Barrier;
@@ -99,7 +98,7 @@ fn a_kernel_is_named_and_a_missing_one_is_replaced() {
     let available = Kernel::available();
     assert!(available.contains(&kernel()));
     assert_eq!(available.last(), Some(&Kernel::Portable));
-    // What is detected also works: otherwise a slower one would be in use unseen.
+    // The detected kernel must work; otherwise a slower one would be used silently.
     assert_eq!(available.first(), Some(&kernel()));
     let mut expected = some_lanes::<u32>(700);
     one_by_one(&[(key(1), Sign::Plus)], 5, &mut expected);

@@ -1,5 +1,4 @@
-//! Many masks over one vector: tiles that stay in cache, blocks that are worked on
-//! by several threads. It knows no cipher and no meaning of a block.
+//! Application of many masks to one vector, in cache-sized tiles and on several threads.
 
 use core::num::NonZeroUsize;
 use std::panic::resume_unwind;
@@ -9,18 +8,17 @@ use std::thread;
 use super::stream::Stream;
 use super::{Kernel, Lane, MaskKey, Sign, kernel};
 
-/// Bytes of the vector that take all masks before the next ones: fits the
-/// second-level cache of any machine and leaves room for the round keys.
+/// Tile size in bytes. All masks are applied to one tile before the next. A tile fits any L2 cache, with room for the
+/// round keys.
 const TILE: usize = 64 * 1024;
 
-/// Lanes that a thread takes at once when the caller has no blocks of his own.
+/// Lanes per unit of parallel work when the caller specifies no block size.
 const SHARE: usize = 128 * 1024;
 
-/// Adds (or subtracts) the streams of all `masks` to `lanes` in one pass over the
-/// vector, where `lanes[0]` meets lane number `first` of each stream.
+/// Adds (or subtracts) the streams of all `masks` to `lanes` in one pass, starting at lane `first` of each stream.
 ///
-/// The work is shared by `workers` threads, the calling one among them: with one
-/// worker no thread is made, and where the system gives none the others do it.
+/// The work is split among `workers` threads, including the calling thread. If a thread cannot be spawned, the
+/// remaining threads do its work.
 pub fn apply_all<L: Lane>(
     masks: &[(MaskKey, Sign)],
     first: u64,

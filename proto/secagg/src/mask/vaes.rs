@@ -1,5 +1,4 @@
-//! VAES with AVX2: two blocks in an instruction, sixteen blocks in flight. It knows
-//! lanes only by their width.
+//! The mask kernel for VAES with AVX2: two blocks per instruction, sixteen blocks in flight.
 #![expect(unsafe_code, reason = "loads and stores of vectors go through pointers")]
 
 use core::arch::x86_64::*;
@@ -18,8 +17,8 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
 ) {
     let batches = groups.as_flattened_mut().as_chunks_mut::<32>().0.as_chunks_mut::<8>().0;
     for (batch, number) in batches.iter_mut().zip(first.wrapping_mul(BLOCKS as u64 / 16)..) {
-        // Read again for each batch: otherwise the compiler would keep copies of
-        // the round keys on the stack, where nobody wipes them.
+        // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
+        // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
         let counter = number.wrapping_mul(16).swap_bytes().cast_signed();
         let base = _mm256_set_epi64x(counter, 0, counter, 0);

@@ -1,5 +1,4 @@
-//! VAES with AVX-512: four blocks in an instruction, a whole group in flight. It
-//! knows lanes only by their width.
+//! The mask kernel for VAES with AVX-512: four blocks per instruction, a whole group in flight.
 #![expect(unsafe_code, reason = "loads and stores of vectors go through pointers")]
 
 use core::arch::x86_64::*;
@@ -17,8 +16,8 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
     groups: &mut [Group],
 ) {
     for (group, number) in groups.iter_mut().zip(first..) {
-        // Read again for each group: otherwise the compiler would keep copies of
-        // the round keys on the stack, where nobody wipes them.
+        // Reload the round keys for each group. Otherwise the compiler would keep copies on the stack, which are never
+        // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
         let counter = number.wrapping_mul(BLOCKS as u64).swap_bytes().cast_signed();
         let base = _mm512_set_epi64(counter, 0, counter, 0, counter, 0, counter, 0);

@@ -9,8 +9,7 @@ use crate::digest::Digest;
 use crate::identity::Signature;
 use crate::ids::NodeSet;
 
-/// Why an attempt ended. A fixed list with public numbers: nothing that depends
-/// on anybody's data can be said here.
+/// The reason why an attempt was aborted. Reasons are a fixed enumeration with public counts, so they cannot leak data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum AbortReason {
@@ -26,7 +25,7 @@ pub enum AbortReason {
     TooFewAcks = 5,
     /// Too few survivors sent their shares.
     TooFewShares = 6,
-    /// A seed opened to something else than its owner committed to.
+    /// A reconstructed seed does not match its owner's commitment.
     BadSharing = 7,
     /// Too few survivors arrived at the same state.
     TooFewAttestations = 8,
@@ -40,7 +39,7 @@ pub enum AbortReason {
     Cancelled = 12,
     /// The aggregator's own machine failed.
     Internal = 13,
-    /// Too often somebody did not open its coin for the graph.
+    /// The epoch restarted too often because nodes did not reveal their coins for the graph.
     CoinNotOpened = 14,
 }
 
@@ -85,13 +84,13 @@ impl AbortReason {
 /// The attempt is over for the receiver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Abort {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
-    /// Why.
+    /// The reason for the abort.
     pub reason: AbortReason,
-    /// How many there were, where the reason is about too few; else 0.
+    /// The actual count for a `TooFew*` reason, otherwise 0.
     pub have: u16,
-    /// How many are needed, where the reason is about too few; else 0.
+    /// The required count for a `TooFew*` reason, otherwise 0.
     pub need: u16,
     /// The nodes that are to blame, if any are.
     pub blamed: NodeSet,

@@ -9,17 +9,17 @@ use crate::identity::Signature;
 use crate::ids::{NodeIndex, NodeSet};
 use crate::lanes::LaneBits;
 
-/// Bytes of the sealed pair of shares: two shares and an AES-256-GCM tag.
+/// Size in bytes of a sealed pair of shares: nonce, two shares and AES-256-GCM tag.
 pub(crate) const SEALED_SHARES: usize = 12 + 32 + 32 + 16;
 
-/// The aggregator opens an attempt of a round and says what it believes.
+/// The aggregator's announcement of an attempt, with its view of that attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoundStart {
     /// The context as the aggregator computes it.
     pub context: Digest,
     /// Number of the epoch whose keys are used.
     pub epoch: u32,
-    /// What the aggregator believes about the attempt.
+    /// The aggregator's view of the attempt.
     pub view: RoundView,
     /// P, the nodes invited.
     pub cohort: NodeSet,
@@ -74,18 +74,17 @@ impl Wire for RoundStart {
     }
 }
 
-/// What one node deals to one peer. The dealer's signature over its whole commit
-/// covers it, the aggregator's over the relay covers what was passed on, and the
-/// seal authenticates it to the holder: where a parcel is bad, the two signed
-/// messages show whether it was altered on the way (see [`crate::Evidence`]).
+/// The shares that one node deals to one peer. The dealer signs the parcel as part of its commit, the aggregator signs
+/// it as part of the relay, and the seal authenticates it to the holder. If a parcel is invalid, the two signed
+/// messages show whether it was altered in transit (see [`crate::Evidence`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareParcel {
     /// The dealer u.
     pub from: NodeIndex,
     /// The holder v.
     pub to: NodeIndex,
-    /// The holder's slot in the sharing. It follows from the graph; it stands here so
-    /// that shares can be judged by who does not know the graph.
+    /// The holder's slot in the sharing. It is determined by the graph, and is included so that a verifier without the
+    /// graph can check the shares.
     pub slot: u8,
     /// `H("edge tag", edge_uv)`, shortened; both ends publish the same.
     pub edge_tag: [u8; 16],
@@ -128,14 +127,14 @@ impl ShareParcel {
 pub struct CommitEntry {
     /// The edge to the peer, sealed under the escrow key; stays at the aggregator.
     pub sealed_edge: [u8; 32],
-    /// What is passed on to the peer.
+    /// The parcel that is relayed to the peer.
     pub parcel: ShareParcel,
 }
 
 /// A node's commitments under one context and the shares it deals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoundCommit {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// `com_b`, commitment to the self seed.
     pub self_commitment: Digest,
@@ -228,7 +227,7 @@ impl Wire for RoundCommit {
 /// The shares for one node, and QC1: a quorum signed that it is in this context.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareRelay {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// P1, the nodes that committed.
     pub committed: NodeSet,
@@ -275,14 +274,14 @@ impl Wire for ShareRelay {
     }
 }
 
-/// A node refuses the shares of some dealers: they did not open, or were not what
-/// the dealer had published. It goes on without them, and no grant may name them.
+/// A node's rejection of dealers whose shares failed to decrypt or did not match the published hashes. The node
+/// continues without those dealers, and no grant may include them.
 ///
-/// A complaint is one word against another, for the key of a sealed share is
-/// symmetric: the aggregator separates the pair and names both as such.
+/// A complaint cannot be proved, because the share key is symmetric. The aggregator separates the pair and reports both
+/// nodes as disputed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Complaint {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// The dealers.
     pub against: NodeSet,
@@ -316,11 +315,11 @@ impl Wire for Complaint {
     }
 }
 
-/// The node's vector is there. Nothing that depends on the vector leaves: the signed
-/// root of its masked form fixes it later.
+/// A node's notice that its vector is ready. The message contains nothing derived from the vector; the signed root of
+/// the masked vector commits to it later.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ready {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Statement of the `ShareRelay` this node works with: which shares it accepted.
     pub relay: Digest,

@@ -1,9 +1,8 @@
-//! The first half of an epoch's set-up: every node's keys and its hidden coin, the
-//! coins once everybody has seen everybody's, and the keys of a node's peers.
+//! Messages of the first half of epoch setup: each node's keys and coin commitment, the coins revealed once all
+//! commitments are known, and the keys of a node's peers.
 //!
-//! The signature of a hello covers a hash of the keys and not the keys, so that a
-//! node can check who is in the epoch without receiving everybody's keys: those of
-//! its peers come later, when the coin has said who they are.
+//! A hello's signature covers a hash of the keys, so that a node can verify the epoch's membership without receiving
+//! all keys. It receives its peers' keys later, once the joint coin has determined the graph.
 
 use super::Wire;
 use super::statement::{Kind, statement};
@@ -26,7 +25,7 @@ pub struct PublicKeys {
 }
 
 impl PublicKeys {
-    /// What the signature of a hello covers of the keys.
+    /// Returns the hash of the keys, which the hello's signature covers.
     #[must_use]
     pub fn digest(&self) -> Digest {
         hash("epoch keys", &[&self.x25519, self.kem_key.as_ref()])
@@ -42,7 +41,7 @@ impl PublicKeys {
     }
 }
 
-/// The part of a hello that everybody sees.
+/// The part of a hello that is broadcast to all nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HelloEntry {
     /// The node.
@@ -96,7 +95,7 @@ impl HelloEntry {
     }
 }
 
-/// What a node commits to before anybody's coin is known.
+/// Returns the commitment to a node's coin, which is published before any coin is revealed.
 #[must_use]
 pub fn coin_commitment(context: &Digest, from: NodeIndex, coin: &[u8; 32]) -> Digest {
     hash("coin", &[&context.0, &from.to_bytes(), coin])
@@ -107,7 +106,7 @@ pub fn coin_commitment(context: &Digest, from: NodeIndex, coin: &[u8; 32]) -> Di
 pub struct EpochHello {
     /// Context of the epoch's set-up.
     pub context: Digest,
-    /// What everybody sees.
+    /// The part that is broadcast to all nodes.
     pub entry: HelloEntry,
     /// The keys; the signature covers their digest.
     pub keys: PublicKeys,
@@ -131,7 +130,7 @@ impl Wire for EpochHello {
     }
 }
 
-/// The hellos of the nodes that are in the epoch, in ascending order.
+/// The hello messages of the epoch's nodes, in ascending order. This list is called the roll.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochHellos {
     /// Context of the epoch's set-up.
@@ -141,7 +140,7 @@ pub struct EpochHellos {
 }
 
 impl EpochHellos {
-    /// Hash over the roster and every hello with its signature: who is in the epoch.
+    /// Returns the roll: a hash over the roster and all signed hellos, which fixes the epoch's membership.
     #[must_use]
     pub fn roll(&self, roster: &Roster) -> Digest {
         let mut writer = Writer::new();
@@ -171,8 +170,8 @@ impl Wire for EpochHellos {
     }
 }
 
-/// A node opens its coin, having seen who is in the epoch. In the sparse graph
-/// only. It needs no signature: nobody else can open the commitment.
+/// A node's coin, revealed after the node has seen the roll. It is sent only in the sparse graph, and needs no
+/// signature because only the node can open its commitment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochReveal {
     /// Context of the epoch's set-up.
@@ -197,7 +196,7 @@ impl Wire for EpochReveal {
     }
 }
 
-/// Everybody's coins, and the keys of the receiver's peers.
+/// The coins of all nodes, and the keys of the receiver's peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochPeers {
     /// Context of the epoch's set-up.
@@ -208,7 +207,7 @@ pub struct EpochPeers {
     pub keys: Vec<(NodeIndex, PublicKeys)>,
 }
 
-/// The coin of the graph: hash over the roll and everybody's coin.
+/// The coin of the graph: hash over the roll and all nodes' coins.
 #[must_use]
 pub fn joint_coin(roll: &Digest, coins: &[(NodeIndex, [u8; 32])]) -> Digest {
     let mut writer = Writer::new();
@@ -219,8 +218,8 @@ pub fn joint_coin(roll: &Digest, coins: &[(NodeIndex, [u8; 32])]) -> Digest {
     hash("joint coin", &[&roll.0, &writer.finish()])
 }
 
-/// The epoch transcript: who is in the epoch, with which keys, on which graph. It
-/// enters every key and every context of the epoch.
+/// Returns the epoch transcript, which binds the members, their keys and the graph. Every key and context of the epoch
+/// depends on it.
 #[must_use]
 pub fn transcript(roll: &Digest, joint_coin: &Digest) -> Digest {
     hash("epoch transcript", &[&roll.0, &joint_coin.0])

@@ -1,4 +1,4 @@
-//! The aggregator opens an epoch: its number, signed, so that nodes know which keys to make.
+//! The aggregator's signed message that starts a key epoch.
 
 use super::Wire;
 use super::statement::{Kind, SignedMessage, signed_message};
@@ -10,23 +10,23 @@ use crate::identity::{Identity, Signature};
 use crate::ids::NodeSet;
 use crate::roster::Roster;
 
-/// Epochs of a job, counted from 1; a node takes part in no more. With the restarts it bounds how
-/// often somebody can throw the coin of the graph again.
+/// Maximum number of epochs in a job, counted from 1. With the limit on restarts, it bounds how often an adversary can
+/// redraw the graph.
 pub const MAX_EPOCHS: u32 = 16;
 
-/// Times an epoch may start over because somebody did not open its coin.
+/// Maximum number of times that an epoch may restart because a node did not reveal its coin.
 pub const MAX_RESTARTS: u8 = 3;
 
 /// An epoch begins; every node of the roster answers with its hello.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochStart {
-    /// Context of the epoch's set-up: roster, epoch number, restart, who is left out.
+    /// Context of the epoch's set-up: roster, epoch number, restart, excluded nodes.
     pub context: Digest,
     /// Number of the epoch; numbers of a job increase.
     pub epoch: u32,
-    /// How often this epoch started over before.
+    /// Number of earlier restarts of this epoch.
     pub restart: u8,
-    /// Nodes left out because they did not open their coin.
+    /// Nodes excluded because they did not reveal their coin.
     pub excluded: NodeSet,
     /// Signature of the aggregator.
     pub signature: Signature,
@@ -46,7 +46,7 @@ impl EpochStart {
         Self { context, epoch, restart, excluded, signature: [0; 64] }.signed_by(identity)
     }
 
-    /// Whether it is the aggregator's, of this roster and within the bounds of a job.
+    /// Verifies the aggregator's signature, the roster, and the limits on epochs and restarts.
     ///
     /// # Errors
     /// [`Fault::PeerMisbehaved`] naming the aggregator.

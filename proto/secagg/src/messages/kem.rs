@@ -1,5 +1,5 @@
 //! The second half of an epoch's set-up: one encapsulation and one key confirmation
-//! for every ordered pair of peers, and each node's word that it holds its keys.
+//! for every ordered pair of peers, and each node's acknowledgement that it holds its keys.
 
 use super::Wire;
 use super::statement::{Kind, signed_message};
@@ -13,13 +13,12 @@ pub const KEM_CIPHERTEXT: usize = 1088;
 
 /// One encapsulation of `from` to the key of `to`, with `from`'s confirmation
 /// that it holds the shared secrets of this direction. The signature makes the
-/// ciphertext as authentic as the hellos, so that a broken X25519 alone lets
-/// nobody step in between.
+/// ciphertext as authentic as the hellos, so that breaking X25519 alone does not enable a man-in-the-middle attack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KemParcel {
     /// The node that encapsulated.
     pub from: NodeIndex,
-    /// The node it is for.
+    /// The recipient.
     pub to: NodeIndex,
     /// ML-KEM-768 ciphertext.
     pub ciphertext: Box<[u8; KEM_CIPHERTEXT]>,
@@ -109,14 +108,14 @@ parcels! {
     EpochKems
 }
 
-/// A node holds its keys, and says which peers' confirmations did not fit.
+/// A node's acknowledgement that it holds its keys, with the peers whose key confirmation failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochDone {
     /// Context of the epoch's set-up.
     pub context: Digest,
     /// Transcript of the epoch.
     pub transcript: Digest,
-    /// Peers whose encapsulation arrived and did not confirm.
+    /// Peers whose encapsulation arrived but failed key confirmation.
     pub without: NodeSet,
     /// Signature of the node.
     pub signature: Signature,

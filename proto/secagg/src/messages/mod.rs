@@ -1,11 +1,8 @@
-//! The messages of the protocol and their frames.
+//! Protocol messages and their frames.
 //!
-//! A frame is `version (16 bits) || type (8 bits) || body`; for a signed message
-//! the signature follows the body, and what the signature does not cover (tags
-//! that authenticate themselves) follows the signature. A signature is over
-//! `H("signature", version, type, ctx, H(body))`. Fields are public: these are
-//! sentences parties say, and a machine believes none of them before it has
-//! checked it. This module knows no phase and no secret.
+//! A frame is `version (16 bits) || type (8 bits) || body`. In a signed message the signature follows the body, and
+//! self-authenticating tags follow the signature. A signature covers `H("signature", version, type, ctx, H(body))`. All
+//! fields are public, because a message is untrusted data until a state machine has validated it.
 
 mod abort;
 mod commit;
@@ -40,7 +37,7 @@ use crate::PROTOCOL_VERSION;
 use crate::codec::{DecodeError, Limits, Reader, Writer};
 use crate::digest::Digest;
 
-/// What of a message its sender signs; nothing unless the message says otherwise.
+/// Access to a message's signed statement and signature. By default a message has none.
 pub(crate) trait SignedPart {
     fn signed_part(&self) -> Option<(Digest, crate::Signature)> {
         None
@@ -59,11 +56,11 @@ impl SignedPart for SumChunk {}
 impl SignedPart for ResultQc {}
 impl SignedPart for UploadTurn {}
 
-/// A message type's place in the byte format.
+/// The binary encoding of a message type.
 pub(crate) trait Wire: Sized {
     /// The type number in the frame.
     const KIND: Kind;
-    /// Writes everything behind the type number.
+    /// Writes the fields that follow the type number.
     fn write(&self, writer: &mut Writer);
     /// Reads what [`Self::write`] writes.
     fn read(reader: &mut Reader<'_>, limits: &Limits) -> Result<Self, DecodeError>;
@@ -113,7 +110,7 @@ macro_rules! direction {
                 }
             }
 
-            /// The context the message speaks about.
+            /// Returns the context to which the message belongs.
             #[must_use]
             pub fn context(&self) -> Digest {
                 match self {
@@ -121,8 +118,7 @@ macro_rules! direction {
                 }
             }
 
-            /// What its sender signed and the signature, if messages of this kind are
-            /// signed as a whole.
+            /// Returns the signed statement and the signature, if this kind of message is signed as a whole.
             #[must_use]
             pub fn signed_statement(&self) -> Option<(Digest, crate::Signature)> {
                 match self {
@@ -140,7 +136,7 @@ macro_rules! direction {
 }
 
 direction! {
-    /// What a node says.
+    /// A message from a node to the aggregator.
     NodeMessage {
         /// The node's key-agreement keys for an epoch.
         EpochHello,
@@ -148,21 +144,21 @@ direction! {
         EpochReveal,
         /// Encapsulations and key confirmations for every peer.
         EpochKem,
-        /// Keys are agreed, and with whom not.
+        /// Key agreement is complete, except with the listed peers.
         EpochDone,
         /// Commitments and sealed shares under one context.
         RoundCommit,
         /// The shares of some dealers are refused.
         Complaint,
-        /// The vector is there.
+        /// The node's vector is ready for masking.
         Ready,
-        /// A piece of the masked vector.
+        /// A chunk of the masked vector.
         MaskedChunk,
         /// The masked vector is complete.
         MaskedDone,
         /// The node's signature on the survivor manifest.
         SurvivorAck,
-        /// Shares that open the sum over the survivors.
+        /// Shares that unmask the sum over the survivors.
         UnmaskShares,
         /// The state the node computed from the sum.
         ResultAck,
@@ -170,7 +166,7 @@ direction! {
 }
 
 direction! {
-    /// What the aggregator says.
+    /// A message from the aggregator to a node.
     ServerMessage {
         /// An epoch begins.
         EpochStart,
@@ -184,7 +180,7 @@ direction! {
         RoundStart,
         /// The shares for one node, and proof that a quorum is in this context.
         ShareRelay,
-        /// The nodes whose masks are to be put on.
+        /// The set P2 of nodes to mask against.
         UploadGrant,
         /// It is the node's turn to upload.
         UploadTurn,
@@ -192,19 +188,19 @@ direction! {
         SurvivorManifest,
         /// A quorum signed the manifest.
         SurvivorQc,
-        /// A piece of the sum.
+        /// A chunk of the sum.
         SumChunk,
         /// The sum is complete.
         RoundResult,
         /// A quorum arrived at the same state.
         ResultQc,
-        /// The attempt is over for this node, and why.
+        /// Ends the attempt for this node, with a reason.
         Abort,
     }
 }
 
 impl ServerMessage {
-    /// The frame that [`Self::encode`] makes; of an aggregator's sum without a copy.
+    /// Returns the same frame as [`Self::encode`], without copying the chunks of an aggregator's sum.
     #[must_use]
     pub fn frame(&self) -> bytes::Bytes {
         let ready = if let Self::SumChunk(chunk) = self { chunk.ready_frame() } else { None };
@@ -221,7 +217,7 @@ fn frame<M: Wire>(message: &M) -> Vec<u8> {
     writer.finish()
 }
 
-/// A frame that has its version and type.
+/// Starts a frame with its version and type.
 fn begin(kind: Kind) -> Writer {
     let mut writer = Writer::new();
     writer.u16(PROTOCOL_VERSION);

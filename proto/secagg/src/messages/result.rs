@@ -13,7 +13,7 @@ use crate::roster::Roster;
 /// The sum is complete. It stays provisional until a [`ResultQc`] names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoundResult {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Digest of the survivor manifest.
     pub manifest: Digest,
@@ -51,10 +51,10 @@ impl Wire for RoundResult {
     }
 }
 
-/// A node says which state it computed from the sum.
+/// A node's signed statement of the state that it computed from the sum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResultAck {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Digest of the survivor manifest.
     pub manifest: Digest,
@@ -62,7 +62,7 @@ pub struct ResultAck {
     pub sum_root: Digest,
     /// Hash of the state after the round.
     pub state_hash: Digest,
-    /// U.
+    /// U, the nodes whose vectors are in the sum.
     pub survivors: NodeSet,
     /// Signature of the node.
     pub signature: Signature,
@@ -100,11 +100,11 @@ impl Wire for ResultAck {
     }
 }
 
-/// At least tau survivors arrived at the same state: what a released model and
-/// the next round rest on.
+/// The round certificate: signatures of at least tau survivors on the same state. The next round and any released model
+/// depend on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResultQc {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Digest of the survivor manifest.
     pub manifest_hash: Digest,
@@ -143,7 +143,7 @@ impl ResultQc {
             .map_err(blame)
     }
 
-    /// Reads what [`Self::encode`] writes, of a quorum of this roster.
+    /// Decodes the output of [`Self::encode`] and verifies it against the roster.
     ///
     /// # Errors
     /// As [`Self::verify`], also for bytes that cannot be read.

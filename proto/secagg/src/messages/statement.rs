@@ -1,4 +1,4 @@
-//! What exactly a signature is over, and counting signatures to a quorum.
+//! Signed statements and the verification of quorum certificates.
 
 use std::fmt;
 
@@ -21,7 +21,7 @@ pub enum Kind {
     RoundCommit = 0x03,
     /// Node: vector ready.
     Ready = 0x04,
-    /// Node: piece of the masked vector.
+    /// Node: chunk of the masked vector.
     MaskedChunk = 0x05,
     /// Node: masked vector complete.
     MaskedDone = 0x06,
@@ -33,7 +33,7 @@ pub enum Kind {
     ResultAck = 0x09,
     /// Node: its coin for the graph.
     EpochReveal = 0x0a,
-    /// Node: keys agreed, and with whom not.
+    /// Node: key agreement complete.
     EpochDone = 0x0b,
     /// Node: shares of some dealers refused.
     Complaint = 0x0c,
@@ -53,7 +53,7 @@ pub enum Kind {
     SurvivorManifest = 0x46,
     /// Aggregator: quorum on the survivors.
     SurvivorQc = 0x47,
-    /// Aggregator: piece of the sum.
+    /// Aggregator: chunk of the sum.
     SumChunk = 0x48,
     /// Aggregator: sum complete.
     RoundResult = 0x49,
@@ -88,10 +88,10 @@ pub trait SignedMessage: Sized {
     /// The exact bytes of the body under the signature.
     fn body(&self) -> Vec<u8>;
 
-    /// The signature as it stands, valid or not.
+    /// Returns the signature without verifying it.
     fn signature(&self) -> &Signature;
 
-    /// Puts a signature in.
+    /// Sets the signature.
     fn set_signature(&mut self, signature: Signature);
 
     /// `H("signature", version, type, ctx, H(body))`: the bytes that are signed.
@@ -119,8 +119,8 @@ pub(super) fn statement(kind: Kind, ctx: &Digest, body: &[u8]) -> Digest {
     hash("signature", &[&version, &[kind as u8], &ctx.0, &body.0])
 }
 
-/// What a node signs to say "I am in this context" (QC1): it keeps the
-/// aggregator from running two contexts of one round against each other.
+/// Returns the statement by which a node confirms its context (QC1). It prevents the aggregator from running two
+/// contexts of one round against each other.
 #[must_use]
 pub fn quorum_statement(ctx: &Digest) -> Digest {
     statement(Kind::ContextQuorum, ctx, &[])
@@ -130,7 +130,7 @@ pub fn quorum_statement(ctx: &Digest) -> Digest {
 /// of them in `eligible`, exactly tau of them, every signature valid.
 ///
 /// # Errors
-/// What is wrong, to be said of whoever presented the certificate.
+/// A description of the defect, for blaming the party that presented the certificate.
 pub(crate) fn check_quorum(
     roster: &Roster,
     eligible: &NodeSet,
@@ -146,7 +146,8 @@ pub(crate) fn check_quorum(
     Ok(signers)
 }
 
-/// Who is said to have signed: in ascending order and so distinct, all in `eligible`.
+/// Returns the claimed signers, after checking that they are strictly ascending and all in `eligible`. Signatures are
+/// not verified.
 pub(crate) fn named_signers(
     roster: &Roster,
     eligible: &NodeSet,

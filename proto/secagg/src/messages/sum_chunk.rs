@@ -1,4 +1,4 @@
-//! The sum on its way to the nodes.
+//! The message that carries a chunk of the sum to the nodes.
 
 use std::ops::Deref;
 
@@ -9,11 +9,11 @@ use super::{CHUNK_HEAD, Wire};
 use crate::codec::{DecodeError, Limits, Reader, Writer};
 use crate::digest::Digest;
 
-/// A piece of the sum. The bytes are shared, so that sending one sum to many
+/// A chunk of the sum. The bytes are shared, so that sending one sum to many
 /// nodes does not copy it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SumChunk {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Number of the chunk, counted from zero.
     pub index: u32,
@@ -37,7 +37,7 @@ impl Wire for SumChunk {
 }
 
 impl SumChunk {
-    /// The frame up to its packed lanes, of which there are `bytes` bytes.
+    /// Returns the frame header for `bytes` bytes of packed lanes.
     pub(crate) fn head(context: &Digest, index: u32, bytes: usize) -> Vec<u8> {
         let mut writer = super::begin(Self::KIND);
         writer.digest(context);
@@ -46,7 +46,7 @@ impl SumChunk {
         writer.finish()
     }
 
-    /// The frame, if the lanes lie behind the head of this very message.
+    /// Returns the underlying buffer if it already holds this message's complete frame.
     pub(super) fn ready_frame(&self) -> Option<Bytes> {
         let ChunkData { bytes, start } = &self.data;
         let head = Self::head(&self.context, self.index, self.data.len());
@@ -54,7 +54,7 @@ impl SumChunk {
     }
 }
 
-/// Packed lanes, which may lie in the frame that carries them.
+/// Packed lanes, which may share the buffer of their frame.
 #[derive(Clone)]
 pub struct ChunkData {
     bytes: Bytes,

@@ -11,10 +11,10 @@ use crate::ids::{NodeIndex, NodeSet};
 /// A pairwise tag, from or to the named node.
 pub type AckTag = (NodeIndex, [u8; 16]);
 
-/// The aggregator fixes whose vectors are in the sum.
+/// The aggregator's list of the nodes whose vectors are in the sum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SurvivorManifest {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Hash of the set P2.
     pub granted_hash: Digest,
@@ -27,7 +27,7 @@ pub struct SurvivorManifest {
 }
 
 impl SurvivorManifest {
-    /// What acknowledgements and everything later refer to.
+    /// Returns the digest by which acknowledgements and later messages refer to the manifest.
     #[must_use]
     pub fn digest(&self) -> Digest {
         self.statement()
@@ -68,10 +68,10 @@ impl Wire for SurvivorManifest {
 /// A node's signature on one manifest, and its tags for the other survivors.
 ///
 /// The tags stand outside the signature, so that the signature alone can be
-/// shown to everybody; each tag authenticates itself to its receiver.
+/// shown to all nodes; each tag authenticates itself to its receiver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SurvivorAck {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Digest of the manifest.
     pub manifest: Digest,
@@ -113,7 +113,7 @@ impl Wire for SurvivorAck {
 /// it is sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SurvivorQc {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Digest of the manifest.
     pub manifest: Digest,
@@ -124,7 +124,7 @@ pub struct SurvivorQc {
 }
 
 impl SurvivorQc {
-    /// What the signatures are over.
+    /// Returns the statement that the signatures cover.
     #[must_use]
     pub fn statement(&self) -> Digest {
         let (context, manifest) = (self.context, self.manifest);

@@ -1,5 +1,4 @@
-//! The shares that open the sum. The two kinds are different types, so that one
-//! cannot be put where the other belongs.
+//! The shares that unmask the sum. The two kinds have distinct types, so that they cannot be confused.
 
 use std::fmt;
 
@@ -10,11 +9,11 @@ use crate::digest::Digest;
 use crate::identity::Signature;
 use crate::ids::NodeIndex;
 
-/// A share of a survivor's self seed, given out to open the sum.
+/// A share of a survivor's self seed, revealed to unmask the sum.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RevealedSelfShare(pub [u8; 32]);
 
-/// A share of a dropped node's escrow key, given out to open the sum.
+/// A share of a dropped node's escrow key, revealed to unmask the sum.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RevealedEscrowShare(pub [u8; 32]);
 
@@ -34,7 +33,7 @@ impl fmt::Debug for RevealedEscrowShare {
 /// every node that was granted and did not finish. Never both for one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnmaskShares {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// One share per node of U, ascending.
     pub self_shares: Vec<(NodeIndex, RevealedSelfShare)>,

@@ -1,4 +1,4 @@
-//! Permission to upload, the turn to do so, and the upload.
+//! Messages of the upload phase: the grant, the turn and the masked vector.
 
 use super::Wire;
 use super::statement::{Kind, signed_message};
@@ -10,7 +10,7 @@ use crate::ids::NodeSet;
 /// The aggregator names the nodes to mask against.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadGrant {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// P2, the nodes that are ready.
     pub granted: NodeSet,
@@ -44,13 +44,11 @@ impl Wire for UploadGrant {
     }
 }
 
-/// It is the node's turn to upload. The aggregator lets a few nodes upload at a
-/// time, so that what it holds of unfinished vectors does not grow with the cohort;
-/// after a broken connection the turn says where to go on. It steers the flow only
-/// and is not signed.
+/// A request to one node to start or resume its upload. Only a few nodes upload at a time, so the aggregator's storage
+/// for unfinished vectors does not grow with the cohort. The message is only for flow control and is not signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadTurn {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Number of the first chunk that is missing.
     pub first_chunk: u32,
@@ -69,11 +67,11 @@ impl Wire for UploadTurn {
     }
 }
 
-/// A piece of the masked vector. It carries no signature of its own: the root in
+/// A chunk of the masked vector. It carries no signature of its own: the root in
 /// [`MaskedDone`] covers it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MaskedChunk {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
     /// Number of the chunk, counted from zero.
     pub index: u32,
@@ -95,7 +93,7 @@ impl Wire for MaskedChunk {
 }
 
 impl MaskedChunk {
-    /// The frame up to its packed lanes, of which there are `bytes` bytes.
+    /// Returns the frame header for `bytes` bytes of packed lanes.
     pub(crate) fn head(context: &Digest, index: u32, bytes: usize) -> Vec<u8> {
         let mut writer = super::begin(Self::KIND);
         Self::write_head(&mut writer, context, index, bytes);
@@ -112,9 +110,9 @@ impl MaskedChunk {
 /// The masked vector is complete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MaskedDone {
-    /// The context.
+    /// The attempt's context hash.
     pub context: Digest,
-    /// Hash of the set P2 whose masks were put on.
+    /// Hash of the set P2 whose masks were applied.
     pub granted_hash: Digest,
     /// Root of the masked vector.
     pub root: Digest,

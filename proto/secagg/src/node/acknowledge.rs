@@ -13,23 +13,23 @@ use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{SignedMessage as _, SurvivorAck, SurvivorManifest, UploadTurn};
 use crate::secret::AckKey;
 
-/// Times an upload may be asked for: a few broken connections, not a leak of bandwidth.
+/// Maximum number of requests for one upload. It tolerates a few broken connections and bounds wasted bandwidth.
 const MAX_TURNS: u8 = 16;
 
-/// A node whose masked vector has left.
+/// The state of a node that has released its masked vector.
 pub(super) struct Uploaded {
     pub(super) granted: NodeSet,
     pub(super) granted_hash: Digest,
     pub(super) root: Digest,
     pub(super) upload: Upload,
-    /// Times the upload was asked for.
+    /// Number of times that the aggregator has requested the upload.
     pub(super) turns: u8,
     pub(super) held: BTreeMap<NodeIndex, SharePair>,
     pub(super) ack_keys: BTreeMap<NodeIndex, AckKey>,
 }
 
 impl Uploaded {
-    /// The same bytes again, from where the aggregator's copy ends.
+    /// Resends the identical upload, starting at the first chunk that the aggregator lacks.
     pub(super) fn on_turn(self, turn: &UploadTurn) -> Transition {
         if turn.first_chunk > self.upload.chunks() {
             return Err(Fault::aggregator(format!(

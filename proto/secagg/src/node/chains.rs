@@ -1,5 +1,5 @@
 //! The key chains of an epoch at a node: one forward ratchet per peer, their
-//! storage, and the rule that a step is used once. It knows no message.
+//! storage, and the rule that a step is used once.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,14 +18,13 @@ use crate::secret::ChainKey;
 use super::config::NodeConfig;
 use super::epoch::Facts;
 
-/// How many steps of the ratchet a node hashes forward at once. A jump further
-/// than this calls for a new epoch.
+/// Maximum number of ratchet steps that a node advances at once. A larger jump requires a new epoch.
 pub const MAX_STEPS_AHEAD: u64 = 1 << 16;
 
 /// A node's secrets of one epoch: a forward ratchet towards every peer.
 ///
 /// The step number of a chain is `round * max_attempts + attempt`; using a step
-/// moves every chain past it for good. A node that was absent hashes forward and
+/// irreversibly advances every chain past it. A node that was absent hashes forward and
 /// cannot be out of step. Store it ([`Self::to_secret_bytes`]) before the commit
 /// of an attempt is sent.
 pub struct NodeEpoch {
@@ -88,7 +87,7 @@ impl NodeEpoch {
         self.last
     }
 
-    /// The nodes on the roll of the epoch.
+    /// Returns the epoch's members.
     #[must_use]
     pub fn members(&self) -> &NodeSet {
         &self.members
@@ -100,14 +99,14 @@ impl NodeEpoch {
         NodeSet::of(self.size, self.chains.keys().copied())
     }
 
-    /// Who shares keys and masks with whom.
+    /// Returns the epoch's communication graph.
     #[must_use]
     pub fn graph(&self) -> &Arc<Graph> {
         &self.graph
     }
 
-    /// Everything needed to go on after a restart. The bytes are as secret as the
-    /// chains; an older copy must never replace a newer one.
+    /// Serialises the epoch so that it survives a restart. The bytes are as secret as the chain keys, and an older copy
+    /// must never replace a newer one.
     #[must_use]
     pub fn to_secret_bytes(&self) -> Zeroizing<Vec<u8>> {
         let sets = 2 * usize::from(self.size).div_ceil(8);
@@ -153,9 +152,8 @@ impl NodeEpoch {
         self.roster == roster.digest()
     }
 
-    /// The chains at the step of (round, attempt), each given to `derive` with
-    /// its peer; afterwards the chains stand one step further and (round,
-    /// attempt) is spent. Nothing changes if an error comes first.
+    /// Calls `derive` with each peer's chain key at the step of (round, attempt), then advances the chains past that
+    /// step so that it cannot be reused. On error the epoch is unchanged.
     pub(super) fn spend<T>(
         &mut self,
         (round, attempt): (u32, u16),

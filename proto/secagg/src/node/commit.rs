@@ -1,5 +1,5 @@
-//! R0 and R1 at a node: check the start of an attempt against what this node
-//! believes, take the keys of the step, draw the seeds, deal the shares.
+//! R0 and R1 at a node: validate the start of an attempt against the node's own view, derive the step's keys, draw the
+//! seeds and deal the shares.
 
 use rand_core::RngCore;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use crate::messages::{
 };
 use crate::secret::{AckKey, EdgeKey, EscrowSeed, SelfSeed, ShareKey};
 
-/// What a step of the chain gives towards one peer.
+/// The keys for one peer that are derived from one ratchet step.
 struct StepKeys {
     edge: EdgeKey,
     outbound: ShareKey,
@@ -43,7 +43,7 @@ impl NodeRound {
     /// `rng` draws the seeds and the coefficients of the sharing; in FIPS mode the module does.
     ///
     /// # Errors
-    /// [`Fault`] saying who is wrong about what.
+    /// [`Fault`] identifying the party and the mismatch.
     pub fn open(
         config: &NodeConfig,
         epoch: &mut NodeEpoch,

@@ -1,5 +1,4 @@
-//! A node's place in a job: which member of which roster it is, with which key, and
-//! how many threads it may use. It knows no epoch and no round.
+//! A node's configuration for a job: roster, index, signing key and thread count.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -54,7 +53,7 @@ impl NodeConfig {
         &self.roster
     }
 
-    /// Which member it is.
+    /// Returns this node's index in the roster.
     #[must_use]
     pub fn me(&self) -> NodeIndex {
         self.me

@@ -1,10 +1,9 @@
-//! Epoch set-up at a node: show fresh keys and a hidden coin, open the coin once
-//! everybody's is fixed, encapsulate to the peers that the coin gives, confirm. It
-//! knows the roster and the key agreement; the chains that come out of it live in
+//! Epoch setup at a node. The node publishes fresh keys and a coin commitment, reveals the coin once all commitments
+//! are fixed, encapsulates to its peers in the resulting graph, and confirms the keys. The resulting key chains are in
 //! [`super::chains`].
 //!
-//! An epoch may begin without nodes that cannot be reached: they have no chain,
-//! and a cohort that names them is refused until the next epoch.
+//! An epoch may start without unreachable nodes. They have no chain, so a cohort that includes them is rejected until
+//! the next epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +26,7 @@ use crate::messages::{
 };
 use crate::secret::{ChainKey, KemSecret, SharedPoint};
 
-/// A node that has sent its epoch keys and waits for the roll.
+/// A node that has sent its epoch keys and waits for the roll (the list of all hello messages).
 pub struct NodeEpochHello {
     base: Base,
     keys: EpochKeys,
@@ -36,8 +35,8 @@ pub struct NodeEpochHello {
 }
 
 impl NodeEpochHello {
-    /// Checks the start, draws fresh keys and a coin, and signs them. That epochs
-    /// and their restarts only go up is the caller's to see to.
+    /// Validates the start, then generates and signs fresh keys and a coin commitment. The caller must ensure that
+    /// (epoch, restart) strictly increases.
     ///
     /// # Errors
     /// [`Fault`] if the start is not the aggregator's or leaves this node out, or if
@@ -88,7 +87,7 @@ impl NodeEpochHello {
     }
 }
 
-/// A node that knows who is in the epoch and waits for the coins and its peers' keys.
+/// A node that has accepted the roll and waits for the coins and its peers' keys.
 pub struct NodeEpochPeers {
     base: Base,
     keys: EpochKeys,
@@ -241,14 +240,14 @@ impl NodeEpochKem {
     }
 }
 
-/// What this node holds towards a peer before the peer's parcel arrives.
+/// This node's half of the key agreement with a peer, kept until the peer's parcel arrives.
 struct Outbound {
     point: SharedPoint,
     secret: KemSecret,
     ciphertext: Box<[u8; KEM_CIPHERTEXT]>,
 }
 
-/// What everybody in an epoch agrees on.
+/// The public values on which all members of an epoch agree.
 pub(super) struct Facts {
     pub(super) transcript: Digest,
     pub(super) coin: Digest,
@@ -286,7 +285,7 @@ impl Base {
                 )));
             }
             let Some(key) = self.config.roster.member(from) else {
-                return Err(Fault::aggregator(format!("listed node {from}, which is nobody")));
+                return Err(Fault::aggregator(format!("listed node {from}, which is not on the roster")));
             };
             if !hello.is_signed_by(key, &self.context) {
                 return Err(Fault::aggregator(format!(

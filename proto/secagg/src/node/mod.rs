@@ -1,12 +1,10 @@
-//! The node's side: one machine per attempt of a round, one file per phase.
+//! The node's side of the protocol: one state machine per attempt, and one file per phase.
 //!
-//! A machine takes messages and calls of its own program and gives back messages
-//! to send and requests. It has no clock and no storage. The rules of storage are
-//! the caller's: *persist, then send*. Durable before each of the following
-//! leaves the machine: the stepped epoch (before the commit), the charge (before
-//! [`NodeRound::release_upload`]), the acknowledgement, the shares, the result
-//! acknowledgement. What was given out once is resent from the caller's own
-//! store; this machine never makes it a second time.
+//! The state machine consumes messages and calls, and returns messages to send and requests to the caller. It has no
+//! clock and no storage. The caller must *persist, then send*. The following must be durable first: the advanced epoch
+//! (before the commit), the charge (before [`NodeRound::release_upload`]), the acknowledgement, the shares, and the
+//! result acknowledgement. The caller resends from its own store, because the state machine never generates a message
+//! twice.
 
 mod acknowledge;
 mod chains;
@@ -43,7 +41,7 @@ use crate::lanes::Lanes;
 use crate::messages::{Kind, NodeMessage, ServerMessage, SignedMessage};
 use crate::vector::Shape;
 
-/// Facts of the attempt that no phase changes.
+/// The parameters of an attempt, which are constant across its phases.
 pub(crate) struct Attempt {
     config: NodeConfig,
     graph: Arc<Graph>,
@@ -70,8 +68,7 @@ impl Attempt {
         self.graph.peers(self.config.me).intersection(set)
     }
 
-    /// The nodes within a set whose shares this node holds: its peers, and in the
-    /// complete graph itself.
+    /// Returns the nodes in `set` whose shares this node holds: its peers and, in the complete graph, the node itself.
     fn owners_in(&self, set: &NodeSet) -> NodeSet {
         let mut owners = self.peers_in(set);
         if self.graph.is_complete() && set.contains(self.config.me) {
@@ -80,9 +77,8 @@ impl Attempt {
         owners
     }
 
-    /// The rules every set of nodes the aggregator names must keep: within
-    /// `outer`, this node in it, at least the attempt's minimum of nodes, and at least `shamir_t`
-    /// holders of this node's shares.
+    /// Validates a node set from the aggregator. It must be a subset of `outer`, include this node, have the attempt's
+    /// minimum size, and contain at least `shamir_t` holders of this node's shares.
     fn check_set(&self, name: &str, set: &NodeSet, outer: &NodeSet) -> Result<(), Fault> {
         let refuse = |what: String| Err(Fault::aggregator(format!("named {name} that {what}")));
         let thresholds = &self.config.roster.thresholds;
@@ -140,12 +136,12 @@ enum State {
 
 type Transition = Result<(State, Vec<NodeOutput>), Fault>;
 
-/// A node's machine for one attempt of one round, from the commit to the
+/// A node's state machine for one attempt of one round, from the commit to the
 /// certified result.
 pub struct NodeRound {
     attempt: Attempt,
     state: State,
-    /// What was taken, in its bytes: two different messages are evidence.
+    /// The encoded messages accepted so far, for detecting and proving equivocation.
     seen: BTreeMap<Kind, Vec<u8>>,
     evidence: Option<Evidence>,
 }
@@ -157,7 +153,7 @@ impl NodeRound {
     /// the same kind is equivocation.
     ///
     /// # Errors
-    /// [`Fault`] saying who did what. After a fault the machine has wiped its
+    /// [`Fault`] identifying the party and its violation. After a fault the machine has wiped its
     /// secrets and refuses everything.
     pub fn handle(&mut self, message: ServerMessage) -> Result<Vec<NodeOutput>, Fault> {
         self.refuse_if_over()?;
@@ -192,8 +188,8 @@ impl NodeRound {
         self.settle(step)
     }
 
-    /// Hands in the vector: as many lanes as the round has, of its width, already
-    /// clipped, quantised and with noise. Nothing of it leaves now.
+    /// Supplies the clipped, quantised and noisy vector, which must have the round's length and lane width. Nothing
+    /// derived from it is sent yet.
     ///
     /// # Errors
     /// [`Fault::Misuse`] if no vector was asked for or its length is wrong.
@@ -207,7 +203,7 @@ impl NodeRound {
         self.settle(step)
     }
 
-    /// Gives out the masked vector. Call it only when the charge is durable.
+    /// Releases the masked vector. Call this only after the budget charge is durable.
     ///
     /// # Errors
     /// [`Fault::Misuse`] if no charge was asked for.
@@ -240,7 +236,7 @@ impl NodeRound {
         self.attempt.ctx
     }
 
-    /// Where the attempt stands.
+    /// Returns the attempt's current phase.
     #[must_use]
     pub fn phase(&self) -> NodePhase {
         self.state.phase()
@@ -287,7 +283,7 @@ impl NodeRound {
             (State::Attested(state), ServerMessage::ResultQc(quorum)) => {
                 state.on_quorum(attempt, quorum)
             }
-            // Turns and chunks are no statements; one that comes twice or late changes nothing.
+            // Turns and chunks are not signed statements, so late or repeated ones are ignored.
             (
                 state @ (State::AwaitingCharge(_)
                 | State::Acknowledged(_)

@@ -1,5 +1,5 @@
-//! The masked vector on its way out: its frames, so that a node holds no second copy of
-//! the whole vector and sends without copying. It holds no secret: the masks are on.
+//! The outgoing masked vector. It is stored as frames, so that a node sends it without copying. It is already masked
+//! and contains no secret.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,9 +9,8 @@ use bytes::Bytes;
 use crate::digest::Digest;
 use crate::messages::{CHUNK_HEAD, MaskedChunk, MaskedDone, NodeMessage};
 
-/// The messages of an upload in the order in which they are sent: the chunks, then
-/// the end. Send them one by one; nothing has to be stored for a resend, for the
-/// machine gives the same upload out again when the aggregator asks to go on.
+/// The messages of an upload in sending order: the chunks, then `MaskedDone`. The caller need not store them, because
+/// the state machine returns the same upload when the aggregator asks to resume.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Upload {
     context: Digest,
@@ -26,7 +25,7 @@ impl Upload {
         Self { context, chunks, done: Some(done), next: 0 }
     }
 
-    /// The same upload from a later chunk on.
+    /// Returns the same upload, resumed at `first_chunk`.
     pub(super) fn again_at(&self, first_chunk: u32) -> Self {
         Self { next: first_chunk, ..self.clone() }
     }
@@ -37,7 +36,7 @@ impl Upload {
         self.context
     }
 
-    /// Chunks of the whole vector.
+    /// Returns the number of chunks in the whole vector.
     #[must_use]
     pub fn chunks(&self) -> u32 {
         u32::try_from(self.chunks.len()).unwrap_or(u32::MAX)

@@ -1,5 +1,4 @@
-//! What a node's machine asks of its caller, and the names of its phases. It knows
-//! no secret.
+//! The outputs and phases of a node's state machine.
 
 use std::fmt;
 
@@ -12,30 +11,29 @@ use crate::messages::{Abort, NodeMessage, ResultQc};
 use crate::node::NodeRound;
 use crate::node::Upload;
 
-/// What the machine wants done.
+/// An action that the state machine requests from its caller, or an event that it reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeOutput {
-    /// Store this, then send it to the aggregator.
+    /// A message to persist and then send to the aggregator.
     Send(NodeMessage),
-    /// Send these one by one. They need no storing.
+    /// Send these messages in order. They need not be persisted.
     Upload(Upload),
     /// For the log: why this node refuses a dealer's shares. The complaint itself is
     /// a message to send.
     Complained {
         /// The dealer.
         against: NodeIndex,
-        /// What is wrong with the shares that arrived in its name.
+        /// The defect of the shares that were relayed from that dealer.
         why: String,
     },
-    /// This node stops here, after what stands before it in the list was sent.
+    /// This node stops, after the preceding outputs have been sent.
     Stopped(Fault),
-    /// The shares are in place: hand in the vector with
-    /// [`NodeRound::provide_vector`] when it is there.
+    /// The shares have been received. Call [`NodeRound::provide_vector`] once the vector is ready.
     VectorNeeded,
     /// It is this node's turn to upload. Charge the budget and mark the attempt spent,
     /// durably, then call [`NodeRound::release_upload`].
     ChargeNeeded {
-        /// Root of the masked vector that will leave.
+        /// Root hash of the masked vector that will be sent.
         payload_hash: Digest,
     },
     /// The sum over the survivors. Compute the state that follows from it and
@@ -54,26 +52,26 @@ pub enum NodeOutput {
     Certified(ResultQc),
 }
 
-/// Where a node's attempt stands.
+/// The phase of an attempt at a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum NodePhase {
     /// Committed; waiting for the shares of the others.
     Committed,
-    /// Waiting for its own program's vector.
+    /// Waiting for the caller to provide the vector.
     AwaitingVector,
     /// Ready; waiting for the grant.
     Ready,
     /// Masked; waiting for its turn to upload.
     Masked,
-    /// Its turn; waiting until the charge is durable.
+    /// Granted its upload turn; waiting until the budget charge is durable.
     AwaitingCharge,
     /// Uploaded; waiting for the survivor manifest.
     Uploaded,
     /// Signed the manifest; waiting for the quorum.
     Acknowledged,
-    /// Gave out its shares; waiting for the sum.
+    /// Revealed its shares; waiting for the sum.
     Revealed,
-    /// Has the sum; waiting for its own program's state.
+    /// Received the sum; waiting for the caller to compute the new state.
     Opened,
     /// Signed the state; waiting for the quorum.
     Attested,
@@ -81,7 +79,7 @@ pub enum NodePhase {
     Certified,
     /// The aggregator ended the attempt.
     Aborted,
-    /// This node refused to go on.
+    /// This node refused to continue.
     Faulted,
 }
 

@@ -1,7 +1,7 @@
-//! The relay at a node (check 4): a quorum is in the same context, every peer's
-//! share opens and is the one its dealer published, both ends of every edge have
-//! the same key. A bad share is found here, before anything leaves: the node
-//! complains, goes on without its dealer, and accepts no grant that names it.
+//! Validation of the share relay at a node (check 4): a quorum is in the same context, every peer's share decrypts and
+//! matches the hash that its dealer published, and both ends of every edge have the same key. A bad share is detected
+//! before any vector is sent: the node complains, continues without that dealer, and rejects any grant that includes
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +16,15 @@ use crate::messages::{
 };
 use crate::secret::{AckKey, EdgeKey, SelfSeed, ShareKey};
 
-/// What a committed node keeps towards one peer.
+/// The keys that a committed node keeps for one peer.
 pub(super) struct Inbound {
     pub(super) edge: EdgeKey,
     pub(super) opening: ShareKey,
     pub(super) ack: AckKey,
 }
 
-/// A node whose commit is out. The escrow key is gone already: it was needed to
-/// seal the edges, and from now on only the holders' shares can bring it back.
+/// The state of a node that has sent its commit. The escrow key was wiped after sealing the edges, and only the
+/// holders' shares can reconstruct it.
 pub(super) struct Committed {
     pub(super) self_seed: SelfSeed,
     /// In the complete graph a node holds a share of its own seeds.
@@ -74,7 +74,7 @@ impl Committed {
         if let Err(Fault::PeerMisbehaved { .. }) =
             attempt.check_set("committed nodes", &accepted, &attempt.cohort)
         {
-            // The complaint leaves all the same, so that whoever did this is named.
+            // The complaint is still sent, so that the aggregator can identify the offender.
             outputs.push(NodeOutput::Stopped(Fault::disputed(
                 refused.iter().next(),
                 format!("this node cannot use the shares of nodes {refused}, too many to go on"),
@@ -100,8 +100,8 @@ fn check_parcels(me: NodeIndex, expected: &NodeSet, parcels: &[ShareParcel]) -> 
     Ok(())
 }
 
-/// Checks one dealer's parcel; what is wrong with it may be the dealer's doing or
-/// the aggregator's, who passed it on.
+/// Decrypts and validates one dealer's parcel. A defect may be the fault of the dealer or of the aggregator that
+/// relayed it.
 fn open_parcel(
     attempt: &Attempt,
     parcel: &ShareParcel,

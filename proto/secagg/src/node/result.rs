@@ -11,7 +11,7 @@ use crate::lanes::{LaneBits, Lanes};
 use crate::messages::{ResultAck, ResultQc, RoundResult, SignedMessage as _, SumChunk};
 use crate::vector::{ChunkStream, VectorKind};
 
-/// A node that has given its shares out.
+/// A node that has revealed its shares.
 pub(super) struct Revealed {
     survivors: NodeSet,
     manifest: Digest,
@@ -61,8 +61,8 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    /// A quorum may be complete before this node has its own state; it is looked
-    /// at when there is something to compare it with.
+    /// Stores a certificate that arrived before this node computed its state. It is verified once the state is
+    /// available.
     pub(super) fn remember(mut self, quorum: ResultQc) -> State {
         self.early = Some(quorum);
         State::Opened(self)

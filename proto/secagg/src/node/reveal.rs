@@ -1,7 +1,6 @@
-//! R5 at a node (checks 8 and 9): only against a quorum on exactly the manifest it
-//! signed does a node give shares out, and then one kind per node: of the self
-//! seed for survivors, of the escrow key for the others. All shares are gone
-//! afterwards.
+//! R5 at a node (checks 8 and 9). The node reveals shares only after a quorum has signed the same manifest as it did.
+//! It reveals one kind per node: the self seed share for a survivor, and the escrow key share for a dropout. It then
+//! wipes all shares.
 
 use std::collections::BTreeMap;
 
@@ -38,13 +37,13 @@ impl Acknowledged {
             |what: String| Fault::aggregator(format!("has no quorum on the manifest: {what}"));
         let roster = &attempt.config.roster;
         let signers = named_signers(roster, &self.survivors, &quorum.signatures).map_err(bad)?;
-        // The tags first: they cost next to nothing, a signature much more.
+        // Check the tags first, because they are much cheaper than signatures.
         let wrong = self.wrong_tags(attempt, &signers, quorum)?;
         verify_quorum(roster, &wrong, &quorum.statement(), &quorum.signatures).map_err(|what| {
             if wrong.is_empty() {
                 return bad(what);
             }
-            // The aggregator cannot check tags: the signers may have made them so.
+            // The aggregator cannot check tags, so the signers may be at fault.
             let what = format!(
                 "no quorum on the manifest without the wrong tags of nodes {wrong}: {what}"
             );
@@ -72,8 +71,7 @@ impl Acknowledged {
         Ok((State::Revealed(next), vec![Attempt::send(shares)]))
     }
 
-    /// A peer's signature counts only with its tag for this node: the peers whose tag
-    /// is wrong.
+    /// Returns the peers whose tag for this node is invalid. Their signatures do not count towards the quorum.
     fn wrong_tags(
         &self,
         attempt: &Attempt,

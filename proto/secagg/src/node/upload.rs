@@ -1,6 +1,5 @@
-//! R2 and R3 at a node: take the vector, check the grant (check 5), put the
-//! masks on, wait for the turn, and give the masked vector out once the charge is
-//! durable.
+//! R2 and R3 at a node: accept the vector, validate the grant (check 5), apply the masks, wait for the upload turn, and
+//! release the masked vector once the budget charge is durable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +54,7 @@ impl AwaitingVector {
     }
 }
 
-/// A node that has said it is ready.
+/// The state of a node that has sent `Ready`.
 pub(super) struct Ready {
     before: AwaitingVector,
     x: Zeroizing<Lanes>,
@@ -92,7 +91,7 @@ impl Ready {
     }
 }
 
-/// Puts the masks on, and packs every chunk into its frame and hashes it while it is in the cache.
+/// Applies the masks, and packs every chunk into its frame and hashes it while it is in the cache.
 fn mask_and_pack<W: Lane + Word>(
     attempt: &Attempt,
     masks: &[(MaskKey, Sign)],
@@ -130,7 +129,7 @@ impl Masked {
         Ok((State::AwaitingCharge(self), vec![NodeOutput::ChargeNeeded { payload_hash }]))
     }
 
-    /// The charge is durable: the vector may leave.
+    /// Releases the masked vector once the budget charge is durable.
     pub(super) fn release(self, attempt: &Attempt) -> Transition {
         let Self { granted, frames, root, held, ack_keys } = self;
         let granted_hash = granted_hash(&attempt.ctx, &granted);

@@ -1,5 +1,4 @@
-//! Sentences for whoever writes a job: which number is wrong and what to change.
-//! It knows no rule; the rules are in the files beside it.
+//! Errors for invalid thresholds. Each message tells the job's author which value is wrong and what to change.
 
 /// Parameters that contradict each other or do not protect the nodes.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -7,21 +6,21 @@ pub enum ParameterError {
     /// A fraction outside `[0, 1)`.
     #[error("the {name} is {value}; it must be at least 0 and below 1")]
     Fraction {
-        /// Which one.
+        /// Name of the fraction.
         name: &'static str,
         /// The refused value.
         value: f64,
     },
-    /// A roster size the graph does not serve.
+    /// The roster size is outside the range that the graph supports.
     #[error("a roster of {n} nodes; the {graph} graph serves {least} to {most}")]
     RosterSize {
         /// The refused size.
         n: u16,
-        /// Which graph.
+        /// Name of the graph type.
         graph: &'static str,
-        /// Smallest roster it serves.
+        /// Minimum roster size for that graph.
         least: u16,
-        /// Largest roster it serves.
+        /// Maximum roster size for that graph.
         most: u16,
     },
     /// The survivor floor cannot be met by the roster.
@@ -39,13 +38,13 @@ pub enum ParameterError {
     /// A threshold below what the roster size, the corrupt nodes or the graph demand.
     #[error("{name} is {value}, it must be at least {least}: {why}")]
     TooLow {
-        /// Which threshold.
+        /// Name of the threshold.
         name: &'static str,
         /// The refused value.
         value: u16,
         /// The least safe value.
         least: u16,
-        /// What goes wrong below it.
+        /// The reason for the minimum.
         why: &'static str,
     },
     /// A number of neighbours that no sparse graph has.
@@ -61,15 +60,15 @@ pub enum ParameterError {
         /// Largest number allowed.
         most: u16,
     },
-    /// More shares needed than anybody deals.
+    /// The Shamir threshold exceeds the number of shares dealt.
     #[error(
         "shamir_t is {shamir_t} but only {degree} neighbours hold shares, so no round could end: \
          raise degree"
     )]
     TooFewHolders {
-        /// Shares that open a sharing.
+        /// Number of shares needed to reconstruct a secret.
         shamir_t: u16,
-        /// Holders of a sharing.
+        /// Number of holders of a secret's shares.
         degree: u16,
     },
     /// No sparse graph is both safe and likely to finish a round.
@@ -86,7 +85,7 @@ pub enum ParameterError {
         corrupt: u16,
         /// Missing nodes to be tolerated.
         missing: u16,
-        /// Most neighbours a node can have.
+        /// Maximum degree of a node.
         most: u16,
     },
     /// The member list and the thresholds disagree about the roster size.
@@ -98,7 +97,7 @@ pub enum ParameterError {
         found: usize,
     },
     /// One key is listed twice (or is also the aggregator's).
-    #[error("the key {key} stands on the roster more than once; every party needs its own")]
+    #[error("the key {key} appears on the roster more than once; every party needs its own")]
     DuplicateKey {
         /// Fingerprint of the key.
         key: String,

@@ -1,5 +1,5 @@
 //! Tails of the hypergeometric distribution, with the same outcome on every
-//! processor. It knows no protocol, only marked balls in an urn.
+//! processor.
 //!
 //! Only `+ - * /` on `f64` in a fixed order (IEEE 754 rounds each of them in one
 //! way) and no function of libm, so that all parties solve the same numbers.
@@ -12,8 +12,7 @@
 /// Relative margin by which a computed tail must stay below its bound.
 const ROUNDING: f64 = 1.0 / (1u64 << 30) as f64;
 
-/// An urn with `marked` marked balls among `population`, of which `draws` (at
-/// most 254) are drawn and not put back.
+/// An urn with `marked` marked balls among `population`, of which `draws` (at most 254) are drawn without replacement.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Urn {
     pub population: u16,

@@ -1,6 +1,5 @@
-//! The numbers that decide who may be corrupt, who may be missing, how many
-//! neighbours a node has and what is still opened. Pure arithmetic: it knows no
-//! keys, no messages and not which node stands where in the graph.
+//! Protocol thresholds: the tolerated corrupt nodes and dropouts, the graph degree, and the minimum number of
+//! survivors. This module is pure arithmetic.
 
 mod error;
 mod hypergeometric;
@@ -14,8 +13,8 @@ pub use error::ParameterError;
 /// ones the sparse graph.
 pub const MAX_COMPLETE_GRAPH: u16 = 128;
 
-/// Largest roster of all. The thresholds are sound for every 16-bit size; this
-/// bound is what messages and memory are laid out and tested for.
+/// Maximum roster size. The thresholds are sound for any 16-bit size, but messages and memory use are designed and
+/// tested for this limit.
 pub const MAX_ROSTER: u16 = 2000;
 
 /// Thresholds of a job, over its roster and not over the cohort of a round.
@@ -30,9 +29,9 @@ pub struct Thresholds {
     pub corrupt: u16,
     /// tau, signatures that make a quorum certificate.
     pub quorum: u16,
-    /// Shares that open a Shamir sharing.
+    /// Number of shares needed to reconstruct a Shamir secret.
     pub shamir_t: u16,
-    /// Smallest survivor set that the nodes open.
+    /// Minimum number of survivors whose sum the nodes unmask.
     pub u_min: u16,
     /// Neighbours of a node: `n - 1` in the complete graph, an even k below
     /// that in the sparse one.
@@ -92,7 +91,7 @@ impl Thresholds {
     /// probability of `2^-47` (Bell, Bonawitz, Gascon, Lepoint, Raykova, *Secure
     /// Single-Server Aggregation with (Poly)Logarithmic Overhead*, CCS 2020).
     /// `degree` is the smallest even k for which `shamir_t` holders are left to
-    /// everybody when `N - u_min` nodes are missing, up to a probability of
+    /// every node when `N - u_min` nodes are missing, up to a probability of
     /// `2^-20`. More missing nodes end the attempt in any graph.
     ///
     /// # Errors
@@ -119,8 +118,9 @@ impl Thresholds {
         Ok(thresholds)
     }
 
-    /// The numbers of a simulation that masks nothing, with more nodes than the protocol has room for: `C`, `tau` and `u_min`
-    /// as in [`Self::complete_graph`], and no graph. No node takes part with them: [`Self::check`] refuses them.
+    /// Returns thresholds for a simulation without masking, which may exceed the protocol's roster limit. `C`, `tau`
+    /// and `u_min` are as in [`Self::complete_graph`], and there is no graph. [`Self::check`] rejects them, so no node
+    /// can use them.
     ///
     /// # Errors
     /// A fraction that is not in `[0, 1)`, or more survivors than nodes.
@@ -137,13 +137,11 @@ impl Thresholds {
         }
     }
 
-    /// Whether the numbers protect the nodes. A node asks this about what a
-    /// manifest says: nothing is taken on trust, the least secure `shamir_t` of
-    /// a sparse graph is computed again (well below a millisecond, and with the
-    /// same outcome on every processor).
+    /// Validates that the thresholds protect the nodes. A node applies this to the values in a manifest. For a sparse
+    /// graph it recomputes the smallest secure `shamir_t`, which takes well under a millisecond and gives the same
+    /// result on every processor.
     ///
-    /// It does not ask whether a round is likely to end: a sparse graph with too
-    /// many dropouts aborts and opens nothing.
+    /// Liveness is not checked: a sparse graph with too many dropouts aborts and reveals nothing.
     ///
     /// # Errors
     /// [`ParameterError`] naming the first rule that is broken.
@@ -222,7 +220,7 @@ impl Thresholds {
         out
     }
 
-    /// What does not depend on the graph; `degree` and `shamir_t` are still 0.
+    /// Computes the thresholds that are independent of the graph, leaving `degree` and `shamir_t` at 0.
     fn without_graph(
         n: u16,
         corrupt_fraction: f64,

@@ -1,5 +1,4 @@
-//! How many neighbours a node needs in the sparse graph, and how many of them
-//! must open a seed. It knows probabilities and no ring: the ring is in
+//! The solver for the sparse graph's degree and Shamir threshold. The ring itself is built in
 //! [`crate::graph`].
 //!
 //! Source: Bell, Bonawitz, Gascon, Lepoint, Raykova, *Secure Single-Server
@@ -9,17 +8,15 @@
 //! `shamir_t` is the largest of three terms, plus 2:
 //!
 //! - `q_k`: the corrupt neighbours of a node never open a seed by themselves;
-//! - `k/2 + q_(k/2)`: if the honest nodes that are left fall apart, each part is
-//!   a piece of the ring, and its last node has no honest neighbour on one side;
-//!   at most k/2 neighbours on the other side and `q_(k/2)` corrupt ones on
-//!   this one do not open its self mask, so the part's sum stays hidden;
-//! - `ceil((q_k + k - 1.25) / 2)`: the honest neighbours reveal one kind of
-//!   share each and the corrupt ones both, `k + q_k` in all; that is less than
-//!   twice `shamir_t`, so nobody's two seeds are both opened.
+//! - `k/2 + q_(k/2)`: if the honest nodes that are left fall apart, each part is a piece of the ring, and its last node
+//!   has no honest neighbour on one side; at most k/2 neighbours on the other side and `q_(k/2)` corrupt ones on this
+//!   one do not open its self mask, so the part's sum stays hidden;
+//! - `ceil((q_k + k - 1.25) / 2)`: the honest neighbours reveal one kind of share each and the corrupt ones both,
+//!   `k + q_k` in all; that is less than twice `shamir_t`, so no node's two seeds are both opened.
 //!
 //! **Why q_m is taken among all N nodes.** Any m places of the ring hold a
 //! uniform m-subset of the N nodes, and there are N windows of k/2 places and N
-//! of k places around a node. The union over all windows, whoever stands beside
+//! of k places around a node. The union over all windows, whichever node is beside
 //! them, costs N times the tail among N. Asking only about windows beside an
 //! honest node gives `N - C` times the tail among the other N - 1, which is the
 //! same probability less that of windows beside corrupt nodes: never more. Each
@@ -31,25 +28,23 @@
 
 use super::hypergeometric::Urn;
 
-/// Most neighbours of a node: a share's slot is one byte and never 0, and the
-/// number is even.
+/// Maximum degree. A share's slot is one non-zero byte, and the degree must be even.
 pub(super) const MAX_DEGREE: u16 = 254;
 
-/// Bits against a round that fails though the tolerated nodes are missing, over
+/// Correctness parameter: with the tolerated number of dropouts, a round fails with probability at most `2^-20`, over
 /// all nodes.
 const CORRECTNESS_BITS: u32 = 20;
 
-/// How the solver counts.
+/// The solver's security level and share accounting.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Convention {
-    /// The graph betrays somebody with probability at most `2^-security_bits`,
-    /// over all nodes.
+    /// The graph exposes some node with probability at most `2^-security_bits`, over all nodes.
     pub security_bits: u32,
     /// Shares of its own seeds that a dealer keeps.
     pub own_shares: u16,
 }
 
-/// What is shipped: 41 bits, and 6 more because the coin of the graph can be
+/// The production setting: 41 bits, and 6 more because the coin of the graph can be
 /// redrawn: 3 restarts in each of 16 epochs leave a choice of 64 graphs at most.
 /// A dealer keeps no share, as a missing dealer could not use it.
 pub(super) const SHIPPED: Convention = Convention { security_bits: 41 + 6, own_shares: 0 };

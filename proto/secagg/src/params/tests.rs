@@ -91,7 +91,7 @@ fn weakened_sparse_thresholds_are_refused() {
     for degree in [0, 1, 109, 111, 112, 198, 199, 200, 256, u16::MAX] {
         assert!(Thresholds { degree, ..good }.check().is_err(), "{degree}");
     }
-    // Fewer neighbours under the same threshold weaken nobody, more shares neither.
+    // Neither a lower degree at the same threshold nor a higher threshold weakens privacy.
     assert_eq!(Thresholds { degree: 108, ..good }.check(), Ok(()));
     assert_eq!(Thresholds { shamir_t: degree, u_min: u_min + 1, ..good }.check(), Ok(()));
 }
@@ -203,7 +203,7 @@ proptest! {
         }
     }
 
-    /// Whatever a manifest says, `check` answers.
+    /// `check` does not panic on any values from a manifest.
     #[test]
     fn any_numbers_are_judged(
         n: u16, corrupt: u16, quorum: u16, shamir_t: u16, u_min: u16, degree in 0u16..300,

@@ -1,4 +1,4 @@
-//! What one phase hands on to those after it.
+//! State that the aggregator passes from one phase to later phases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use crate::sum::Accumulator;
 
 pub(super) type Commits = BTreeMap<NodeIndex, RoundCommit>;
 
-/// What was relayed: everybody's commit, P1, QC1. A relay is made again from it where it
-/// is evidence; signatures are deterministic.
+/// The inputs of the share relays: all commits, P1 and QC1. Signatures are deterministic, so a relay can be rebuilt
+/// from these when it is needed as evidence.
 pub(super) struct Relays {
     pub(super) commits: Commits,
     pub(super) committed: NodeSet,

@@ -124,10 +124,10 @@ fn contradictions(commits: &Commits) -> Vec<(NodeIndex, NodeIndex)> {
     open
 }
 
-/// Waits until the vectors are there.
+/// Waits until the nodes' vectors are ready.
 pub(super) struct Training {
     relays: Arc<Relays>,
-    /// What each node's relay says.
+    /// The signed statement of each node's relay.
     statements: BTreeMap<NodeIndex, Digest>,
     committed: NodeSet,
     ready: NodeSet,
@@ -144,7 +144,7 @@ impl Phase for Training {
     }
 
     fn shortfall(&self, core: &Core) -> Option<Shortfall> {
-        // Who has complained may have stopped; the others' complaints say who is to blame.
+        // A node that complained may have stopped. Wait for the other complaints, which identify the offender.
         if !self.complaints.is_empty() && !self.awaited(core).is_empty() {
             return None;
         }
@@ -179,8 +179,8 @@ impl Phase for Training {
         Ok(())
     }
 
-    /// One word against another: the pair must not meet in a grant. Who has stopped over
-    /// bad shares still counts as a voice.
+    /// Complaints cannot be proved, so no grant may contain both nodes of a dispute. A complaint still counts if its
+    /// sender has stopped because of the bad shares.
     fn verdicts(&self, core: &Core) -> Vec<(NodeIndex, String)> {
         let corrupt = core.config.roster.thresholds.corrupt;
         separate(self.complaints.clone(), &core.present, corrupt)

@@ -1,5 +1,4 @@
-//! What the aggregator brings to every attempt: its key, its roster, and how much
-//! memory and how many threads it may use. It knows no epoch and no round.
+//! The aggregator's configuration for all attempts: signing key, roster, and limits on memory and threads.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use crate::roster::Roster;
 use crate::spool::Scratch;
 use crate::sum::Spare;
 
-/// Uploads at a time unless the caller says otherwise.
+/// Default number of concurrent uploads.
 pub const DEFAULT_UPLOADS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
 
 /// The aggregator of a roster with its signing key.
@@ -65,14 +64,14 @@ impl ServerConfig {
         Self { uploads, ..self }
     }
 
-    /// The same configuration, keeping unfinished uploads there. It is given masked chunks and nothing else.
+    /// Sets the scratch space for unfinished uploads. Only masked chunks are written to it.
     #[must_use]
     pub fn with_scratch(self, scratch: Scratch) -> Self {
         Self { scratch, ..self }
     }
 }
 
-/// What came out of an epoch's set-up, to be stored by the aggregator.
+/// The result of epoch setup, which the aggregator must persist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochFacts {
     /// Number of the epoch.

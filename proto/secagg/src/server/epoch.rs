@@ -1,6 +1,5 @@
-//! Epoch set-up at the aggregator: collect the hellos, show all of them to
-//! everybody, collect the coins where the graph needs one, pass keys and
-//! encapsulations on. It learns no key.
+//! Epoch setup at the aggregator: collect and broadcast the hellos, collect the coins for a sparse graph, and relay
+//! public keys and encapsulations. The aggregator learns no secret key.
 
 use std::collections::BTreeMap;
 
@@ -20,19 +19,18 @@ use crate::messages::{
 };
 use crate::workers;
 
-/// The aggregator's machine for setting up one epoch.
+/// The aggregator's state machine for the setup of one epoch.
 ///
-/// It waits for every node of the roster. [`Self::deadline`] goes on without the
-/// missing ones; they are then no members of the epoch and cannot be invited. Only a
-/// coin that is not opened makes the epoch start over, without that node: else
-/// whoever opens last could choose among graphs for free.
+/// It waits for every node of the roster. [`Self::deadline`] continues without the missing nodes, which are then not
+/// members of the epoch and cannot be invited. Only an unrevealed coin restarts the epoch, without its node. Otherwise
+/// the last node to reveal could choose among graphs at no cost.
 pub struct ServerEpoch {
     config: ServerConfig,
     epoch: u32,
     restart: u8,
-    /// Who was never invited.
+    /// Nodes that were never invited.
     without: NodeSet,
-    /// Who did not open a coin in this epoch.
+    /// Nodes that did not reveal their coin in this epoch.
     excluded: NodeSet,
     context: Digest,
     stage: Stage,
@@ -72,7 +70,7 @@ impl ServerEpoch {
         (new, out)
     }
 
-    /// Takes a node's answer. A repetition is ignored.
+    /// Handles a node's reply. Duplicates are ignored.
     ///
     /// # Errors
     /// [`Fault::PeerMisbehaved`] naming the node and what it did, or
@@ -149,7 +147,7 @@ impl ServerEpoch {
         self.epoch
     }
 
-    /// What came out, once the epoch is complete.
+    /// Returns the result of the setup once it is complete.
     #[must_use]
     pub fn facts(&self) -> Option<&EpochFacts> {
         match &self.stage {
@@ -199,7 +197,7 @@ impl ServerEpoch {
                 return refuse("offered the epoch keys of another node");
             }
         }
-        // Whoever offers a bad key is left out here, or every peer would refuse the epoch.
+        // Reject a bad key here. Otherwise every peer of that node would refuse the epoch.
         if let Err(what) = check_keys(&hello.keys) {
             return Err(Fault::node(from, format!("offered a bad epoch key: {what}")));
         }
@@ -422,8 +420,8 @@ impl ServerEpoch {
         Stage::Dones { facts, graph, asked: members, dones: BTreeMap::new() }
     }
 
-    /// Whoever did not confirm to a peer is one word against another: the node with
-    /// the most against it is left out of the epoch, and both if they are level.
+    /// Completes the epoch. A failed key confirmation cannot be attributed to either node of the pair, so the dispute
+    /// resolution in the `separate` module decides which nodes to exclude.
     fn close_dones(
         &self,
         facts: EpochFacts,

@@ -1,10 +1,8 @@
-//! The aggregator's side: one machine per attempt of a round, one file per phase.
+//! The aggregator's side of the protocol: one state machine per attempt, and one file per phase.
 //!
-//! The machine goes on as soon as every node that is still present has answered,
-//! or when its caller says that time is up. A node that breaks the protocol is
-//! named and left out; it never stops the others. The aggregator holds masked
-//! vectors and the unmasked sum, never a node's unmasked vector, and no seed is
-//! ever printed.
+//! The state machine advances when all remaining nodes have responded, or when the caller signals a deadline. A node
+//! that violates the protocol is identified and evicted, and does not block the others. The aggregator holds masked
+//! vectors and the unmasked sum, but never a node's unmasked vector. Seeds are never printed.
 
 mod carried;
 mod commit;
@@ -35,7 +33,7 @@ use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{AbortReason, Kind, NodeMessage, RoundStart, SignedMessage, UploadTurn};
 use shared::{Core, Next, Phase, Refusal, Shortfall};
 
-/// The aggregator's machine for one attempt of one round.
+/// The aggregator's state machine for one attempt of one round.
 pub struct ServerRound {
     core: Core,
     stage: Stage,
@@ -105,7 +103,7 @@ impl ServerRound {
     ///
     /// # Errors
     /// [`Fault::Stale`] for a message of another context or of a node that is not
-    /// in this attempt any more, [`Fault::Misuse`] if the sender is nobody. The
+    /// in this attempt any more, [`Fault::Misuse`] if the sender is not on the roster. The
     /// machine is unchanged and goes on.
     pub fn handle(
         &mut self,
@@ -150,9 +148,8 @@ impl ServerRound {
         Ok(out)
     }
 
-    /// A node is given up: its connection is lost for good or it reported that it
-    /// will not go on. Call it when reconnecting is no longer expected, not at the
-    /// first blip. The phase may go on, or the attempt end, because of it.
+    /// Treats a node as a dropout, because its connection is permanently lost or it has withdrawn. Call this only when
+    /// a reconnect is no longer expected. It may advance the phase or abort the attempt.
     pub fn drop_node(&mut self, node: NodeIndex) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         if self.core.present.remove(node) {
@@ -164,8 +161,8 @@ impl ServerRound {
         out
     }
 
-    /// An upload holds up the rest: one more node may upload beside it. What has
-    /// arrived is kept, so that a slow link costs room and never the work.
+    /// Allows one more concurrent upload, because a slow upload is blocking the rest. Received chunks are kept, so a
+    /// slow link costs scratch space but loses no progress.
     pub fn widen_uploads(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         if let Stage::Running(stage) = &mut self.stage {
@@ -175,7 +172,7 @@ impl ServerRound {
         out
     }
 
-    /// A node is there again in the middle of its upload: tells it where to go on.
+    /// Tells a node that reconnected during its upload at which chunk to resume.
     pub fn resume_upload(&mut self, node: NodeIndex) -> Vec<ServerOutput> {
         let Stage::Running(stage) = &self.stage else { return Vec::new() };
         let next = stage.next_chunk(node).filter(|_| self.core.present.contains(node));
@@ -183,7 +180,7 @@ impl ServerRound {
         next.map(|next| ServerOutput::Send(node, turn(next).into())).into_iter().collect()
     }
 
-    /// The running phase is out of time: go on with who answered, or abort.
+    /// Signals the current phase's deadline. The attempt continues with the nodes that responded, or aborts.
     pub fn deadline(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         self.close(&mut out);
@@ -202,14 +199,14 @@ impl ServerRound {
         out
     }
 
-    /// The operator ends the attempt.
+    /// Aborts the attempt at the operator's request.
     pub fn cancel(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         self.abort(Shortfall::of(AbortReason::Cancelled), &mut out);
         out
     }
 
-    /// Where the attempt stands.
+    /// Returns the attempt's current phase.
     #[must_use]
     pub fn phase(&self) -> ServerPhase {
         match &self.stage {
@@ -228,8 +225,8 @@ impl ServerRound {
         }
     }
 
-    /// Whom the running phase really waits for: while uploading only the nodes whose turn
-    /// it is, for the others wait themselves.
+    /// Returns the nodes that block the current phase. During uploads this excludes nodes that are still waiting for a
+    /// turn.
     #[must_use]
     pub fn holding_up(&self) -> NodeSet {
         match &self.stage {
@@ -253,7 +250,7 @@ impl ServerRound {
         self.core.ctx
     }
 
-    /// U, once it is fixed.
+    /// Returns the survivor set U, once it is fixed.
     #[must_use]
     pub fn survivors(&self) -> Option<&NodeSet> {
         self.core.survivors.as_ref()
@@ -267,7 +264,7 @@ impl ServerRound {
         self.settle(out);
     }
 
-    /// Goes on as far as the answers allow.
+    /// Advances through as many phases as the received messages allow.
     fn settle(&mut self, out: &mut Vec<ServerOutput>) {
         loop {
             let Stage::Running(stage) = &mut self.stage else { return };

@@ -1,4 +1,4 @@
-//! What the aggregator's machine asks of its caller, and the names of its phases.
+//! The outputs and phases of the aggregator's state machine.
 
 use std::fmt;
 
@@ -10,12 +10,12 @@ use crate::messages::{Abort, ResultQc, ServerMessage};
 use crate::server::ServerRound;
 use crate::sum::PackedSum;
 
-/// What the machine wants done.
+/// An action that the state machine requests from its caller, or an event that it reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerOutput {
-    /// Store this, then send it to the node.
+    /// A message to persist and then send to the node.
     Send(NodeIndex, ServerMessage),
-    /// The same to several nodes: its bytes need be made once only ([`ServerMessage::frame`]).
+    /// Like `Send`, to several nodes. The message needs to be encoded only once ([`ServerMessage::frame`]).
     SendAll(NodeSet, ServerMessage),
     /// The sum over the survivors. Compute the state that follows from it and
     /// call [`ServerRound::provide_state`].
@@ -31,19 +31,18 @@ pub enum ServerOutput {
     Certified(ResultQc),
     /// The attempt ended without a result.
     Aborted(Abort),
-    /// A node broke the protocol and is out of this attempt; the next attempt
-    /// should do without it.
+    /// A node violated the protocol and is evicted from this attempt. The next attempt should exclude it.
     Evicted {
         /// The node.
         node: NodeIndex,
-        /// What it did.
+        /// Description of the violation.
         why: String,
-        /// Proof of it for others, where there can be any.
+        /// Proof for third parties, if the violation is provable.
         evidence: Option<Evidence>,
     },
 }
 
-/// Where an attempt stands.
+/// The phase of an attempt at the aggregator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ServerPhase {
     /// Waiting for the nodes' commitments.
@@ -56,7 +55,7 @@ pub enum ServerPhase {
     Acknowledging,
     /// Waiting for shares.
     Unmasking,
-    /// The sum is out; waiting for the states that follow from it.
+    /// The sum has been sent; waiting for the nodes' resulting states.
     Certifying,
     /// The result is certified.
     Certified,

@@ -42,7 +42,7 @@ impl Phase for Certifying {
         )
     }
 
-    /// The aggregator's own state must be there to compare with.
+    /// The phase can close only once the aggregator has its own state to compare with.
     fn may_close(&self, core: &Core) -> bool {
         core.state_hash.is_some()
     }

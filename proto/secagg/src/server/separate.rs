@@ -1,18 +1,16 @@
-//! Where two nodes contradict each other and nobody else can tell who is wrong: whom
-//! to leave out. It knows nodes and pairs of them, not what they contradict each
-//! other about.
+//! Dispute resolution: selects the nodes to exclude when two nodes contradict each other and no third party can
+//! determine which one is lying.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{NodeIndex, NodeSet};
 
-/// Whom of `present` to leave out so that no pair of present nodes is left, each with
-/// the nodes it stands against, in words.
+/// Returns the nodes to remove from `present` so that no disputing pair remains, each with a comma-separated list of
+/// its opponents.
 ///
-/// An honest node contradicts only corrupt ones, so at most C different nodes. Who
-/// contradicts more is a liar and goes alone. Of the pairs that are left one after the
-/// other goes whole: each has a liar in it, so no more honest nodes are lost than
-/// corrupt ones, whoever says what about whom.
+/// An honest node contradicts only corrupt nodes, and therefore at most C. A node that contradicts more is corrupt and
+/// is removed alone. The remaining pairs are removed whole, one at a time. Each contains a corrupt node, so no more
+/// honest than corrupt nodes are lost.
 pub(super) fn separate(
     pairs: Vec<(NodeIndex, NodeIndex)>,
     present: &NodeSet,
@@ -23,7 +21,7 @@ pub(super) fn separate(
         against.entry(one).or_default().insert(other);
         against.entry(other).or_default().insert(one);
     }
-    // Where no corrupt node is planned for, one that is there all the same is one liar.
+    // Even with C = 0, a dispute implies one corrupt node.
     let corrupt = corrupt.max(1);
     let mut gone: BTreeSet<NodeIndex> = BTreeSet::new();
     for (node, others) in &against {

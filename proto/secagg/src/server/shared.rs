@@ -1,5 +1,4 @@
-//! What the phases of the aggregator's machine have in common: the trait they
-//! implement and the facts they share. It knows no particular phase.
+//! The trait that the aggregator's phases implement, and the state that they share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,17 +13,17 @@ use crate::ids::{NodeIndex, NodeSet, Party};
 use crate::messages::{Abort, AbortReason, Kind, NodeMessage, ServerMessage, SignedMessage};
 use crate::vector::Shape;
 
-/// What a phase does with answers, and what it makes of them when it closes.
+/// One phase of an attempt, which collects the nodes' responses and produces the next phase.
 pub(super) trait Phase {
     fn phase(&self) -> ServerPhase;
 
     /// Present nodes whose answer is still missing.
     fn awaited(&self, core: &Core) -> NodeSet;
 
-    /// Whether too few answers can still come.
+    /// Returns the reason to abort if the phase can no longer get enough responses.
     fn shortfall(&self, core: &Core) -> Option<Shortfall>;
 
-    /// Whether the phase may close once nobody is awaited.
+    /// Returns whether the phase may close once no response is outstanding.
     fn may_close(&self, _: &Core) -> bool {
         true
     }
@@ -33,44 +32,43 @@ pub(super) trait Phase {
     fn accept(&mut self, core: &Core, from: NodeIndex, message: NodeMessage)
     -> Result<(), Refusal>;
 
-    /// Frees what is kept only for a node that is gone.
+    /// Releases the state held for a node that has left the attempt.
     fn forget(&mut self, _: NodeIndex) {}
 
-    /// Says what is due without waiting for the end of the phase.
+    /// Emits the messages that are due before the phase closes.
     fn pump(&mut self, _: &Core, _: &mut Vec<ServerOutput>) {}
 
-    /// Lets one more node upload than before, because one that does holds up the rest.
+    /// Allows one more concurrent upload, because a slow upload is blocking the rest.
     fn widen(&mut self) {}
 
-    /// Where a node's upload is to go on, if it is uploading.
+    /// Returns the next chunk expected from a node, if it is uploading.
     fn next_chunk(&self, _: NodeIndex) -> Option<u32> {
         None
     }
 
-    /// Whom the answers so far show to be wrong, or to be one of two who contradict each
-    /// other. Asked when the attempt ends in this phase.
+    /// Returns the nodes to evict for violations or disputes so far, with the reasons. It is called when the attempt
+    /// ends in this phase.
     fn verdicts(&self, _: &Core) -> Vec<(NodeIndex, String)> {
         Vec::new()
     }
 
-    /// Whom the phase really waits for: while uploading, those who have a turn.
+    /// Returns the nodes that block the phase. During uploads these are the nodes that have a turn.
     fn holding_up(&self, core: &Core) -> NodeSet {
         self.awaited(core)
     }
 
-    /// Makes the next phase of the answers there are.
+    /// Closes the phase with the responses received so far.
     fn close(self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next;
 }
 
-/// What follows a phase.
+/// The outcome of closing a phase.
 pub(super) enum Next {
     Go(Box<dyn Phase + Send + Sync>),
     Certified,
     Abort(Shortfall),
 }
 
-/// What is wrong with an answer, to be said about its sender, and proof of it if there
-/// is any.
+/// The reason why a node's message was rejected, with evidence if there is any.
 pub(super) struct Refusal {
     pub(super) why: String,
     pub(super) evidence: Option<Evidence>,
@@ -88,7 +86,7 @@ impl From<&str> for Refusal {
     }
 }
 
-/// Why an attempt cannot go on.
+/// The reason why an attempt must be aborted.
 pub(super) struct Shortfall {
     pub(super) reason: AbortReason,
     pub(super) have: usize,
@@ -107,7 +105,7 @@ impl Shortfall {
     }
 }
 
-/// What all phases share.
+/// The attempt's state that all phases share.
 pub(super) struct Core {
     pub(super) config: ServerConfig,
     pub(super) graph: Arc<Graph>,
@@ -116,14 +114,14 @@ pub(super) struct Core {
     pub(super) shape: Shape,
     pub(super) present: NodeSet,
     pub(super) evicted: NodeSet,
-    /// What was taken, in its bytes: two different messages are evidence.
+    /// The encoded messages accepted so far, for detecting and proving equivocation.
     pub(super) seen: BTreeMap<(NodeIndex, Kind), Vec<u8>>,
     pub(super) survivors: Option<NodeSet>,
     pub(super) state_hash: Option<Digest>,
 }
 
 impl Core {
-    /// Refuses strangers, absentees and messages of other contexts.
+    /// Rejects messages from unknown, uninvited, evicted or dropped nodes, and messages of other contexts.
     pub(super) fn admit(&self, from: NodeIndex, message: &NodeMessage) -> Result<(), Fault> {
         let stale = |what: String| Err(Fault::Stale { who: Party::Node(from), what });
         if self.config.roster.member(from).is_none() {
@@ -144,7 +142,7 @@ impl Core {
         Ok(())
     }
 
-    /// Whether a node signed a message.
+    /// Verifies a node's signature on a message.
     pub(super) fn signed<M: SignedMessage>(
         &self,
         from: NodeIndex,
@@ -179,7 +177,7 @@ impl Core {
         self.present = self.present.difference(&late);
     }
 
-    /// The largest part of a set in which everybody has enough holders of its shares.
+    /// Returns the largest subset in which every node has enough holders of its shares.
     pub(super) fn openable(&self, set: NodeSet) -> NodeSet {
         self.graph.openable(set, self.config.roster.thresholds.shamir_t)
     }
@@ -191,7 +189,7 @@ impl Core {
         out: &mut Vec<ServerOutput>,
     ) {
         let Refusal { why, evidence } = refusal.into();
-        // What does not convince a third party is not evidence.
+        // Keep only evidence that a third party can verify.
         let evidence = evidence.filter(|found| found.verify(&self.config.roster).is_ok());
         let mut shortfall = Shortfall::of(AbortReason::Evicted);
         shortfall.blamed.push(node);

@@ -1,6 +1,6 @@
-//! R5 at the aggregator: check every share against the hash its dealer published,
-//! open the seeds, check those against the dealers' commitments and tags, and
-//! take the masks off the sum. Seeds live only inside one function each.
+//! R5 at the aggregator: verify every share against the hash that its dealer published, reconstruct the seeds, verify
+//! them against the dealers' commitments and tags, and remove the masks from the sum. Each seed exists only within one
+//! function.
 
 use std::collections::BTreeMap;
 
@@ -35,14 +35,13 @@ impl Unmasking {
         Self { masked, manifest, shares: BTreeMap::new() }
     }
 
-    /// P2 without U.
+    /// Returns the dropouts: the granted nodes (P2) that are not survivors (U).
     fn dropped(&self) -> NodeSet {
         self.masked.granted.difference(&self.masked.survivors)
     }
 
-    /// Every share must be the one its dealer published the hash of. The holder
-    /// accepted that hash when the shares were relayed, so another share is the
-    /// holder's doing.
+    /// Checks every share against the hash that its dealer published. The holder accepted that hash when the shares
+    /// were relayed, so a mismatch is the holder's fault.
     fn check_shares(
         &self,
         core: &Core,
@@ -82,8 +81,8 @@ impl Unmasking {
         Ok(())
     }
 
-    /// The holder itself signed which shares it had accepted: in its commit those it kept
-    /// for itself, in its ready the relay with those of the others.
+    /// Builds evidence of a bad share. The holder has signed the shares that it accepted: its own in its commit, and
+    /// the others through the relay named in its `Ready`.
     fn bad_share(
         &self,
         core: &Core,
@@ -120,7 +119,7 @@ impl Unmasking {
         survivors.chain(dropped.map(|node| (node, Kind::Edges))).collect()
     }
 
-    /// Every mask that is left on the sum, with the sign that takes it off.
+    /// Returns every mask that remains on the sum, with the sign that removes it.
     ///
     /// # Errors
     /// The node whose seed does not open to what it committed to, and how.
@@ -214,7 +213,7 @@ impl Unmasking {
                 let why = "an edge it escrowed is not the one whose tag it published";
                 return Err(self.bad_dealing(owner, why, &at.0));
             }
-            // What the survivor added is taken off again.
+            // Cancel the mask that the survivor applied.
             masks.push((edge.mask_key()?, sign_towards(survivor, owner).opposite()));
         }
         Ok(masks)
@@ -240,7 +239,7 @@ impl Unmasking {
         Unopened::Node(owner, Box::new(Refusal { why: why.to_owned(), evidence }))
     }
 
-    /// Owners whose seed cannot be opened any more, and how many shares the worst has.
+    /// Returns the smallest number of shares available for any seed that must be reconstructed.
     fn worst(&self, core: &Core, answers: &NodeSet) -> Option<usize> {
         let count =
             |(owner, _): &(NodeIndex, Kind)| core.graph.holders(*owner).intersection(answers).len();
@@ -261,7 +260,7 @@ enum Kind {
     Edges,
 }
 
-/// Why the sum stays closed.
+/// The reason why unmasking failed.
 enum Unopened {
     Node(NodeIndex, Box<Refusal>),
     Failed,

@@ -25,21 +25,21 @@ pub(super) struct Uploading {
     relays: Arc<Relays>,
     granted: NodeSet,
     granted_hash: Digest,
-    /// Who has not had a turn yet.
+    /// Nodes that are waiting for a turn.
     waiting: VecDeque<NodeIndex>,
-    /// Whose turn it is, and what has arrived.
+    /// Uploads in progress, by node.
     partial: BTreeMap<NodeIndex, Unfinished>,
-    /// Turns beside those of the configuration, for uploads that hold up the rest.
+    /// Concurrent uploads allowed in addition to the configured number, because of slow uploads.
     extra_turns: usize,
     roots: BTreeMap<NodeIndex, Digest>,
     shape: Shape,
     /// The vectors of `roots`, and what has arrived of `partial`.
     sum: Accumulator,
-    /// Whether the sum holds chunks that could not be taken out: it must never be opened.
+    /// Whether the sum contains chunks that could not be subtracted. Such a sum must never be unmasked.
     spoilt: bool,
 }
 
-/// An upload whose chunks are in the sum, and may have to leave it.
+/// An incomplete upload, whose chunks are in the sum and may have to be subtracted.
 struct Unfinished {
     chunks: ChunkStream,
     kept: Spool,
@@ -93,7 +93,8 @@ impl Uploading {
         Ok(())
     }
 
-    /// Takes an upload out of the sum. What comes back from scratch space counts only if it is what went in.
+    /// Subtracts an incomplete upload from the sum. Chunks read from scratch space are first verified against their
+    /// hashes.
     fn take_out(&mut self, upload: &Unfinished) {
         let Shape { length, bits } = self.shape;
         let mut chunk = Vec::new();
@@ -187,7 +188,7 @@ impl Phase for Uploading {
         }
         let Self { relays, granted, granted_hash, roots, sum, .. } = *self;
         let survivors = NodeSet::of(core.config.roster.size(), roots.keys().copied());
-        // Their vectors are in the sum: a survivor whose seed too few hold cannot be left out.
+        // A survivor with too few share holders cannot be excluded, because its vector is already in the sum.
         let need = core.config.roster.thresholds.shamir_t;
         let worst = core.graph.fewest_holders(&survivors);
         if let Some(short) = Shortfall::check(AbortReason::TooFewShares, worst, need) {

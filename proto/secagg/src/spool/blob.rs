@@ -1,4 +1,4 @@
-//! A value that is put together from bytes in memory and spools, without a copy of either.
+//! A zero-copy concatenation of in-memory buffers and spools.
 
 use std::sync::Arc;
 use std::{fmt, io};
@@ -23,7 +23,7 @@ impl Blob {
         self.0.push(Part::Bytes(bytes.into()));
     }
 
-    /// Appends the bytes of another.
+    /// Appends the bytes of another blob.
     pub fn append(&mut self, other: &Self) {
         self.0.extend_from_slice(&other.0);
     }
@@ -78,7 +78,7 @@ impl Part {
     }
 }
 
-/// By their bytes; what cannot be read equals nothing.
+/// Compares contents. An unreadable blob is not equal to any blob.
 impl PartialEq for Blob {
     fn eq(&self, other: &Self) -> bool {
         matches!((self.to_vec(), other.to_vec()), (Ok(own), Ok(other)) if own == other)

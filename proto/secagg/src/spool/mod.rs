@@ -1,5 +1,5 @@
-//! Long runs of bytes that are written once and need not stay in memory. Where they lie is passed in, as
-//! randomness is: this module opens nothing itself, and knows nothing of what the bytes mean.
+//! Append-only storage for large values that need not stay in memory. The caller supplies the storage medium, so this
+//! module opens no files.
 
 mod blob;
 
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 pub use blob::Blob;
 
-/// Room for long values: by default memory. It is given no secret.
+/// Scratch space for large values, in memory by default. No secret is written to it.
 #[derive(Clone, Default)]
 pub struct Scratch {
     open: Option<Arc<Open>>,
@@ -24,8 +24,8 @@ trait Medium: Read + Write + Seek + Send {}
 impl<M: Read + Write + Seek + Send> Medium for M {}
 
 impl Scratch {
-    /// Every value of at least `least` bytes goes to a medium of its own from `open`, such as a temporary file,
-    /// over whatever that holds. What cannot be opened or written stays in memory.
+    /// Creates scratch space that writes each value of at least `min_bytes` bytes to its own medium from `open`, such
+    /// as a temporary file, overwriting its content. If opening or writing fails, the value stays in memory.
     pub fn new<M: Read + Write + Seek + Send + 'static>(
         least: usize,
         open: impl Fn() -> io::Result<M> + Send + Sync + 'static,
@@ -52,19 +52,19 @@ impl fmt::Debug for Scratch {
     }
 }
 
-/// Bytes that grow at their end and are read anywhere.
+/// An append-only byte buffer with random read access.
 pub struct Spool {
     medium: Option<Mutex<Box<dyn Medium>>>,
-    /// Where each push lies on the medium, and its checksum: a write that fails later, in a cache, leaves other bytes
-    /// there and no error.
+    /// The range and checksum of each push on the medium. The checksum detects a cached write that later failed without
+    /// an error.
     written: Vec<(Range<usize>, u64)>,
-    /// All from the first bytes on that the medium did not take.
+    /// The in-memory tail: all bytes since the first failed write to the medium.
     rest: Vec<u8>,
     expected: usize,
 }
 
 impl Spool {
-    /// Appends bytes. A full disk costs memory, and never the bytes.
+    /// Appends bytes. If the disk is full, they are kept in memory.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.rest.is_empty() {
             let start = self.on_medium();
@@ -85,7 +85,7 @@ impl Spool {
     /// Fills `into` with the bytes from `first` on.
     ///
     /// # Errors
-    /// From the medium, if it gives back other bytes than it took, or if there are not that many.
+    /// If the medium fails or returns corrupted bytes, or the range is out of bounds.
     pub fn read(&self, mut first: usize, mut into: &mut [u8]) -> io::Result<()> {
         let before = self.written.partition_point(|(range, _)| range.end <= first);
         for (range, sum) in self.written.iter().skip(before) {
@@ -129,9 +129,10 @@ impl Spool {
     }
 }
 
-/// Against accidents and not against people: a change of one word always shows. Four chains, for speed.
+/// A non-cryptographic checksum against accidental corruption. It detects any change to one word, and uses four
+/// independent chains for speed.
 fn checksum(bytes: &[u8]) -> u64 {
-    // Odd, so that no step loses anything: 2^64 over the golden ratio.
+    // The multiplier, 2^64 divided by the golden ratio, is odd, so that each step is invertible.
     let mix =
         |sum: u64, word: u64| (sum ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
     let (blocks, rest) = bytes.as_chunks::<32>();
@@ -158,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    /// Media that hold something else and are full after so many bytes.
+    /// Returns scratch space whose media contain stale data and have a capacity of `room` bytes.
     fn with_room(least: usize, room: usize) -> Scratch {
         Scratch::new(least, move || Ok(Cursor::new(vec![0xee_u8; room].into_boxed_slice())))
     }

@@ -1,6 +1,5 @@
-//! The one vector that an aggregator holds. From the first masked chunk to the last node that fetches the
-//! sum it is one run of bytes: the `SumChunk` frames in which it will leave, end to end. It knows no node and
-//! no phase.
+//! The sum, which is the only vector that the aggregator holds. From the first masked chunk until delivery it occupies
+//! one buffer, laid out as consecutive `SumChunk` frames.
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -17,7 +16,7 @@ use crate::spool::Blob;
 use crate::vector::{Shape, VectorKind, chunk_hash, root_of};
 use crate::{CHUNK_LANES, packing, workers};
 
-/// An open sum, packed. Clones share its bytes.
+/// An unmasked sum in packed form. Clones share its bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PackedSum {
     shape: Shape,
@@ -25,7 +24,7 @@ pub struct PackedSum {
 }
 
 impl PackedSum {
-    /// The sum of these lanes, as if a round had opened it.
+    /// Packs `lanes` as if they were the unmasked sum of a round.
     #[must_use]
     pub fn of(bits: LaneBits, lanes: &Lanes) -> Self {
         let shape = Shape { length: lanes.len(), bits };
@@ -40,7 +39,7 @@ impl PackedSum {
         self.shape
     }
 
-    /// Its lanes, [`CHUNK_LANES`] at a time.
+    /// Iterates over the lanes in chunks of [`CHUNK_LANES`].
     pub fn pieces(&self) -> impl DoubleEndedIterator<Item = Lanes> {
         (0..chunk_count(self.shape.length)).map(|index| {
             let lanes = chunk_range(self.shape.length, index).len();
@@ -50,7 +49,7 @@ impl PackedSum {
         })
     }
 
-    /// All its lanes at once.
+    /// Unpacks all lanes.
     #[must_use]
     pub fn unpack(&self) -> Lanes {
         let mut lanes = Lanes::zeros(self.shape.bits, self.shape.length);
@@ -60,7 +59,7 @@ impl PackedSum {
         lanes
     }
 
-    /// The bytes that [`Lanes::pack`] makes of it, without a copy.
+    /// Returns the same bytes as [`Lanes::pack`], without copying.
     #[must_use]
     pub fn packed(&self) -> Blob {
         let mut blob = Blob::default();
@@ -68,7 +67,7 @@ impl PackedSum {
         blob
     }
 
-    /// The messages that bring it to the nodes.
+    /// Returns the messages that carry the sum to the nodes.
     pub(crate) fn messages(&self, context: Digest) -> impl Iterator<Item = SumChunk> {
         (0u32..).zip(0..chunk_count(self.shape.length)).map(move |(index, position)| {
             let Range { start, end } = packed_range(self.shape, position);
@@ -95,13 +94,13 @@ pub(crate) struct Accumulator {
 }
 
 impl Accumulator {
-    /// Zeros.
+    /// Creates a zero sum, reusing the spare buffer if possible.
     pub(crate) fn new(shape: Shape, spare: &Spare) -> Self {
         let bytes = packed_range(shape, chunk_count(shape.length).saturating_sub(1)).end;
         Self { shape, frames: spare.take(bytes).unwrap_or_else(|| BytesMut::zeroed(bytes)) }
     }
 
-    /// Adds a chunk that is right for its place.
+    /// Adds a chunk that has been validated for position `index`.
     pub(crate) fn add(&mut self, index: usize, packed: &[u8]) {
         let sum = self.frames.get_mut(packed_range(self.shape, index)).unwrap_or_default();
         packing::add_packed(self.shape.bits, packed, sum);
@@ -145,8 +144,8 @@ impl Accumulator {
     }
 }
 
-/// The memory of the longest sum so far, for the next one once nobody needs it any more. Were it freed, an
-/// allocator with an arena for each thread would keep it, and take as much again for the next thread that asks.
+/// The buffer of the largest sum so far, which the next sum reuses once it is no longer referenced. If it were freed,
+/// an allocator with per-thread arenas would retain it and allocate as much again for the next thread.
 #[derive(Clone, Default)]
 pub(crate) struct Spare(Arc<Mutex<Bytes>>);
 

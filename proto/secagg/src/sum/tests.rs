@@ -1,4 +1,4 @@
-//! The packed sum against lanes in words.
+//! Compares the packed sum with a sum of unpacked lanes.
 
 use super::*;
 use crate::digest::hash;
@@ -61,7 +61,7 @@ fn its_frames_are_those_of_its_messages_and_no_copies() {
         let message = ServerMessage::from(chunk.clone());
         assert!(message.frame() == message.encode());
         assert!(sum.frames.as_ptr_range().contains(&message.frame().as_ptr()), "a copy");
-        // A message that was changed does not leave under its former head.
+        // A modified message is not sent with its old frame header.
         let changed = ServerMessage::from(SumChunk { index: 9, ..chunk });
         assert!(changed.frame() == changed.encode());
     }

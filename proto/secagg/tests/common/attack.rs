@@ -73,8 +73,7 @@ pub fn attack_in(
     run(cluster, &view, &vectors, script)
 }
 
-/// The attack is blamed on the aggregator with these words, and the victim gives
-/// nothing more out.
+/// Asserts that the victim blames the aggregator with these words and sends nothing further.
 #[track_caller]
 pub fn refused(outcome: &Outcome, words: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
@@ -83,7 +82,7 @@ pub fn refused(outcome: &Outcome, words: &str) {
     assert!(!outcome.node_certified.contains(&VICTIM));
 }
 
-/// A call was refused, and this party blamed with these words.
+/// Asserts that a call failed and blamed this party with these words.
 #[track_caller]
 pub fn blames<T>(result: Result<T, Fault>, who: Party, words: &str) {
     let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {words}"));
@@ -91,7 +90,7 @@ pub fn blames<T>(result: Result<T, Fault>, who: Party, words: &str) {
     assert!(fault.to_string().contains(words), "{fault}");
 }
 
-/// A call was refused as one word against another: this node's or the aggregator's doing.
+/// Asserts that a call failed with a dispute between this node and the aggregator.
 #[track_caller]
 pub fn disputes<T>(result: Result<T, Fault>, node: u16, words: &str) {
     let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {words}"));
@@ -100,8 +99,7 @@ pub fn disputes<T>(result: Result<T, Fault>, node: u16, words: &str) {
     assert!(fault.to_string().contains(words), "{fault}");
 }
 
-/// The victim goes no further, and cannot tell whether this node or the aggregator is to
-/// blame.
+/// Asserts that the victim stops, unable to determine whether this node or the aggregator is at fault.
 #[track_caller]
 pub fn disputed(outcome: &Outcome, node: u16, words: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
@@ -168,7 +166,7 @@ pub fn with_quorum(change: impl Fn(&mut SurvivorQc)) -> Outcome {
 pub fn stopped_at(cluster: &mut Cluster, kind: Kind) -> (Outcome, ServerMessage) {
     let withheld = RefCell::new(None);
     let hook = |node: NodeIndex, message: ServerMessage| {
-        // Whose grant is withheld is given no turn either.
+        // A node whose grant is withheld gets no upload turn either.
         let turn = kind == Kind::UploadGrant && message.kind() == Kind::UploadTurn;
         if turn || message.kind() == Kind::Abort {
             return Vec::new();
@@ -203,7 +201,7 @@ pub fn only_upload(outputs: Vec<NodeOutput>) -> Upload {
     upload
 }
 
-/// Everything that was said in a round, as it left its sender.
+/// A recording of all messages of a round, as they were sent.
 #[derive(Default)]
 pub struct Tap {
     pub server: RefCell<Vec<(NodeIndex, ServerMessage)>>,
@@ -211,12 +209,12 @@ pub struct Tap {
 }
 
 impl Tap {
-    /// A script that changes nothing and writes everything down.
+    /// Returns a script that records all messages without changing them.
     pub fn script(&self) -> Script<'_> {
         self.over(|_, message| vec![message], |_, message| vec![message])
     }
 
-    /// A script with these hooks; what they let out is written down.
+    /// Returns a script that applies these hooks and records their output.
     pub fn over<'a>(
         &'a self,
         mut server: impl FnMut(NodeIndex, ServerMessage) -> Vec<ServerMessage> + 'a,

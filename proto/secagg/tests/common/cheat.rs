@@ -17,7 +17,7 @@ pub const LANES: usize = CHUNK_LANES + 4;
 
 pub type Round = (Outcome, Vec<Vec<u32>>);
 
-/// The named nodes of the six.
+/// Returns a set of the listed nodes, over a roster of six.
 pub fn six(list: &[u16]) -> NodeSet {
     NodeSet::of(6, list.iter().copied().map(NodeIndex))
 }
@@ -63,8 +63,8 @@ pub fn commits_with(
     })
 }
 
-/// The cheat is named with these words, and the others get their sum: with the
-/// cheat's vector if it had arrived whole by then.
+/// Asserts that the cheating node is evicted with a reason containing `words`, and that the other nodes get their sum.
+/// The sum includes its vector if the upload was complete.
 #[track_caller]
 pub fn named((outcome, vectors): Round, words: &str, in_the_sum: bool) -> Outcome {
     let why = outcome.evicted.get(&CHEAT).unwrap_or_else(|| panic!("not named: {outcome:?}"));
@@ -82,8 +82,7 @@ pub fn named((outcome, vectors): Round, words: &str, in_the_sum: bool) -> Outcom
     outcome
 }
 
-/// There is evidence against the cheat, it convinces whoever has the roster, and it
-/// says this.
+/// Asserts that verifiable evidence against the cheating node exists, with a description containing `words`.
 #[track_caller]
 pub fn proven(outcome: &Outcome, words: &str) -> Evidence {
     let evidence = outcome.evidence.get(&CHEAT).unwrap_or_else(|| panic!("none: {outcome:?}"));

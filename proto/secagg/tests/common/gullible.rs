@@ -1,7 +1,6 @@
-//! A node without checks, for tests that show what a check is for. It is written from the
-//! documentation and not from the crate: it reads its own stored chains, opens the shares
-//! dealt to it, and gives out whatever it is asked for. Beside it stands what an
-//! aggregator does with too many answers.
+//! A node without protocol checks, for tests that demonstrate why a check is needed. It is written from the
+//! specification, independently of the crate. It reads its stored chains, decrypts its shares and reveals any share on
+//! request. The module also contains the aggregator's side of the attack.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
@@ -29,7 +28,7 @@ impl Gullible {
         relay: &ShareRelay,
     ) -> Self {
         assert_eq!(stored.last_spent(), None, "chains at step zero");
-        // What is stored ends with the chains, 32 bytes each, in the order of the peers.
+        // The stored epoch ends with the chain keys, 32 bytes each, in peer order.
         let bytes = stored.to_secret_bytes();
         let peers: Vec<NodeIndex> = stored.reached().iter().collect();
         let chains = bytes[bytes.len() - 32 * peers.len()..].as_chunks::<32>().0;
@@ -54,12 +53,12 @@ impl Gullible {
         Self { me, held }
     }
 
-    /// A share of `owner`'s self seed, whoever `owner` is.
+    /// Reveals a share of `owner`'s self seed, unconditionally.
     pub fn self_share(&self, owner: NodeIndex) -> (NodeIndex, [u8; 32]) {
         (self.me, self.pair(owner).1)
     }
 
-    /// A share of `owner`'s escrow key, whoever `owner` is and whatever was asked before.
+    /// Reveals a share of `owner`'s escrow key, regardless of earlier requests.
     pub fn escrow_share(&self, owner: NodeIndex) -> (NodeIndex, [u8; 32]) {
         (self.me, self.pair(owner).2)
     }
@@ -69,8 +68,7 @@ impl Gullible {
     }
 }
 
-/// What the aggregator takes a node's vector out of its masked one with: enough shares of
-/// both its seeds, and what the node committed to.
+/// Unmasks a single node's vector, given its commit and enough shares of both its seeds.
 pub fn open_one(
     ctx: &Digest,
     victim: NodeIndex,
@@ -100,7 +98,7 @@ fn take_off(key: &[u8; 32], sign: Sign, lanes: &mut [u32]) {
     mask::apply(&MaskKey::copied(key), sign, lanes);
 }
 
-/// The seed behind shares; in the complete graph a holder's slot is its index plus one.
+/// Reconstructs a seed from shares; in the complete graph a holder's slot is its index plus one.
 fn opened(shares: &[(NodeIndex, [u8; 32])]) -> [u8; 32] {
     let slots: Vec<u8> = shares.iter().map(|(node, _)| node.0 as u8 + 1).collect();
     let shares: Vec<&[u8; 32]> = shares.iter().map(|(_, share)| share).collect();

@@ -23,7 +23,7 @@ pub fn four() -> Thresholds {
 }
 
 /// Sixteen nodes on a ring, each with six neighbours on either side; eight of the twelve
-/// open its seeds, so whichever four are missing, everybody's can be opened.
+/// open its seeds, so whichever four are missing, every node's seeds can be opened.
 pub fn ring() -> Thresholds {
     let ring = Thresholds { n: 16, corrupt: 0, quorum: 9, shamir_t: 8, u_min: 9, degree: 12 };
     ring.check().unwrap();
@@ -39,7 +39,7 @@ pub struct Setup {
     pub start: EpochStart,
     pub hellos: Vec<EpochHello>,
     nodes: BTreeMap<NodeIndex, NodeEpochHello>,
-    /// Everybody's coins and the peers' keys, as the aggregator has them for each node.
+    /// All coins and the peers' keys, as the aggregator has them for each node.
     pub peers: BTreeMap<NodeIndex, EpochPeers>,
 }
 
@@ -92,7 +92,7 @@ impl Setup {
         self.nodes.remove(&NodeIndex(node)).unwrap().on_hellos(list)
     }
 
-    /// Everybody has seen the roll and, where there are any, opened its coin.
+    /// Advances all nodes until they have seen the roll and, in the sparse graph, revealed their coins.
     pub fn shown(&mut self) -> Vec<NodeEpochPeers> {
         let list = self.list();
         let mut states = Vec::new();
@@ -107,7 +107,7 @@ impl Setup {
         states
     }
 
-    /// Everybody has encapsulated; with what the aggregator passes on to each.
+    /// Advances all nodes through encapsulation, and returns each with the parcels relayed to it.
     pub fn kems(&mut self) -> Vec<(NodeEpochKem, EpochKems)> {
         let (mut states, mut relayed) = (Vec::new(), Vec::new());
         for (node, state) in (0u16..).map(NodeIndex).zip(self.shown()) {

@@ -1,6 +1,5 @@
-//! A deterministic in-memory world for the tests: a cluster of nodes with an
-//! epoch, and a round whose every message travels as bytes, may be tampered with
-//! on the way, and whose nodes may die at any point. It is the whole network.
+//! A deterministic in-memory network for the tests: a cluster of nodes with an epoch, and rounds in which every message
+//! is encoded, may be tampered with in transit, and nodes may crash at any point.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 #![allow(dead_code, reason = "every test program uses another part of it")]
 
@@ -52,7 +51,7 @@ pub fn parties(thresholds: Thresholds) -> (Arc<Roster>, Vec<Arc<Identity>>, Arc<
     (Arc::new(roster), identities, aggregator)
 }
 
-/// How far a node is in the set-up of an epoch.
+/// A node's state during epoch setup.
 pub enum Keying {
     Hello(NodeEpochHello),
     Peers(NodeEpochPeers),
@@ -61,7 +60,7 @@ pub enum Keying {
     Failed(Fault),
 }
 
-/// What a node says to a message of the aggregator in an epoch's set-up.
+/// Returns a node's next state and its reply to an aggregator message during epoch setup.
 pub fn keying_step(
     config: &NodeConfig,
     state: Option<Keying>,
@@ -95,8 +94,8 @@ pub fn keying_step(
     }
 }
 
-/// Runs an epoch's set-up to its end; `tamper` may change what a node sends (or keep
-/// it back), deadlines pass when nothing moves any more.
+/// Runs epoch setup to completion. `tamper` may modify or withhold a node's messages. Deadlines expire when no messages
+/// remain.
 pub fn key_agreement(
     seats: &[NodeConfig],
     server: &ServerConfig,
@@ -117,7 +116,7 @@ pub fn key_agreement(
                 let (state, answer) = keying_step(config, states.remove(&node), message, &mut rng);
                 states.extend(state.map(|state| (node, state)));
                 let Some(answer) = answer.and_then(|answer| tamper(node, answer)) else { continue };
-                // A refusal concerns this message only; the machine goes on.
+                // A rejection affects only this message; the state machine continues.
                 if let Ok(out) = machine.handle(node, over_the_wire(&answer, &limits)) {
                     queue.extend(out);
                 }
@@ -168,7 +167,7 @@ impl Cluster {
         self.roster.size()
     }
 
-    /// What every honest party believes about an attempt.
+    /// Returns the honest parties' view of an attempt.
     pub fn view(&self, round: u32, attempt: u16, vector_len: u32) -> RoundView {
         RoundView {
             round,
@@ -246,20 +245,20 @@ pub fn over_the_wire<M: OverTheWire>(message: &M, limits: &Limits) -> M {
 type ServerHook<'a> = Box<dyn FnMut(NodeIndex, ServerMessage) -> Vec<ServerMessage> + 'a>;
 type NodeHook<'a> = Box<dyn FnMut(NodeIndex, NodeMessage) -> Vec<NodeMessage> + 'a>;
 
-/// How a round goes wrong, if it does.
+/// The faults to inject into a round.
 #[derive(Default)]
 pub struct Script<'a> {
     /// The node dies instead of sending its first message of this kind.
     pub dies_before: BTreeMap<NodeIndex, Kind>,
-    /// Nobody notices a death; the phase runs into its deadline instead.
+    /// Dropouts are not reported, so the phase runs into its deadline.
     pub silently: bool,
-    /// What the aggregator sends in place of its message to a node.
+    /// A hook that replaces the aggregator's message to a node.
     pub server: Option<ServerHook<'a>>,
-    /// What a node sends in place of its message.
+    /// A hook that replaces a node's message.
     pub node: Option<NodeHook<'a>>,
 }
 
-/// What happened.
+/// The observed outcome of an attempt.
 #[derive(Debug, Default)]
 pub struct Outcome {
     pub opened: Option<(Vec<u32>, NodeSet)>,
@@ -275,7 +274,7 @@ pub struct Outcome {
     pub sums: BTreeMap<NodeIndex, Vec<u32>>,
     /// Nodes that hold a certified result.
     pub node_certified: Vec<NodeIndex>,
-    /// Why the aggregator ended it for a node.
+    /// The abort message that each node received.
     pub node_aborted: BTreeMap<NodeIndex, Abort>,
     /// Payload hashes the nodes were asked to charge for.
     pub charged: BTreeMap<NodeIndex, Digest>,
@@ -339,7 +338,7 @@ struct World<'a, 'b> {
     script: Script<'b>,
     nodes: BTreeMap<NodeIndex, NodeRound>,
     dead: Vec<NodeIndex>,
-    /// Who stops behind what it has sent.
+    /// Nodes that stop once their queued messages are delivered.
     stopped: Vec<NodeIndex>,
     queue: VecDeque<Event>,
     outcome: Outcome,

@@ -1,5 +1,5 @@
-//! A small cluster with an epoch, and one honest round of it in frames: the corpus, and
-//! what the machines under fire are built from. Made once per process.
+//! A small cluster with an epoch, and the frames of one honest round. They provide the corpus and the initial state of
+//! the fuzzed state machines, and are built once per process.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
 use std::collections::{BTreeMap, VecDeque};
@@ -58,7 +58,7 @@ enum Keying {
     Done(Box<NodeEpoch>),
 }
 
-/// What came of an epoch's set-up.
+/// The result of an epoch setup.
 pub struct SetUp {
     pub facts: Option<EpochFacts>,
     epochs: BTreeMap<NodeIndex, NodeEpoch>,
@@ -291,7 +291,7 @@ impl Fixture {
         }
     }
 
-    /// No node of the roster.
+    /// Returns the empty node set.
     pub fn nobody(&self) -> NodeSet {
         NodeSet::new(NODES)
     }
@@ -319,7 +319,7 @@ impl Fixture {
         self.setup_of_server.iter().chain(&self.to_node).cloned().chain([abort]).collect()
     }
 
-    /// Evidence of every kind, none of it true.
+    /// Returns invalid evidence of every kind.
     pub fn evidence(&self) -> Vec<Vec<u8>> {
         let of = |kind: u8| {
             let mut frames = self.to_server.iter().map(|(_, frame)| frame);

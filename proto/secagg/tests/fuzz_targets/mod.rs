@@ -1,8 +1,8 @@
-//! What is fuzzed, as plain functions of bytes: the decoders, the stored epoch, and the
+//! The fuzz targets, as plain functions of bytes: the decoders, the stored epoch, and the
 //! machines of both sides. Shared by `fuzz_smoke.rs`, which runs them with a mutator of
 //! its own, and by the cargo-fuzz crate in `tests/fuzz` of the workspace.
 //!
-//! Each function panics if what it promises does not hold: whatever decodes encodes to
+//! Each function panics if its invariant does not hold: whatever decodes encodes to
 //! the very bytes it came from, no input panics a machine, a machine that has refused
 //! refuses from then on, and the aggregator opens no wrong sum.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
@@ -24,7 +24,7 @@ use tributary_secagg::{
 
 use fixture::{Fixture, MAX_ATTEMPTS, fixture};
 
-/// What is given any bytes at all.
+/// A fuzz target, which accepts arbitrary bytes.
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
@@ -51,7 +51,7 @@ pub fn corpus(name: &str) -> Vec<Vec<u8>> {
     }
 }
 
-/// Programs of changes: one change at each place, of every sort.
+/// Returns mutation scripts, with one mutation of each kind at each position.
 fn machine_corpus() -> Vec<Vec<u8>> {
     let sorts = [0u8, 1, 3, 4, 5, 6, 0x81, 0x86, 0x99];
     let mut programs = vec![vec![0]];
@@ -98,12 +98,12 @@ pub fn decode_evidence(bytes: &[u8]) {
     let fixture = fixture();
     if let Ok(evidence) = Evidence::decode(bytes, &fixture.limits) {
         assert_eq!(evidence.encode(), bytes, "one value, one encoding");
-        // Nobody in the fixture ever broke a rule.
+        // Every party in the fixture is honest.
         assert!(evidence.verify(&fixture.roster).is_err());
     }
 }
 
-/// A damaged disk: it is refused, or what is read goes on without a panic.
+/// A corrupted stored epoch is either rejected or usable without a panic.
 pub fn epoch_secret_bytes(bytes: &[u8]) {
     let fixture = fixture();
     let Ok(mut epoch) = NodeEpoch::from_secret_bytes(&fixture.roster, bytes) else { return };
@@ -127,7 +127,7 @@ pub fn epoch_secret_bytes(bytes: &[u8]) {
     let _ = format!("{epoch:?}");
 }
 
-/// A program of changes, read from the input; an input that ends changes nothing more.
+/// A mutation script, read from the fuzz input. Once the input is exhausted, nothing more is mutated.
 struct Changes<'a>(&'a [u8]);
 
 impl Changes<'_> {
@@ -141,7 +141,7 @@ impl Changes<'_> {
         usize::from(u16::from_le_bytes([self.byte(), self.byte()]))
     }
 
-    /// What arrives in place of frame `at`; the flag says to sign it again.
+    /// Returns the frames that replace frame `at`, each with a flag for re-signing it.
     fn frames<'a>(&mut self, at: usize, all: &'a [Vec<u8>]) -> Vec<(Cow<'a, [u8]>, bool)> {
         let own = &all[at];
         let op = self.byte();
@@ -281,7 +281,7 @@ fn obey(fixture: &Fixture, machine: &mut NodeRound, outputs: Vec<NodeOutput>) {
     }
 }
 
-/// A node's set-up cannot be replayed, for its keys are fresh: the others are real.
+/// A node's epoch setup uses fresh keys and cannot be replayed, so the other parties run for real.
 fn node_in_set_up(mut changes: Changes<'_>) {
     let fixture = fixture();
     fixture::set_up(&fixture.seats, &fixture.server, |node, message| {
@@ -367,7 +367,7 @@ fn server_in_round(mut changes: Changes<'_>) {
     assert!(machine.waiting_for().is_empty(), "a round ends with its deadlines");
 }
 
-/// What the aggregator's machine gives out is in order.
+/// Asserts that the aggregator's outputs are valid.
 fn judge(fixture: &Fixture, machine: &mut ServerRound, outputs: Vec<ServerOutput>, honest: bool) {
     for output in outputs {
         match output {
@@ -381,7 +381,7 @@ fn judge(fixture: &Fixture, machine: &mut ServerRound, outputs: Vec<ServerOutput
                         survivors.iter().map(|node| fixture.vectors[usize::from(node.0)][lane]);
                     lanes.fold(0u32, u32::wrapping_add)
                 };
-                // Whoever signs again may send any vector.
+                // A node that re-signs its messages may send any vector.
                 assert!(!honest || (0..sum.len()).all(|lane| sum[lane] == expected(lane)));
                 let more = machine.provide_state(hash("state", &[]));
                 judge(fixture, machine, more, honest);

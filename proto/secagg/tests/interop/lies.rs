@@ -1,12 +1,12 @@
-//! What a lying aggregator may try, and the words with which the Python node refuses it.
+//! Attacks by a malicious aggregator, with the Python node's expected rejection messages.
 
 use tributary_secagg::messages::{Kind, ResultAck, SignedMessage as _, quorum_statement};
 use tributary_secagg::{Digest, Identity, NodeIndex, NodeSet, ServerMessage, hash};
 
-/// Whom it is tried on.
+/// The node that is attacked.
 pub const VICTIM: NodeIndex = NodeIndex(3);
 
-/// A lie of the aggregator about one kind of message, signed again, and a word of the refusal.
+/// An attack in which the aggregator alters and re-signs one kind of message, with a word of the expected rejection.
 pub struct Lie(pub &'static str, pub fn(&Identity, &ServerMessage) -> Option<Vec<ServerMessage>>);
 
 /// Matches one kind of message and gives what is sent in its place.
@@ -20,7 +20,7 @@ macro_rules! lie {
     };
 }
 
-/// Within a round.
+/// Attacks during a round.
 pub const LIES: [Lie; 17] = [
     lie!("differs in state_hash", RoundStart, |by, start| {
         start.view.state_hash = Digest::ZERO;
@@ -105,7 +105,7 @@ pub const LIES: [Lie; 17] = [
     }),
 ];
 
-/// In the set-up of an epoch.
+/// Attacks during epoch setup.
 pub const SETUP_LIES: [Lie; 9] = [
     lie!("did not sign the start", EpochStart, |_by, start| {
         start.signature[0] ^= 1;

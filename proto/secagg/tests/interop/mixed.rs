@@ -19,19 +19,19 @@ pub enum Player {
     Python(Python),
 }
 
-/// What the aggregator sends in place of a message; `None` leaves it as it is.
+/// A hook that replaces an aggregator message, or returns `None` to keep it.
 pub type Hook<'a> = Box<dyn Fn(&Identity, &ServerMessage) -> Option<Vec<ServerMessage>> + 'a>;
 
-/// How an epoch or a round goes wrong.
+/// The faults to inject into an epoch or a round.
 #[derive(Default)]
 pub struct Script<'a> {
     /// The node is gone from its first message of this kind on, sent or received.
     pub gone_at: BTreeMap<NodeIndex, Kind>,
-    /// The aggregator lies to this node, which is gone then.
+    /// The aggregator sends altered messages to this node, which then drops out.
     pub lie: Option<(NodeIndex, Hook<'a>)>,
-    /// What the aggregator says to this node in place of a message, and does not stop at.
+    /// A hook that replaces messages to this node without removing the node.
     pub instead: Option<(NodeIndex, Hook<'a>)>,
-    /// The upload of this node breaks off behind its first chunk and is resumed.
+    /// This node's upload is interrupted after its first chunk and then resumed.
     pub breaks: Option<NodeIndex>,
 }
 
@@ -168,7 +168,7 @@ impl Mixed {
         panic!("round {at} stands still: {server:?} waits for {}", server.waiting_for());
     }
 
-    /// One message to one node, and what the aggregator makes of the answers.
+    /// Delivers one message to a node and passes its replies to the aggregator.
     pub fn answer(
         &mut self,
         server: &mut ServerRound,
@@ -199,7 +199,7 @@ impl Mixed {
         out
     }
 
-    /// Ends the programs: what every node noted.
+    /// Stops the nodes and returns their logs.
     pub fn end(self) -> Vec<Vec<String>> {
         let notes = |player| match player {
             Player::Rust(own) => own.notes,

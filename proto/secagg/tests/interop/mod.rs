@@ -28,7 +28,7 @@ use tributary_secagg::{
     ServerOutput, ServerRound, Thresholds, hash,
 };
 
-/// Whoever stays to the end of a round must note its certificate.
+/// The expected log of each node: one certificate per round that it completed.
 struct Expected(Vec<Vec<String>>);
 
 impl Expected {
@@ -109,7 +109,7 @@ fn a_restart_and_dropouts_in_the_sparse_graph() {
     assert_eq!(mixed.end(), expected.0);
 }
 
-/// What a node must refuse in the set-up, the Python node refuses.
+/// The Python node rejects invalid epoch setup messages.
 #[test]
 fn a_lying_aggregator_keys_nobody() {
     let Some(python) = python() else { return };
@@ -124,7 +124,7 @@ fn a_lying_aggregator_keys_nobody() {
     }
 }
 
-/// What a node must refuse, the Python node refuses; the others go on without it.
+/// The Python node rejects invalid round messages, and the other nodes continue without it.
 #[test]
 fn a_lying_aggregator_is_refused() {
     let Some(python) = python() else { return };
@@ -185,7 +185,7 @@ fn late_turns_and_pieces_of_the_sum() {
     assert_eq!(mixed.end(), expected.0);
 }
 
-/// Who was put out, whose vectors are in the sum, and what every node noted.
+/// The evicted nodes, the survivors, and each node's log.
 type Dealt = (NodeSet, Option<NodeSet>, Vec<Vec<String>>);
 
 /// A round of seven nodes, two of them in Python, in which some of this crate's nodes deal
@@ -193,7 +193,7 @@ type Dealt = (NodeSet, Option<NodeSet>, Vec<Vec<String>>);
 fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<Dealt> {
     let python = python()?;
     let plan = Plan::new(7, &[(16, 10)]);
-    // One may be corrupt; five are the least.
+    // One node may be corrupt, and at least five must survive.
     let thresholds = Thresholds::complete_graph(7, 0.1, 0.3, 4).unwrap();
     let mut mixed = Mixed::new(python, thresholds, &[1, VICTIM.0], &plan);
     mixed.key(&Script::default());
@@ -257,8 +257,8 @@ fn a_complaint_is_understood() {
     }
 }
 
-/// Too few usable dealers are left: the Python node complains before it stops, and whoever
-/// goes on knows of whom. Of three contradictions it must be the liar, for one may be.
+/// With too few usable dealers left, the Python node sends its complaint before it stops. Its three disputes exceed C =
+/// 1, so it is treated as the corrupt node.
 #[test]
 fn a_complaint_before_the_end_is_understood() {
     let Some((evicted, summed, notes)) =

@@ -33,7 +33,7 @@ fn find_python() -> Result<PathBuf, String> {
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     fs::create_dir_all(temporary).map_err(|error| error.to_string())?;
-    // Several test programs may come here at once.
+    // Several test programs may run this concurrently.
     let lock = File::create(temporary.join("interop-venv.lock")).map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
     let home = temporary.join("interop-venv");
@@ -108,7 +108,7 @@ impl Python {
         }
     }
 
-    /// What came of it, in lines.
+    /// Stops the process and returns its log lines.
     pub fn end(self) -> Vec<String> {
         drop(self.input);
         let output = self.child.wait_with_output().unwrap();

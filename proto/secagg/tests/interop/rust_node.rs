@@ -1,4 +1,4 @@
-//! What all nodes of a test know beforehand, and a node of this crate.
+//! The test plan that all nodes share, and a driver for this crate's node.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tributary_secagg::{
 
 use super::common::{Keying, MAX_ATTEMPTS, keying_step, lanes, state_of, words};
 
-/// What every honest party knows beforehand: the attempts and the vectors of all nodes.
+/// The inputs that all honest parties share: the attempts and every node's vectors.
 #[derive(Clone)]
 pub struct Plan(pub Arc<Vec<(RoundView, Vec<Vec<u32>>)>>);
 
@@ -37,13 +37,13 @@ impl Plan {
     }
 }
 
-/// A node of this crate with the least a program must do around it.
+/// This crate's node with a minimal driver.
 pub struct RustNode {
     config: NodeConfig,
     plan: Plan,
     keying: Option<Keying>,
     round: Option<NodeRound>,
-    /// Place of the running round in the plan.
+    /// Index of the current round in the plan.
     at: usize,
     rng: ChaCha20Rng,
     pub notes: Vec<String>,

@@ -5,9 +5,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-/// Most patterns of 16 bytes that are watched at a time, per thread. They are kept with
-/// every bit turned over, or the watch would find its own copies on the stack: a value
-/// with unused bytes carries along what stood there.
+/// Maximum number of 16-byte patterns watched per thread. Patterns are stored bit-inverted. Otherwise the scan would
+/// find their own stack copies, which padding bytes can carry to the heap.
 const WATCHED: usize = 8;
 
 thread_local! {
@@ -38,8 +37,8 @@ impl Looking {
 // SAFETY: every call goes to the system's allocator with the arguments as they came.
 unsafe impl GlobalAlloc for Looking {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller keeps the contract of `GlobalAlloc::alloc`. Zeros, so that
-        // `dealloc` never looks at what nobody has written.
+        // SAFETY: the caller keeps the contract of `GlobalAlloc::alloc`. The block is zeroed, so that `dealloc` never
+        // reads uninitialised memory.
         unsafe { System.alloc_zeroed(layout) }
     }
 
@@ -55,7 +54,7 @@ unsafe impl GlobalAlloc for Looking {
 #[global_allocator]
 static ALLOCATOR: Looking = Looking;
 
-/// How often the patterns were in memory that `work` gave back on this thread.
+/// Counts the occurrences of the patterns in memory that `work` frees on this thread.
 pub fn left_behind(patterns: &[[u8; 16]], work: impl FnOnce()) -> usize {
     let mut all = [[0; 16]; WATCHED];
     for (slot, pattern) in all.iter_mut().zip(patterns) {

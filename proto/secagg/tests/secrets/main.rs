@@ -1,11 +1,7 @@
-//! Secrets are neither printed nor left behind: what `Debug` shows of everything that
-//! holds one, what is in memory that was given back, and what a stolen epoch can
-//! still open.
+//! Tests that secrets do not leak through `Debug` output, freed memory or a stolen epoch.
 //!
-//! The allocator of this program looks through every block that is freed, before it
-//! goes back to the system, for patterns that a test is watching: lanes of a vector
-//! that nobody else would write, links of a chain. It sees the heap only; copies on
-//! the stack and in registers are out of its sight.
+//! This binary's allocator scans every freed block for the patterns that a test watches, such as distinctive lanes or
+//! chain keys. It sees only the heap, not the stack or registers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
 #[path = "../common/mod.rs"]
@@ -35,17 +31,17 @@ use tributary_secagg::{
 /// The lane that all watched vectors are made of.
 const LANE: u32 = 0xa5c3_f00d;
 
-/// Four of the lanes as they are in memory, turned over.
+/// Four of the lanes as they are in memory, bit-inverted.
 fn lane_pattern() -> [u8; 16] {
     std::array::from_fn(|at| !LANE.to_le_bytes()[at % 4])
 }
 
-/// The first half of a key, turned over.
+/// The first half of a key, bit-inverted.
 fn first_half(key: &[u8]) -> [u8; 16] {
     std::array::from_fn(|at| !key[at])
 }
 
-/// The links that stand at the end of a stored epoch.
+/// Returns the chain keys at the end of a stored epoch.
 fn links(epoch: &NodeEpoch) -> Vec<[u8; 32]> {
     let bytes = epoch.to_secret_bytes();
     let count = epoch.reached().len();
@@ -58,7 +54,7 @@ fn the_allocator_finds_what_is_left() {
     assert!(left_behind(&[lane_pattern()], || drop(vector)) > 50);
     let kept = vec![LANE; 64];
     assert_eq!(left_behind(&[lane_pattern()], || assert_eq!(kept.len(), 64)), 0);
-    // A vector that grows leaves its smaller self behind.
+    // A vector that reallocates leaves its old buffer unwiped.
     let mut grown = vec![LANE; 64];
     assert!(left_behind(&[lane_pattern()], || grown.reserve_exact(10_000)) > 50);
     grown.fill(0);
@@ -114,7 +110,7 @@ fn left_by_a_round(length: u32) -> usize {
     left
 }
 
-/// What a node leaves of its vector when its attempt ends with handing it in.
+/// Counts the leftover copies of a vector when the attempt is dropped right after receiving it.
 fn left_by_a_dropped_attempt(length: usize) -> usize {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let view = cluster.view(0, 0, length as u32);
@@ -250,8 +246,7 @@ impl<T: Debug> Probe<T> {
     }
 }
 
-/// The states of an epoch's set-up cannot be printed at all. One that gets a `Debug`
-/// belongs into the test above.
+/// The states of epoch setup do not implement `Debug`. Any that gains it must be added to the test above.
 #[test]
 fn states_of_the_set_up_cannot_be_printed() {
     assert!(!Probe::<NodeEpochHello>(PhantomData).prints());
@@ -292,7 +287,7 @@ fn opens(link: &[u8; 32], ctx: &Digest, parcel: &ShareParcel) -> bool {
     key.open_in_place(nonce, Aad::from(aad), &mut buffer[12..]).is_ok()
 }
 
-/// Somebody records all frames of a round and later steals a node's epoch: nothing
+/// An attacker records all frames of a round and later steals a node's epoch: nothing
 /// that follows from it, however far it is ratcheted, opens a sealed share of that
 /// round. The epoch as it was before does (so this test can fail).
 #[test]

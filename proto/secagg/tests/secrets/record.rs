@@ -1,5 +1,4 @@
-//! One honest attempt with equal vectors everywhere, of which everything is kept: the
-//! frames, and how node 0 looked when it was printed.
+//! Records one honest attempt with identical vectors at all nodes: the frames, and node 0's `Debug` output.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +10,11 @@ use tributary_secagg::{
 
 use crate::common::{Cluster, lanes, sends};
 
-/// What a node said and was told in one attempt.
+/// A recording of a node's traffic in one attempt.
 #[derive(Default)]
 pub struct Recorded {
     pub frames: Vec<Vec<u8>>,
-    /// How node 0 looked in `Debug` after every step.
+    /// Node 0's `Debug` output after every step.
     pub looks: Vec<String>,
     /// Sealed shares for node 0.
     pub parcels: Vec<ShareParcel>,

@@ -16,7 +16,7 @@ use super::node::Results;
 use super::plan::{Plan, Who, pick};
 use super::world::{Ending, Event, Frame, Payload, Session, World, decode_node};
 
-/// What survives a crash.
+/// The durable state, which survives a crash.
 #[derive(Default)]
 pub struct Disk {
     /// The last epoch whose number was given out.
@@ -29,14 +29,14 @@ pub struct Disk {
     pub certificate: Option<Vec<u8>>,
 }
 
-/// What the aggregator is about.
+/// The aggregator's current activity.
 pub enum Activity {
     Idle,
     Epoch(Box<ServerEpoch>),
     Attempt(Box<ServerRound>, At),
 }
 
-/// The aggregator's process, its disk beside it.
+/// The simulated aggregator process and its disk.
 pub struct AggregatorHost {
     pub up: bool,
     pub life: u32,
@@ -56,10 +56,10 @@ pub struct AggregatorHost {
     pub pending: Option<Digest>,
 }
 
-/// Waits for nodes to come back, each longer than a healing connection takes.
+/// Maximum number of waits for nodes to return. Each wait is longer than a reconnect takes.
 const MOST_WAITS: u32 = 8;
 
-/// Epochs that are tried in all.
+/// Maximum number of epochs to try.
 const MOST_EPOCHS: u32 = 6;
 
 impl AggregatorHost {
@@ -108,7 +108,7 @@ impl World {
         (set.len() >= usize::from(self.plan.thresholds.u_min)).then_some(set)
     }
 
-    /// What comes next: the end, an epoch, an attempt, or waiting for nodes.
+    /// Chooses the next action: finish, start an epoch, start an attempt, or wait for nodes.
     pub fn next(&mut self) {
         let disk = &self.aggregator.disk;
         let round = disk.results.round;
@@ -263,7 +263,7 @@ impl World {
         self.later(25, Event::Next { life });
     }
 
-    /// Starts the clock of a phase.
+    /// Starts the timeout of a phase.
     pub fn arm(&mut self) {
         self.aggregator.timer += 1;
         let (life, timer) = (self.aggregator.life, self.aggregator.timer);

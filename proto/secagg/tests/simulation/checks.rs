@@ -1,5 +1,5 @@
-//! What must hold after every event, whatever the network and the disks did. It is
-//! told what parties emit and store, and keeps the first violation.
+//! Invariants that must hold after every event, under any network or disk fault. The checker observes what the parties
+//! send and store, and keeps the first violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::common::{lanes, words};
 /// (round, attempt).
 pub type At = (u32, u16);
 
-/// Everything that was ever said, by whom and about what.
+/// The history against which the invariants are checked.
 #[derive(Default)]
 pub struct Checks {
     /// The vector a node handed in for a context.
@@ -21,9 +21,9 @@ pub struct Checks {
     attempts: BTreeMap<Digest, At>,
     /// The context of a node's attempt.
     opened: BTreeMap<(NodeIndex, At), Digest>,
-    /// Messages of which a node says one per context, as they first left.
+    /// The first version of each message that a node may send only once per context.
     said: BTreeMap<(NodeIndex, Digest, String), Digest>,
-    /// Who uploaded in which attempt.
+    /// The nodes that uploaded in each attempt.
     uploads: BTreeSet<(NodeIndex, At)>,
     /// Which kind of a node's shares was revealed under a context.
     revealed: BTreeMap<(Digest, NodeIndex), &'static str>,
@@ -44,7 +44,7 @@ impl Checks {
         }
     }
 
-    /// The aggregator opened an attempt.
+    /// Records that the aggregator started an attempt.
     pub fn attempt(&mut self, start: &RoundStart) {
         let at = (start.view.round, start.view.attempt);
         let other = self.attempts.values().any(|known| *known == at);
@@ -52,13 +52,13 @@ impl Checks {
         self.attempts.insert(start.context, at);
     }
 
-    /// A node hands a vector in.
+    /// Records a node's input vector.
     pub fn vector(&mut self, node: NodeIndex, ctx: Digest, x: Vec<u32>) {
         let first = self.vectors.insert((node, ctx), x).is_none();
         self.hold(first, || format!("node {node} hands in two vectors under one context"));
     }
 
-    /// A sum came out, at a node or (`None`) at the aggregator.
+    /// Checks a sum that was unmasked at a node, or at the aggregator (`None`).
     pub fn opened(
         &mut self,
         at: Option<NodeIndex>,
@@ -133,21 +133,21 @@ impl Checks {
         }
     }
 
-    /// A result is certified somewhere.
+    /// Records that a party holds a certified result.
     pub fn certified(&mut self, round: u32, certificate: &ResultQc) {
         let digest = certificate.digest();
         let known = *self.certified.entry(round).or_insert(digest);
         self.hold(known == digest, || format!("two certified results of round {round}"));
     }
 
-    /// The aggregator names a node. Only one silence is a breach in itself: whoever
-    /// does not open its coin could be choosing among graphs.
+    /// Checks an eviction. The only silence that justifies one is an unrevealed coin, because that node could be
+    /// choosing among graphs.
     pub fn evicted(&mut self, node: NodeIndex, why: &str) {
         let silence = why == "it did not open its coin for the graph";
         self.hold(silence, || format!("an honest node is blamed: node {node} {why}"));
     }
 
-    /// A node refuses to go on. Everybody is honest, so nobody may be named.
+    /// Checks a node's fault. All parties are honest, so none may be blamed.
     pub fn fault(&mut self, who: &str, fault: &Fault) {
         self.hold(false, || format!("{who} refuses to go on: {fault}"));
     }
@@ -157,12 +157,12 @@ impl Checks {
         self.certified.len()
     }
 
-    /// How many uploads left, over all nodes and attempts.
+    /// Returns the number of uploads sent, over all nodes and attempts.
     pub fn uploads(&self) -> usize {
         self.uploads.len()
     }
 
-    /// Something else that must not be.
+    /// Records any other violation.
     pub fn never(&mut self, what: String) {
         self.hold(false, || what);
     }

@@ -26,7 +26,7 @@ impl World {
 
     pub fn epoch_goes_on(&mut self, node: NodeIndex, message: ServerMessage) {
         let host = self.host(node);
-        // Of a set-up that has started over since.
+        // The message belongs to a setup that has since restarted.
         if message.context() != host.keying_context {
             return;
         }

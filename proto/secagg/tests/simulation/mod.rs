@@ -1,6 +1,6 @@
 //! One aggregator and its nodes in a world of slow, breaking and repeating
 //! connections and of processes that crash: whatever happens, a round ends with the
-//! exact sum or with a named reason, and nothing is ever said or charged twice.
+//! exact sum or with a named reason, and nothing is ever sent or charged twice.
 //!
 //! One number drives everything: delays, breaks, partitions that heal or do not,
 //! repeated frames, crashes of nodes and of the aggregator before and after every
@@ -25,7 +25,7 @@
 //! The first runs that many seeds (150 by default), the second replays one and prints
 //! its events. A run that fails prints the command that replays it.
 //!
-//! What the simulation once found stands at the end as tests of its own. Every seed repeats
+//! Regression tests for failures that the simulation found are at the end. Every seed repeats
 //! frames of every kind, also turns, uploads and pieces of the sum.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
@@ -101,7 +101,7 @@ fn seeds() {
     println!(
         "{seeds} seeds: {done} ran to their end, {certified} rounds certified, {uploads} uploads, {crashes} crashes"
     );
-    // The plans are worth something: most things happen, and not everything fails.
+    // Check that the random plans are useful: most kinds of event occur, and not every run fails.
     if seeds >= 100 {
         assert!(done > seeds / 3 && done < seeds && crashes > seeds / 4 && certified > seeds);
     }
@@ -171,7 +171,7 @@ fn a_crash_at_every_durable_step() {
     let mut points = Vec::new();
     for kind in of_node {
         points.push((node, Step::Message(kind), When::Before));
-        // An upload is not stored: there is no moment between a record and its leaving.
+        // Uploads are not persisted, so there is no crash point between persisting and sending.
         if !matches!(kind, Kind::MaskedChunk | Kind::MaskedDone) {
             points.push((node, Step::Message(kind), When::After));
         }
@@ -188,13 +188,13 @@ fn a_crash_at_every_durable_step() {
         points.push((Who::Aggregator, Step::Facts, when));
     }
     for (number, point) in points.into_iter().enumerate() {
-        // Once the others can go on alone, once they need everybody.
+        // With a floor of 4 the other nodes can continue alone; with 5 they need every node.
         for floor in [4, 5] {
             let mut plan = Plan::calm(number as u64);
             plan.thresholds.u_min = floor;
             let world = run(Plan { crash_at: Some(point), ..plan });
             assert_eq!(world.crashes, 1, "{point:?} is never reached");
-            // Everybody comes back and there are attempts left: nothing is lost.
+            // All parties restart and attempts remain, so no round is lost.
             assert_eq!(world.ending, Some(Ending::Done), "{point:?}");
             assert_eq!(world.checks.rounds(), 2, "{point:?}");
         }
@@ -246,7 +246,7 @@ fn every_frame_may_be_repeated() {
 }
 
 /// A sparse graph in which as many nodes are missing as the quorum allows: some node
-/// is left with too few holders of its shares. Nobody is to blame for that.
+/// is left with too few holders of its shares. No party is to blame for that.
 #[test]
 fn a_sparse_graph_with_many_missing_nodes_blames_nobody() {
     let found = violations(|seed| {

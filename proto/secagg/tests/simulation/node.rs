@@ -1,5 +1,5 @@
-//! A node's driver and its disk: what it stores before what leaves, and what it
-//! still has after a crash. It trusts its disk and nobody else.
+//! A simulated node's driver and disk. The driver persists before it sends, and recovers from its disk alone after a
+//! crash.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::plan::{Driver, Plan, Step, When, Who, pick};
 use super::world::{Event, Frame, Payload, Session, Work, World, decode_server};
 use crate::common::{Keying, lanes, words};
 
-/// What survives a crash.
+/// The durable state, which survives a crash.
 #[derive(Default)]
 pub struct Disk {
     pub epoch: Option<Vec<u8>>,
@@ -27,7 +27,7 @@ pub struct Disk {
     pub results: Results,
 }
 
-/// Where the job stands, as certified.
+/// The job's certified progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Results {
     /// The round that comes next.
@@ -47,7 +47,7 @@ impl Results {
         Self { round: round + 1, state: certificate.state_hash, previous: certificate.digest() }
     }
 
-    /// What the party believes about an attempt of the next round.
+    /// Returns the party's view of an attempt of the next round.
     pub fn view(&self, plan: &Plan, attempt: u16) -> RoundView {
         RoundView {
             round: self.round,
@@ -75,7 +75,7 @@ pub struct Open {
     pub sum: Option<Lanes>,
 }
 
-/// A node's process, its disk beside it.
+/// A simulated node process and its disk.
 pub struct NodeHost {
     pub config: NodeConfig,
     pub up: bool,
@@ -184,7 +184,7 @@ impl World {
         let host = self.host(node);
         let same = host.open.as_ref().is_some_and(|open| open.at == at);
         let Some(epoch) = &mut host.epoch else { return };
-        // A repetition, or of an attempt that is spent.
+        // The message is a duplicate, or belongs to a spent attempt.
         if same || epoch.last_spent().is_some_and(|last| last >= at) {
             return;
         }
@@ -317,7 +317,7 @@ impl World {
         }
     }
 
-    /// The upload goes out as long as the connection it began on stands.
+    /// Sends the upload for as long as its original connection stays open.
     fn upload(&mut self, node: NodeIndex, upload: impl Iterator<Item = NodeMessage>) {
         for message in upload {
             if !self.links[usize::from(node.0)].connected {

@@ -1,5 +1,4 @@
-//! What the aggregator's driver does with what its machines give out: store, send,
-//! compute the state, go on. It knows no node.
+//! The simulated aggregator's handling of state machine outputs: persist, send, compute the state and continue.
 
 use tributary_secagg::messages::Kind;
 use tributary_secagg::{NodeIndex, NodeSet, ResultQc, ServerMessage, ServerOutput, ServerPhase};
@@ -50,7 +49,7 @@ impl World {
         self.settle(sent);
     }
 
-    /// What follows from where the machine stands now.
+    /// Takes the action that the state machine's current phase requires.
     fn settle(&mut self, sent: bool) {
         let life = self.aggregator.life;
         match &self.aggregator.activity {
@@ -100,7 +99,7 @@ impl World {
         disk.attempt = 0;
     }
 
-    /// Stores; false if the aggregator crashed before or after.
+    /// Persists a step. Returns false if the aggregator crashed just before or after.
     fn store_at_aggregator(&mut self, step: Step, what: impl FnOnce(&mut Disk)) -> bool {
         if self.crashes_here(Who::Aggregator, step, When::Before) {
             self.crash_aggregator();

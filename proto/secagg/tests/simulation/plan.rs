@@ -1,5 +1,4 @@
-//! What a run does, drawn from one number: the parties, the rounds, and how often
-//! what goes wrong. It knows neither machines nor the event queue.
+//! The plan of a simulation run, derived from a seed: the parties, the rounds and the fault rates.
 
 use rand_chacha::ChaCha20Rng;
 use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
@@ -16,14 +15,14 @@ pub fn chance(rng: &mut ChaCha20Rng, parts: u64) -> bool {
     rng.next_u64() % 10_000 < parts
 }
 
-/// Who crashes.
+/// The party that crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Who {
     Node(NodeIndex),
     Aggregator,
 }
 
-/// A point at which something becomes durable before what follows it leaves.
+/// A point at which state is persisted before a message is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// Before this message.
@@ -36,18 +35,18 @@ pub enum Step {
     Facts,
 }
 
-/// Where exactly.
+/// The moment of a crash within a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum When {
     /// Nothing was stored yet.
     Before,
-    /// It is stored and nothing has left.
+    /// The step is persisted, but nothing has been sent.
     After,
-    /// It has left for some receivers and not for all.
+    /// The message has been sent to only some of its recipients.
     Midway,
 }
 
-/// How a driver keeps the durable rules.
+/// Whether a driver follows the durability rules, or how it breaks them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Driver {
     Sound,
@@ -57,7 +56,7 @@ pub enum Driver {
     RestoresOldBackup,
 }
 
-/// How often what goes wrong; chances in parts of ten thousand.
+/// Fault rates and timings. Probabilities are in parts per ten thousand.
 #[derive(Debug, Clone)]
 pub struct Faults {
     /// Longest delay of a frame.
@@ -66,25 +65,25 @@ pub struct Faults {
     pub work: u64,
     /// A node that takes ten times as long.
     pub slow: Option<NodeIndex>,
-    /// Per frame: a connection (or those of a group) breaks.
+    /// Chance per frame that a connection, or a group of connections, breaks.
     pub breaks: u64,
-    /// Per break or crash: it is for good.
+    /// Probability that a disconnect or crash is permanent.
     pub lasting: u64,
-    /// Per frame: it arrives twice.
+    /// Chance per frame that it is duplicated.
     pub twice: u64,
-    /// Frames before the known one that a resend begins with, at most.
+    /// Maximum number of already received frames that a resend repeats.
     pub overlap: u64,
-    /// Per durable step of a node.
+    /// Chance of a crash per durable step of a node.
     pub crash: u64,
-    /// Per durable step of the aggregator.
+    /// Chance of a crash per durable step of the aggregator.
     pub aggregator_crash: u64,
-    /// Length of a phase.
+    /// Timeout of a phase.
     pub timeout: u64,
     /// How long the aggregator waits for a node to come back.
     pub patience: u64,
 }
 
-/// A run.
+/// The parameters of one simulation run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub seed: u64,
@@ -103,7 +102,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The run of a seed. Every 25th has the sparse graph.
+    /// Derives a plan from a seed. Every 25th uses the sparse graph.
     pub fn of(seed: u64) -> Self {
         let mut rng = ChaCha20Rng::seed_from_u64(seed);
         let rng = &mut rng;
@@ -146,7 +145,7 @@ impl Plan {
         }
     }
 
-    /// A run in which nothing goes wrong by itself.
+    /// Returns a plan without random faults.
     pub fn calm(seed: u64) -> Self {
         let thresholds = Thresholds::complete_graph(5, 0.0, 0.2, 4).unwrap();
         let faults = Faults {

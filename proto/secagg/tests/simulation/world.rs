@@ -1,6 +1,5 @@
-//! The event queue and the network: one ordered stream per node, which breaks as a
-//! whole. What is in flight then is lost; after a reconnect both ends send again
-//! what the other has not counted, and some frames before that. It knows no phase.
+//! The event queue and the simulated network, with one ordered stream per node. A disconnect loses the frames in
+//! flight. After a reconnect both ends resend the unacknowledged frames, and some earlier ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,15 +13,15 @@ use super::checks::{At, Checks};
 use super::node::NodeHost;
 use super::plan::{Plan, Step, When, Who, chance, pick};
 
-/// What frames belong to: the set-up of an epoch or one attempt.
+/// The scope of a frame: an epoch setup or an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Session {
     Epoch(u32),
     Attempt(At),
 }
 
-/// What travels. `place` counts the frames of a session; all are stored for a resend, also
-/// turns and uploads, which a sparing program would make again.
+/// A frame in transit. `place` is its sequence number in the session. All frames are stored for resending, including
+/// turns and uploads, which a real driver would regenerate.
 #[derive(Clone)]
 pub struct Frame {
     pub session: Session,
@@ -38,7 +37,7 @@ pub enum Payload {
     CatchUp { round: u32, certificate: Vec<u8> },
 }
 
-/// What a node's own program does, later.
+/// Deferred work of a node's driver.
 #[derive(Debug, Clone, Copy)]
 pub enum Work {
     Vector,
@@ -46,7 +45,7 @@ pub enum Work {
     State,
 }
 
-/// What happens.
+/// A simulation event.
 pub enum Event {
     ToNode { node: NodeIndex, connection: u32, frame: Frame },
     ToAggregator { node: NodeIndex, connection: u32, frame: Frame },
@@ -75,11 +74,11 @@ pub struct Link {
 pub enum Ending {
     /// Every round is certified.
     Done,
-    /// Named: no further attempt, epoch or node.
+    /// The run stopped for the given reason: it ran out of attempts, epochs or nodes.
     Stopped(String),
 }
 
-/// Everything.
+/// The complete state of a simulation.
 pub struct World {
     pub plan: Plan,
     pub limits: Limits,
@@ -226,7 +225,7 @@ impl World {
         }
     }
 
-    /// Whether a frame's connection still stands; now and then it breaks just here.
+    /// Whether a frame's connection is still open. This call may break it at random.
     fn arrives(&mut self, node: NodeIndex, connection: u32) -> bool {
         let link = &self.links[usize::from(node.0)];
         if !link.connected || link.connection != connection {
@@ -235,7 +234,7 @@ impl World {
         if !chance(&mut self.rng, self.plan.faults.breaks) {
             return true;
         }
-        // Alone, or with all nodes of the same half.
+        // The node disconnects alone, or with all nodes of its partition.
         let group = chance(&mut self.rng, 2000);
         let half = self.rng.next_u64();
         for other in 0..self.plan.thresholds.n {
@@ -246,7 +245,7 @@ impl World {
         false
     }
 
-    /// A connection breaks, and heals unless it is for good.
+    /// A connection breaks, and heals unless it is permanent.
     fn cut(&mut self, node: NodeIndex) {
         self.links[usize::from(node.0)].cut = true;
         self.disconnect(node);
@@ -270,7 +269,7 @@ impl World {
         self.later(patience, Event::GiveUp { node, connection, life });
     }
 
-    /// A node connects and says how far it is.
+    /// Connects a node, which reports its progress.
     pub fn join(&mut self, node: NodeIndex) {
         let up = self.nodes[usize::from(node.0)].up && self.aggregator.up;
         let link = &mut self.links[usize::from(node.0)];
@@ -356,7 +355,7 @@ impl World {
         (delay, chance(&mut self.rng, self.plan.faults.twice))
     }
 
-    /// Restarts `who` after a while, unless the crash was for good.
+    /// Restarts `who` after a while, unless the crash was permanent.
     pub fn comes_back(&mut self, who: Who) {
         let for_good =
             matches!(who, Who::Node(_)) && chance(&mut self.rng, self.plan.faults.lasting);

@@ -1,4 +1,4 @@
-//! Known answers of protocol version 3, for whoever writes another implementation.
+//! Known answers of protocol version 3, for authors of other implementations.
 //!
 //! `tests/vectors/secagg-v3.json` at the root of the repository is made here and compared on every
 //! run; `TRIBUTARY_REGENERATE=1` writes it. Whatever is private in the crate is seen one level up:
@@ -25,7 +25,7 @@ use frames::{hello, hello_fields};
 
 const N: u16 = 5;
 
-// JSON, as far as it is needed.
+// A minimal JSON writer.
 
 fn text(value: impl Display) -> String {
     format!("\"{value}\"")

@@ -15,7 +15,7 @@ use super::{view, view_fields, words};
 
 const MAX_ATTEMPTS: u16 = 4;
 
-/// What is played: the graph, the width, and which node says nothing from which message on.
+/// A test case: the graph, the lane width, and the message at which one node drops out.
 struct Case {
     thresholds: Thresholds,
     coin: Digest,
@@ -36,14 +36,14 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-/// A round as it was played.
+/// The transcript of a round.
 struct Played {
     roster: Roster,
     coin: Digest,
     entry: String,
-    /// What every node sent.
+    /// The messages that each node sent.
     sent: BTreeMap<(NodeIndex, Kind), NodeMessage>,
-    /// What every node was sent.
+    /// The messages that each node received.
     received: BTreeMap<(NodeIndex, Kind), ServerMessage>,
 }
 
@@ -51,7 +51,7 @@ pub fn rounds() -> Vec<String> {
     cases().iter().map(|case| play(case).entry).collect()
 }
 
-/// The first link between two nodes.
+/// Returns the initial chain key of two nodes.
 fn link(one: u16, other: u16) -> [u8; 32] {
     let (low, high) = (one.min(other), one.max(other));
     hash("test chain", &[&low.to_le_bytes(), &high.to_le_bytes()]).0
@@ -222,7 +222,7 @@ fn frame(way: &str, node: NodeIndex, bytes: &[u8]) -> String {
     object([(way, number(node)), ("frame", hx(bytes))])
 }
 
-/// Evidence of every kind, good and worthless.
+/// Returns valid and invalid evidence of every kind.
 pub fn evidence() -> Vec<String> {
     let cases = cases();
     let mut entries = Vec::new();

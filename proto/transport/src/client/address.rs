@@ -1,12 +1,12 @@
-//! Where an aggregator is: `https://host:port`, or several of these with commas between them for an aggregator that runs
-//! as several processes. Resolves no name.
+//! Parsing of aggregator endpoints: `https://host:port`, or a comma-separated list of these for a cluster. No names are
+//! resolved here.
 
 use http::Uri;
 use rustls_pki_types::ServerName;
 
 use crate::error::TransportError;
 
-/// Addresses that one aggregator may be given.
+/// Maximum number of addresses in an endpoint.
 const MOST: usize = 16;
 
 /// One address.
@@ -15,7 +15,7 @@ pub(crate) struct Address {
     /// A name, or an IP address without brackets.
     pub(crate) host: String,
     pub(crate) port: u16,
-    /// What the server's certificate has to name.
+    /// The name that the server's certificate must contain.
     pub(crate) name: ServerName<'static>,
 }
 
@@ -27,7 +27,7 @@ impl Address {
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
-    /// Of `https://host:port`, which may end in a slash.
+    /// Parses `https://host:port`, with an optional trailing slash.
     fn parse(text: &str) -> Result<Self, &'static str> {
         let uri: Uri = text.parse().map_err(|_| "it cannot be parsed")?;
         if uri.scheme_str() != Some("https") {
@@ -48,12 +48,12 @@ impl Address {
     }
 }
 
-/// Each address of a text, as it is written.
+/// Splits an endpoint into its addresses, without validating them.
 pub fn each(endpoint: &str) -> impl Iterator<Item = &str> {
     endpoint.split(',').map(str::trim)
 }
 
-/// Checks that a text names an aggregator.
+/// Validates the syntax of an endpoint.
 ///
 /// # Errors
 /// [`TransportError::Endpoint`].
@@ -61,7 +61,7 @@ pub fn check(endpoint: &str) -> Result<(), TransportError> {
     parse(endpoint).map(drop)
 }
 
-/// The addresses of a text, at least one, in their order.
+/// Parses an endpoint into one or more addresses, in order.
 pub(crate) fn parse(endpoint: &str) -> Result<Vec<Address>, TransportError> {
     let invalid =
         |text: &str, problem| TransportError::Endpoint { endpoint: text.to_owned(), problem };

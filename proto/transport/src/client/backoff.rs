@@ -2,7 +2,7 @@
 //! `[0, min(cap, base * 2^n)]`, so that nodes which lost one aggregator do not return in step.
 //! (Full jitter as in Brooker, "Exponential Backoff And Jitter", AWS Architecture Blog 2015.)
 //!
-//! It knows no clock and draws from the generator that it is given.
+//! The caller supplies the random generator and does the waiting.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl Backoff {
         ceiling.mul_f64(fraction)
     }
 
-    /// The operation worked: the next failure starts over.
+    /// Resets the delay after a success.
     pub fn reset(&mut self) {
         self.failures = 0;
     }

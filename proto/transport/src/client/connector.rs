@@ -1,9 +1,8 @@
-//! One connection attempt of a node: TCP, TLS, and the server's first bytes, at every address of the aggregator side by
-//! side. The first to get that far wins: a process that is frozen still takes TCP connections.
+//! One connection attempt: TCP, TLS and the server's first bytes, raced across all addresses of the aggregator. The
+//! first to complete all three wins, because a frozen process still accepts TCP connections.
 //!
-//! In TLS 1.3 the client's handshake is over before the server has looked at the client's
-//! certificate. An HTTP/2 server speaks first (its settings), so waiting for one byte tells
-//! whether we were let in, and if not, the alert says why.
+//! In TLS 1.3 the client finishes its handshake before the server has verified the client's certificate. An HTTP/2
+//! server sends its settings first, so one received byte confirms acceptance. Otherwise the alert gives the reason.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -25,16 +24,16 @@ use crate::client::proxy::Proxy;
 use crate::error::{Step, TransportError};
 use crate::socket;
 
-/// Tries of every address after a silence: a balancer or a proxy may lead to the frozen process again.
+/// Tries per address after a connection went silent. A load balancer or proxy may route to the frozen process again.
 const TRIES: usize = 4;
-/// How long each of them is alone.
+/// Delay between the starts of those tries.
 const TRY_ALONE: Duration = Duration::from_secs(1);
 
 /// Everything an attempt needs; a channel keeps it for reconnecting.
 pub(crate) struct Connector {
     pub(crate) addresses: Vec<Address>,
     pub(crate) config: Arc<ClientConfig>,
-    /// End of our own certificate, for errors.
+    /// Expiry of the client's certificate, for error messages.
     pub(crate) own_not_after: Option<SystemTime>,
     pub(crate) options: ClientOptions,
 }
@@ -59,7 +58,7 @@ impl Connector {
         race(attempts, STAGGER).await.map_err(TransportError::of_all)
     }
 
-    /// At any IP address of one host.
+    /// Races connections to all IP addresses of one host.
     async fn at(self: Arc<Self>, to: Address) -> Result<Admitted, TransportError> {
         if let Some(proxy) = &self.options.proxy
             && proxy.leads_to(&to.host, to.port)
@@ -93,7 +92,7 @@ impl Connector {
         self.tls(stream, &to, Some(peer)).await
     }
 
-    /// A step on the way to a TCP connection, within its time.
+    /// Runs name resolution or a TCP connect under the connect timeout.
     async fn tcp_step<T>(
         &self,
         endpoint: &str,
@@ -156,7 +155,7 @@ impl Connector {
     }
 }
 
-/// `host:port`, and what a name stood for.
+/// Formats `host:port`, with the resolved IP addresses if the host is a name.
 fn named(to: &Address, peers: &[SocketAddr]) -> String {
     let is_name = to.host.parse::<IpAddr>().is_err();
     dial::named(&to.authority(), if is_name { peers } else { &[] })

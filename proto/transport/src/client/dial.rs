@@ -1,5 +1,5 @@
-//! Several addresses, some of which may be dead: they are tried side by side, each a little after the one before, and
-//! the first that answers wins (RFC 8305).
+//! Happy Eyeballs (RFC 8305): staggered, concurrent connection attempts to several addresses, of which the first
+//! success wins.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -9,11 +9,11 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// How long an address is alone before the next one joins in (RFC 8305, section 5).
+/// Delay before the next address is tried (RFC 8305, section 5).
 pub(crate) const STAGGER: Duration = Duration::from_millis(250);
 
-/// Connects to a host, which is a name or an address without brackets. `tried` gets the addresses of a
-/// name, also where the caller's patience ends first.
+/// Connects to a host name, or an IP address without brackets. `tried` receives the resolved addresses of a name, even
+/// if the caller times out while connecting.
 pub(crate) async fn connect(
     host: &str,
     port: u16,
@@ -32,14 +32,14 @@ pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
     if found.is_empty() { Err(all_failed(&[])) } else { Ok(interleaved(found)) }
 }
 
-/// What the first attempt gives that succeeds, or else every error. The next one begins when one fails, or after `stagger`.
+/// Returns the first successful result, or all errors. Each attempt starts when another fails, or after `stagger`.
 pub(crate) async fn race<T, E, F>(attempts: Vec<F>, stagger: Duration) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>> + Send + 'static,
     T: Send + 'static,
     E: Send + 'static,
 {
-    // Attempts that are still under way end with this.
+    // Dropping this set cancels the remaining attempts.
     let mut running = JoinSet::new();
     let mut failed = Vec::new();
     let mut waiting = attempts.into_iter();
@@ -64,7 +64,7 @@ pub(crate) fn named(host: &str, tried: &[SocketAddr]) -> String {
     if tried.is_empty() { host.to_owned() } else { format!("{host} (tried {})", tried.join(", ")) }
 }
 
-/// The resolver's order with the families taking turns, its first choice first (RFC 8305, section 4).
+/// Interleaves the address families, starting with the resolver's first choice (RFC 8305, section 4).
 fn interleaved(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let first = found.first().is_some_and(SocketAddr::is_ipv6);
     let (favoured, other): (Vec<_>, Vec<_>) =
@@ -88,7 +88,7 @@ async fn connect_to(address: SocketAddr) -> Result<TcpStream, (SocketAddr, io::E
     TcpStream::connect(address).await.map_err(|error| (address, error))
 }
 
-/// What every address said.
+/// Combines the errors of all addresses.
 fn all_failed(failed: &[(SocketAddr, io::Error)]) -> io::Error {
     if failed.is_empty() {
         return io::Error::new(io::ErrorKind::NotFound, "the name has no address");
@@ -109,7 +109,7 @@ mod tests {
         text.iter().map(|a| a.parse().unwrap()).collect()
     }
 
-    /// An address of this test's own where nobody listens any more.
+    /// Returns a local address whose listener has been closed.
     async fn deserted() -> SocketAddr {
         TcpListener::bind(("127.0.0.1", 0)).await.unwrap().local_addr().unwrap()
     }
@@ -124,8 +124,8 @@ mod tests {
         assert!(interleaved(Vec::new()).is_empty());
     }
 
-    /// An address that takes a connection's first packet and never answers, as long as the rest is kept;
-    /// none where the system answers all the same.
+    /// Returns an address that never answers a connection attempt while the other returned values are alive; `None` if
+    /// the system answers anyway.
     async fn silent() -> Option<(SocketAddr, Socket, Vec<TcpStream>)> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();

@@ -1,8 +1,8 @@
-//! Noticing an aggregator that is frozen, or a line that is dead, while the connection stands.
+//! Detection of a frozen aggregator or a dead link on an open connection.
 //!
-//! Any byte that arrives is a sign of life, so a slow download is none of that. The answer to a ping is not enough: on a
-//! slow line the ping waits behind the whole upload. So a node asks for a *pulse*, empty frames in its session. An
-//! aggregator that sends none gets the longer patience.
+//! Any received byte counts as a sign of life, so a slow download is not a failure. Ping replies alone are
+//! insufficient, because on a slow link a ping queues behind the whole upload. A node therefore requests a *pulse*: a
+//! heartbeat of empty frames in its session. An aggregator without a pulse gets a longer timeout.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,12 +15,12 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-/// Bytes that are read at a time while a write waits.
+/// Bytes per read while a write is blocked.
 const PIECE: usize = 4 * 1024;
-/// Bytes that may be read so, and not be taken.
+/// Maximum number of bytes buffered by those reads.
 const AHEAD: usize = 256 * 1024;
 
-/// What the connections to one aggregator have learnt about it. Clones share it.
+/// Liveness state shared by all connections to one aggregator. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Liveness(Arc<Learnt>);
 
@@ -30,16 +30,16 @@ struct Learnt {
     silent: Mutex<Option<Place>>,
 }
 
-/// Where a connection leads.
+/// The destination of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Place {
     /// `host:port`.
     pub(crate) authority: String,
-    /// Which of the host's addresses; a proxy does not tell.
+    /// The IP address, which is unknown when connecting through a proxy.
     pub(crate) peer: Option<SocketAddr>,
 }
 
-/// How long a silence may last.
+/// Limits on silence, with and without a heartbeat.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Patience {
     pub(crate) with_pulse: Duration,
@@ -51,7 +51,7 @@ impl Liveness {
         self.0.has_pulse.store(has_pulse, Ordering::Relaxed);
     }
 
-    /// The place that fell silent, if no connection was made since.
+    /// Returns the destination that went silent, unless a connection has succeeded since.
     pub(crate) fn silent(&self) -> Option<Place> {
         self.0.silent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -68,9 +68,9 @@ pub(crate) struct Watched<S> {
     liveness: Liveness,
     patience: Patience,
     heard: Instant,
-    /// Set anew only when it rings: a read costs no timer.
+    /// Reset only when it fires, so that reads do not touch the timer.
     alarm: Pin<Box<Sleep>>,
-    /// What was read while a write waited.
+    /// Bytes that were read while a write was blocked.
     ahead: Vec<u8>,
 }
 
@@ -91,17 +91,18 @@ impl<S: AsyncRead + Unpin> Watched<S> {
             if left.is_zero() {
                 let text = format!("{}: no sign of life for {limit:?}", self.place.authority);
                 if self.liveness.silent().as_ref() != Some(&self.place) {
-                    tracing::warn!("{text}; the aggregator is frozen, or the line is dead");
+                    tracing::warn!("{text}; the aggregator is frozen, or the connection is broken");
                     self.liveness.set_silent(Some(self.place.clone()));
                 }
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));
             }
-            // A pulse may be agreed on meanwhile.
+            // Check again soon, because a heartbeat may be negotiated in the meantime.
             self.alarm.as_mut().reset(Instant::now() + left.min(with_pulse / 4));
         }
     }
 
-    /// Watches a write that waits. HTTP/2 may read nothing until it is through, so this listens in its place.
+    /// Monitors a blocked write. HTTP/2 may not read until the write completes, so this reads ahead to detect signs of
+    /// life.
     fn written(
         &mut self,
         cx: &mut Context<'_>,
@@ -121,7 +122,7 @@ impl<S: AsyncRead + Unpin> Watched<S> {
                 }
                 self.ahead.extend_from_slice(buf.filled());
                 self.heard = Instant::now();
-                // For whoever waits to read.
+                // Wake the pending reader.
                 cx.waker().wake_by_ref();
             }
         }
@@ -189,7 +190,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_millis(400);
 
-    /// Our end and theirs, of a line that holds 16 bytes.
+    /// Returns both ends of an in-memory stream with a 16-byte buffer.
     fn line(liveness: &Liveness) -> (Watched<DuplexStream>, DuplexStream) {
         let (ours, theirs) = duplex(16);
         let place = Place { authority: "a:1".into(), peer: None };

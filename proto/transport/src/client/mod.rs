@@ -1,7 +1,7 @@
-//! A node's channel to the aggregator. The channel reconnects by itself when it is used again;
-//! when and how often to try is the caller's business ([`crate::Backoff`]).
+//! A client's channel to the aggregator. The channel reconnects on its next use, and the caller decides when to retry
+//! ([`crate::Backoff`]).
 //!
-//! Wherever an `endpoint` is asked for it may have [several addresses](crate::client::address).
+//! Every `endpoint` parameter may list [several addresses](crate::client::address).
 
 pub mod address;
 pub mod backoff;
@@ -34,7 +34,8 @@ const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Largest HTTP/2 frame that the aggregator may send: sums come in few frames.
 const FRAME_BYTES: u32 = 256 * 1024;
 
-/// HTTP/2's own patience with a ping, which it loses while other bytes still arrive. [`Liveness`] judges in its place.
+/// HTTP/2's ping timeout, effectively disabled because it can expire while other bytes still arrive. [`Liveness`]
+/// detects dead connections instead.
 const PING_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Settings of a node's connections.
@@ -42,19 +43,19 @@ const PING_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 pub struct ClientOptions {
     /// The federation's trust domain.
     pub trust_domain: TrustDomain,
-    /// The way out, if it is not a direct one.
+    /// The HTTP proxy, or `None` for direct connections.
     pub proxy: Option<Proxy>,
     /// Limit for name resolution and TCP.
     pub connect_timeout: Duration,
     /// Limit for the TLS handshake.
     pub handshake_timeout: Duration,
-    /// HTTP/2 ping interval, also while nothing is going on.
+    /// HTTP/2 ping interval, also on idle connections.
     pub keep_alive_interval: Duration,
-    /// An aggregator that sends not a byte for this long after a ping was due is gone.
+    /// The connection is considered dead if no byte arrives for this long after a ping was due.
     pub keep_alive_timeout: Duration,
-    /// One that sends signs of life in a [session](crate::ServerFrames) is gone after this long without a byte.
+    /// The shorter limit on silence for an aggregator that sends heartbeats in a [session](crate::ServerFrames).
     pub silence_limit: Duration,
-    /// What earlier connections have learnt: keep the options for the next one.
+    /// Liveness state from earlier connections. Reuse the options when reconnecting, so that it is kept.
     pub liveness: Liveness,
 }
 
@@ -74,8 +75,8 @@ impl Default for ClientOptions {
 }
 
 impl ClientOptions {
-    /// The usual settings with the way to an aggregator: the proxy that is configured, if any, or else
-    /// what this process's environment says ([`Proxy::choose`]).
+    /// Returns the default options for an endpoint, with the configured proxy or else the one from the environment
+    /// ([`Proxy::choose`]).
     ///
     /// # Errors
     /// [`ProxyError`] if the proxy's address cannot be used.
@@ -139,7 +140,7 @@ async fn open(
     let config = Arc::new(config);
     let connector =
         Arc::new(Connector { addresses, config, own_not_after, options: options.clone() });
-    // TLS is the connector's business: tonic must not add its own because of the scheme.
+    // The connector handles TLS. The `http` scheme stops tonic from adding its own.
     Endpoint::from_shared(format!("http://{authority}"))
         .map_err(|_| invalid("it cannot be parsed"))?
         .origin(origin)

@@ -1,9 +1,10 @@
-//! The way out through an HTTP proxy: one `CONNECT`, after which the proxy passes bytes on. TLS is
-//! between node and aggregator all the same, so a proxy sees where to and how much, and nothing else.
+//! Tunnelling through an HTTP proxy with `CONNECT`. TLS remains end to end, so the proxy sees only the destination and
+//! the traffic volume.
 //!
-//! A proxy that opens TLS itself is refused by the handshake: its certificate is not the federation's.
+//! A TLS-intercepting proxy fails the handshake, because its certificate is not from the federation's CA.
 //!
-//! Not `hyper_util`'s `Tunnel`, which tells neither which answer a proxy gave nor which ways in it offers.
+//! `hyper_util`'s `Tunnel` is not used, because it reports neither the proxy's status code nor its authentication
+//! schemes.
 
 use std::fmt;
 use std::io;
@@ -21,21 +22,21 @@ use zeroize::Zeroizing;
 use crate::client::address;
 use crate::client::dial;
 
-/// Bytes that a proxy's answer may have.
+/// Maximum size of the proxy's response header.
 const ANSWER_BYTES: usize = 8 * 1024;
 
-/// A proxy's address, with a name and a password if it wants them.
+/// An HTTP proxy's address, with optional credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proxy {
     address: ProxyAddress,
-    /// Hosts that are reached without it.
+    /// Hosts that bypass the proxy.
     no_proxy: NoProxy,
 }
 
 impl Proxy {
-    /// The proxy for an aggregator: the one that is configured, or else what the environment names, as
-    /// curl reads it: `HTTPS_PROXY`, then `ALL_PROXY`, in small letters, too; none if `"none"` is
-    /// configured or `NO_PROXY` names every host. `variable` looks up the environment.
+    /// Selects the proxy for an endpoint: the configured one, or else `HTTPS_PROXY`, then `ALL_PROXY`, in upper or
+    /// lower case as curl reads them. Returns `None` if `"none"` is configured or `NO_PROXY` covers every host.
+    /// `variable` looks up an environment variable.
     ///
     /// # Errors
     /// [`ProxyError`] names where the address was found.
@@ -67,13 +68,13 @@ impl Proxy {
 
     fn new(address: ProxyAddress, no_proxy: NoProxy) -> Result<Self, ProxyError> {
         if address.uses_tls {
-            let problem = "only http:// proxies are spoken to (what passes is TLS anyway)";
+            let problem = "only http:// proxies are supported (the tunnel is encrypted with TLS anyway)";
             return Err(address.unusable(problem));
         }
         Ok(Self { address, no_proxy })
     }
 
-    /// Whether it is the way to one of the aggregator's addresses.
+    /// Returns whether connections to this address use the proxy.
     pub(crate) fn leads_to(&self, host: &str, port: u16) -> bool {
         !self.no_proxy.exempts(host, Some(port))
     }
@@ -81,7 +82,7 @@ impl Proxy {
     /// A connection to `authority` (`host:port`) through the proxy, whose own addresses go to `tried`.
     ///
     /// # Errors
-    /// What the proxy, or the way to it, says.
+    /// If the proxy is unreachable or refuses the tunnel.
     pub(crate) async fn connect(
         &self,
         authority: &str,
@@ -101,8 +102,8 @@ impl Proxy {
         match status(&answer) {
             Some(code) if (200..300).contains(&code) => Ok(stream),
             Some(407) if !others(&answer).is_empty() => Err(io::Error::other(format!(
-                "it lets people in by {} alone (407), and this program can only name a user and a password (Basic). \
-                 Have the proxy accept that, or let this address pass",
+                "it accepts only {} authentication (407), and this program supports only a user and a password \
+                 (Basic). Enable Basic on the proxy, or exempt this address",
                 others(&answer).join(" or ")
             ))),
             Some(407) if self.address.credentials.is_none() => {
@@ -132,7 +133,7 @@ async fn answer(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut answer = Vec::new();
     while !answer.ends_with(b"\r\n\r\n") {
         if answer.len() >= ANSWER_BYTES {
-            return Err(io::Error::other("its answer has no end"));
+            return Err(io::Error::other("its response header is too long"));
         }
         answer.push(stream.read_u8().await?);
     }
@@ -146,12 +147,12 @@ fn status(answer: &[u8]) -> Option<u16> {
     words.next()?.parse().ok()
 }
 
-/// The ways to prove who one is that a proxy offers, if a user with a password is none of them.
+/// Returns the authentication schemes that the proxy offers, or an empty list if Basic is among them.
 fn others(answer: &[u8]) -> Vec<String> {
     let answer = String::from_utf8_lossy(answer);
     let headers = answer.lines().filter_map(|line| line.split_once(':'));
     let offers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("proxy-authenticate"));
-    // Behind a comma stands another way, or a parameter of the same.
+    // A comma is followed by another scheme, or by a parameter of the same scheme.
     let words = offers.flat_map(|(_, ways)| ways.split(','));
     let words = words.filter_map(|way| way.split_whitespace().next());
     let is_name = |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');

@@ -13,12 +13,12 @@ use x509_parser::certificate::X509Certificate;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
 
-/// The seconds between which a certificate is valid.
+/// A certificate's validity period, inclusive at both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    /// First second.
+    /// Start of the validity period, inclusive.
     pub not_before: SystemTime,
-    /// Last second.
+    /// End of the validity period, inclusive.
     pub not_after: SystemTime,
 }
 
@@ -86,7 +86,7 @@ pub fn leaf_from_pem(pem: &str) -> Result<CertificateDer<'static>, CertificateFa
     from_pem(pem)?.into_iter().next().ok_or(CertificateFault::Pem)
 }
 
-/// When a certificate is valid.
+/// Returns a certificate's validity period.
 ///
 /// # Errors
 /// [`CertificateFault::Der`].
@@ -105,7 +105,7 @@ pub fn public_key(der: &[u8]) -> Result<Vec<u8>, CertificateFault> {
     Ok(parse(der)?.public_key().raw.to_vec())
 }
 
-/// SHA-256 over the DER encoding of the subject's public key: what a certificate's key is known by.
+/// Returns the key's identifier: SHA-256 over the DER encoding of the subject's public key.
 ///
 /// # Errors
 /// [`CertificateFault::Der`].
@@ -123,7 +123,7 @@ pub fn serial(der: &[u8]) -> Result<String, CertificateFault> {
     Ok(hex::encode(bytes.get(..bytes.len().min(20)).unwrap_or(bytes)))
 }
 
-/// A point in time as people read it, UTC.
+/// Formats a timestamp in UTC for display.
 pub fn utc(time: SystemTime) -> String {
     let seconds = match time.duration_since(UNIX_EPOCH) {
         Ok(after) => i64::try_from(after.as_secs()).unwrap_or(i64::MAX),
@@ -134,7 +134,7 @@ pub fn utc(time: SystemTime) -> String {
     tributary_value::calendar::utc(seconds)
 }
 
-/// An X.509 structure without anything behind it.
+/// Parses an X.509 certificate, rejecting trailing bytes.
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateFault> {
     match x509_parser::parse_x509_certificate(der) {
         Ok(([], certificate)) => Ok(certificate),

@@ -1,7 +1,7 @@
-//! What proves who a party is: a private key, its certificate chain and, for a node, the authority
-//! it trusts. In memory as PEM, in a data folder as files.
+//! TLS credentials: a private key, its certificate chain and, for a node, the trusted CAs. They are held as PEM in
+//! memory and as files in a data directory.
 //!
-//! Knows nothing of connections; [`crate::pki::tls`] turns credentials into TLS settings.
+//! [`crate::pki::tls`] builds TLS configurations from them.
 
 use std::fmt;
 use std::path::Path;
@@ -46,12 +46,12 @@ pub enum CredentialsError {
     /// A file cannot be read or written.
     #[error(transparent)]
     File(#[from] FileError),
-    /// A certificate file holds none.
+    /// A certificate file contains no certificate.
     #[error("{file}: {fault}")]
     Certificate {
-        /// Which file.
+        /// The file name.
         file: &'static str,
-        /// What is wrong with it.
+        /// The parse error.
         fault: CertificateFault,
     },
     /// The key file holds no private key.
@@ -60,7 +60,7 @@ pub enum CredentialsError {
     /// The key is not the certificate's, or TLS cannot use it.
     #[error("{KEY} and {CHAIN} cannot be used together: {0}")]
     Mismatch(String),
-    /// The certificate does not say who it speaks for.
+    /// The certificate has no valid identity.
     #[error("{CHAIN}: {0}")]
     Identity(#[from] IdentityError),
 }
@@ -116,7 +116,7 @@ impl NodeCredentials {
         authority_fingerprints(&self.ca_pem)
     }
 
-    /// When the certificate ends.
+    /// Returns the certificate's expiry time.
     ///
     /// # Errors
     /// [`CredentialsError::Certificate`].
@@ -158,7 +158,7 @@ impl ServerCredentials {
         Ok(tributary_files::save_group(folder, GROUP, &entries)?)
     }
 
-    /// When the certificate ends.
+    /// Returns the certificate's expiry time.
     ///
     /// # Errors
     /// [`CredentialsError::Certificate`].
@@ -217,9 +217,9 @@ fn renewal_due(chain_pem: &str) -> Result<SystemTime, CredentialsError> {
     due(&leaf(chain_pem)?).map_err(in_chain)
 }
 
-/// When a certificate of the built-in authority should be renewed: after two thirds of its lifetime,
-/// or up to a twelfth of it sooner. How much sooner follows from the certificate itself, so that many
-/// members do not come at once and each keeps to one answer.
+/// Returns when a certificate from the built-in CA should be renewed: after two thirds of its lifetime, minus a jitter
+/// of up to one twelfth. The jitter spreads the members' renewals, and is derived from the certificate so that it is
+/// stable.
 ///
 /// # Errors
 /// [`CertificateFault::Der`].

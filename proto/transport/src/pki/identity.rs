@@ -1,4 +1,4 @@
-//! Who a certificate speaks for.
+//! Identities in certificates.
 //!
 //! A certificate of the federation names its holder by exactly one URI (SPIFFE): an agency by
 //! `spiffe://<trust domain>/agency/<name>`, a person by `spiffe://<trust domain>/role/<role>/<name>`,
@@ -19,7 +19,7 @@ use crate::pki::certificate;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrustDomain(String);
 
-/// A certificate that does not say who it speaks for.
+/// A certificate's identity is missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// Not a trust domain.
@@ -34,7 +34,7 @@ pub enum IdentityError {
         /// URIs found.
         found: usize,
     },
-    /// The URI is nobody of this federation.
+    /// The URI does not identify a member of this federation.
     #[error("the certificate is for {uri}, which is not a member of {trust_domain}")]
     NotAMember {
         /// The URI found, shortened.
@@ -48,7 +48,7 @@ pub enum IdentityError {
         /// The name expected.
         expected: String,
     },
-    /// Text that describes no name.
+    /// The text is not a valid `URI:` or `DNS:` name.
     #[error("{0:?} is not a name of a certificate: write URI:spiffe://... or DNS:host.example")]
     NameText(String),
     /// The URI is not the aggregator of this federation.
@@ -106,7 +106,7 @@ impl fmt::Display for TrustDomain {
     }
 }
 
-/// The member that a verified certificate of the federation's authority speaks for.
+/// Returns the member that a verified certificate from the federation's CA identifies.
 ///
 /// # Errors
 /// [`IdentityError::Unreadable`], [`IdentityError::UriCount`] or [`IdentityError::NotAMember`].
@@ -179,14 +179,14 @@ impl FromStr for ForeignName {
         };
         match text.split_once(':').ok_or_else(error)? {
             ("URI", uri) if plain(uri) && uri.contains("://") => Ok(Self::Uri(uri.to_owned())),
-            // A wildcard would be anybody's below it.
+            // A wildcard would cover every host in the domain.
             ("DNS", name) if plain(name) && !name.contains('*') => Ok(Self::Dns(name.to_owned())),
             _ => Err(error()),
         }
     }
 }
 
-/// Checks that a verified certificate speaks for the aggregator.
+/// Checks that a verified certificate identifies the aggregator.
 ///
 /// # Errors
 /// Any [`IdentityError`] but `NotAMember`.

@@ -1,8 +1,7 @@
-//! The aggregator's check of a member's certificate: webpki's full verification under the federation's
-//! authorities, or under the authority of one agency's own; then who it is; then whether it is refused.
+//! The aggregator's verification of client certificates. It validates the chain with webpki under the federation's CAs
+//! or an agency's own CA, identifies the member, and checks revocation.
 //!
-//! An authority outside the federation speaks for the agencies that name it and for nobody else, whatever
-//! it signs.
+//! An external CA can authenticate only the agencies that are registered with it, whatever it signs.
 
 use std::sync::Arc;
 
@@ -17,12 +16,12 @@ use crate::pki::foreign::{Foreign, ForeignAuthority, webpki};
 use crate::pki::identity::{self, TrustDomain};
 use crate::pki::revocation::{PeerCertificate, RevocationList};
 
-/// Whose certificates the aggregator accepts.
+/// The CAs from which the aggregator accepts client certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientAuthorities {
     /// The federation's authorities, PEM; two while one replaces the other.
     pub own_pem: String,
-    /// Those of agencies with their own. One that cannot be used refuses its agency and nobody else.
+    /// The agencies' own CAs. An unusable entry locks out only its own agency.
     pub foreign: Vec<ForeignAuthority>,
 }
 
@@ -32,8 +31,7 @@ impl From<&str> for ClientAuthorities {
     }
 }
 
-/// The check. Showing no certificate is allowed here; [`crate::access`] says what such a client may
-/// call.
+/// The client certificate verifier. It admits clients without a certificate, whose calls [`crate::access`] restricts.
 #[derive(Debug)]
 pub(crate) struct MemberVerifier {
     own: Arc<dyn ClientCertVerifier>,
@@ -57,7 +55,7 @@ impl MemberVerifier {
         Ok(Self { own, foreign, hints, trust_domain, revocations })
     }
 
-    /// Who shows this chain, whether refused or not.
+    /// Verifies a chain and identifies its member, without consulting the aggregator's revocations.
     pub(crate) fn identify(
         &self,
         leaf: &CertificateDer<'_>,
@@ -65,7 +63,7 @@ impl MemberVerifier {
         now: UnixTime,
     ) -> Result<(Member, PeerCertificate), Error> {
         let unreadable = |_| Error::InvalidCertificate(CertificateError::BadEncoding);
-        // The alert that follows from each error tells the node which one it was.
+        // Each error maps to a TLS alert, from which the node learns the cause.
         let nobody = |error: identity::IdentityError| {
             tracing::warn!(%error, "refused a certificate of a trusted authority");
             Error::from(CertificateError::ApplicationVerificationFailure)
@@ -78,7 +76,7 @@ impl MemberVerifier {
             Err(error) if is_unknown(&error) => error,
             Err(error) => return Err(error),
         };
-        // Agencies may share an authority: then the name in the certificate says whose it is.
+        // Agencies may share a CA, so the name in the certificate identifies the agency.
         let mut unnamed = None;
         for foreign in &self.foreign {
             match (foreign.verify(leaf, intermediates, now), foreign.name.check(leaf)) {
@@ -87,7 +85,7 @@ impl MemberVerifier {
                     return Ok((member, PeerCertificate::read(leaf, true).map_err(unreadable)?));
                 }
                 (Err(error), _) if is_unknown(&error) => {}
-                // Its own entry has the last word: another one must not let in what this one refuses.
+                // The agency's own entry is decisive: no other entry may admit a certificate that it rejects.
                 (Err(error), Ok(())) => {
                     let (agency, reason) = (&foreign.agency, foreign.reason(&error));
                     tracing::warn!(%agency, %reason, "refused a certificate of its own authority");

@@ -20,7 +20,7 @@ pub struct CertificateRequest {
 }
 
 impl CertificateRequest {
-    /// Draws a key and signs the request with it.
+    /// Generates a key and signs the request with it.
     ///
     /// # Errors
     /// [`CaError::Generator`] if the cryptographic library fails.

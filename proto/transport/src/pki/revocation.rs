@@ -1,9 +1,9 @@
-//! The live set of what is refused. The aggregator's store is where it comes from; here it is only
-//! watched: at every handshake, at every call, and for as long as a connection lives.
+//! The live revocation set. It is loaded from the aggregator's store, checked at every handshake and call, and watched
+//! for the lifetime of each connection.
 //!
-//! A member is refused by name; a certificate by its key, so that it stays refused when its holder
-//! is let in again with another; and of the federation's own authority also everything that was
-//! issued before its holder enrolled last, whether or not anybody remembers it.
+//! A member is revoked by name. A certificate is revoked by key, so that it stays revoked when its holder enrols again.
+//! Certificates that the federation's CA issued before their holder's latest enrolment are also rejected, even if they
+//! were never recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,22 +18,22 @@ use crate::pki::certificate::{self, CertificateFault, Fingerprint};
 /// little slow accepts it.
 pub const BACKDATE: Duration = Duration::from_secs(300);
 
-/// What is refused at one moment.
+/// A snapshot of all revocations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RevocationSet {
-    /// Members that are refused whatever they show.
+    /// Members that are rejected with any certificate.
     pub members: BTreeSet<Member>,
     /// Keys (SHA-256 over SubjectPublicKeyInfo) whose certificates are refused.
     pub keys: BTreeSet<[u8; 32]>,
     /// When each member enrolled last: certificates of the federation's own authority that are older
     /// are superseded.
     pub enrolled: BTreeMap<Member, SystemTime>,
-    /// When a certificate of a person was revoked last: whoever had it may have signed in with it where nobody shows
-    /// certificates.
+    /// The time of each user's latest certificate revocation. Its holder may have used it to open a session that needs
+    /// no certificate, which must end too.
     pub signed_out: BTreeMap<Member, SystemTime>,
 }
 
-/// What a verified certificate says besides its holder.
+/// The attributes of a verified certificate, other than its holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerCertificate {
     /// Serial number, hexadecimal; unique within its authority.
@@ -48,16 +48,16 @@ pub struct PeerCertificate {
     pub foreign: bool,
 }
 
-/// The writing end, held by whoever knows the aggregator's store.
+/// The write handle of the revocation set, held by the component that reads the aggregator's store.
 #[derive(Debug)]
 pub struct Revocations(watch::Sender<Arc<RevocationSet>>);
 
-/// The reading end. Cheap to clone.
+/// A read handle of the revocation set. It is cheap to clone.
 #[derive(Debug, Clone)]
 pub struct RevocationList(watch::Receiver<Arc<RevocationSet>>);
 
 impl RevocationSet {
-    /// Why a member with this certificate is refused, if it is.
+    /// Returns the reason why a member with this certificate is rejected, if it is.
     pub fn reason(&self, member: &Member, certificate: &PeerCertificate) -> Option<&'static str> {
         if self.members.contains(member) {
             return Some("is revoked");
@@ -68,12 +68,12 @@ impl RevocationSet {
         let issued = certificate.not_before.checked_add(BACKDATE)?;
         let enrolled = self.enrolled.get(member)?;
         (!certificate.foreign && issued < *enrolled)
-            .then_some("shows a certificate from before it enrolled last")
+            .then_some("shows a certificate from before its latest enrolment")
     }
 }
 
 impl RevocationSet {
-    /// Why a connection with this certificate is not let in or is cut off, if so. An agency that is
+    /// Returns the reason to reject or close a connection with this certificate, if any. An agency that is
     /// revoked by name may still connect with another certificate of its own authority: that is how it
     /// enrols again, and [`crate::access`] lets it do nothing else.
     pub fn handshake_refusal(
@@ -87,8 +87,8 @@ impl RevocationSet {
 }
 
 impl RevocationSet {
-    /// Whether somebody who signed in without a certificate is refused by now: revoked, if only by a certificate, or let
-    /// in again since then, which may have been somebody else.
+    /// Returns whether a session without a certificate, opened at `since`, must end. That is so if the member is
+    /// revoked, or has since had a certificate revoked or enrolled again, possibly as a different person.
     pub fn ends_session(&self, member: &Member, since: SystemTime) -> bool {
         let is_later = |times: &BTreeMap<Member, SystemTime>| {
             times.get(member).is_some_and(|time| since < *time)
@@ -121,13 +121,12 @@ impl PeerCertificate {
 }
 
 impl Revocations {
-    /// Starts with what is refused already.
+    /// Creates the handle with an initial revocation set.
     pub fn new(refused: impl Into<RevocationSet>) -> Self {
         Self(watch::Sender::new(Arc::new(refused.into())))
     }
 
-    /// Replaces the set; live connections that are new in it are closed. Returns whether anything
-    /// has changed.
+    /// Replaces the set and closes the newly revoked connections. Returns whether the set changed.
     pub fn replace(&self, refused: impl Into<RevocationSet>) -> bool {
         let refused = refused.into();
         self.0.send_if_modified(|set| {
@@ -146,14 +145,14 @@ impl Revocations {
         });
     }
 
-    /// A reading end.
+    /// Returns a read handle.
     pub fn list(&self) -> RevocationList {
         RevocationList(self.0.subscribe())
     }
 }
 
 impl RevocationList {
-    /// Why a member with this certificate is refused now, if it is.
+    /// Returns the reason why a member with this certificate is currently rejected, if it is.
     pub fn reason(&self, member: &Member, certificate: &PeerCertificate) -> Option<&'static str> {
         self.0.borrow().reason(member, certificate)
     }
@@ -172,8 +171,8 @@ impl RevocationList {
         self.0.borrow().ends_session(member, since)
     }
 
-    /// Waits until a member with this certificate is refused; forever if it never is. One that was let
-    /// in to enrol again is waited for until its certificate is refused.
+    /// Waits until this member or certificate is rejected, possibly forever. For a revoked member that connected to
+    /// enrol again, waits until its certificate is rejected.
     pub async fn until_refused(mut self, member: &Member, certificate: &PeerCertificate) {
         let enrolling = self.reason(member, certificate).is_some();
         let refused = self.0.wait_for(|set| match enrolling {
@@ -181,7 +180,7 @@ impl RevocationList {
             false => set.reason(member, certificate).is_some(),
         });
         if refused.await.is_err() {
-            // Nobody can revoke any more: the process is on its way out.
+            // The write handle was dropped, so the process is shutting down.
             std::future::pending::<()>().await;
         }
     }
@@ -211,7 +210,7 @@ mod tests {
         let (old, new) = (issued(1000, 1), issued(2000, 2));
         let mut refused = RevocationSet::from([AgencyName::new("north").unwrap()]);
         assert!(refused.reason(&north, &old).is_some() && refused.reason(&north, &new).is_some());
-        // Enrolled again: by its key, and where nobody remembers the key, by its age.
+        // After re-enrolment, an old certificate is rejected by its key or, if the key is unknown, by its age.
         refused.members.clear();
         refused.keys.insert([1; 32]);
         assert!(refused.reason(&north, &old).is_some());
@@ -221,10 +220,10 @@ mod tests {
         refused.enrolled.insert(north.clone(), at(2000));
         assert!(refused.reason(&north, &old).is_some());
         assert_eq!(refused.reason(&north, &new), None);
-        // An agency's own authority knows nothing of when the agency enrolled here.
+        // The enrolment time does not apply to certificates from an agency's own authority.
         let own = PeerCertificate { foreign: true, ..old.clone() };
         assert_eq!(refused.reason(&north, &own), None);
-        // Revoked by name, it may knock with another certificate of its own, to enrol again.
+        // An agency that is revoked by name may connect with another certificate of its own, in order to enrol again.
         refused.members.insert(north.clone());
         assert!(refused.reason(&north, &own).is_some());
         assert_eq!(refused.handshake_refusal(&north, &own), None);

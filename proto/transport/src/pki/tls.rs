@@ -1,6 +1,6 @@
 //! TLS settings: one cryptographic provider (aws-lc), TLS 1.3 only, X25519MLKEM768 preferred, no
 //! session resumption and no early data, so that every connection is a full handshake with the
-//! certificates of the moment.
+//! current certificates.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() })
 }
 
-/// Settings of a node that has credentials.
+/// Builds the TLS configuration of an enrolled node.
 ///
 /// # Errors
 /// [`CredentialsError`] if they cannot be used.
@@ -55,13 +55,13 @@ impl NodeCredentials {
     /// Checks that key, certificate and authorities can be used together.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// If they are unreadable or do not match.
     pub fn check(&self, trust_domain: &TrustDomain) -> Result<(), CredentialsError> {
         node(self, trust_domain).map(drop)
     }
 }
 
-/// Settings of a node that only has the fingerprint from its enrolment token.
+/// Builds the TLS configuration of an enrolling node, which has only the CA fingerprint from its token.
 ///
 /// # Errors
 /// [`CredentialsError`] if the provider cannot do TLS 1.3.
@@ -72,7 +72,7 @@ pub fn enrolling_node(
     client(Roots::Pinned(ca), None, trust_domain)
 }
 
-/// Settings of whoever calls the aggregator, perhaps with a certificate (chain and key, PEM).
+/// Builds a client's TLS configuration, optionally with a certificate (chain and key, PEM).
 pub(crate) fn client(
     roots: Roots,
     own: Option<(&str, &str)>,
@@ -97,7 +97,7 @@ pub(crate) fn client(
     Ok(config)
 }
 
-/// Settings of the aggregator, with its check of members.
+/// Builds the aggregator's TLS configuration with the given client certificate verifier.
 ///
 /// # Errors
 /// [`CredentialsError`] if the credentials cannot be used.

@@ -21,7 +21,7 @@ use crate::pki::certificate::Fingerprint;
 
 const PREFIX: &str = "trb1_";
 const CHECKSUM: usize = 4;
-/// What precedes the hashed token, so that the hash can be nothing else's.
+/// Domain separator for the token's hash.
 const HASH_LABEL: &[u8] = b"tributary/enrolment-token/v1\0";
 
 /// A token: a secret. It has no `Clone`; [`fmt::Display`] prints it in full for the operator, and
@@ -33,19 +33,19 @@ pub struct EnrolmentToken {
     expires: u64,
 }
 
-/// Text that is not a token, or no longer one.
+/// An invalid or expired token, or a failure to create one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Another prefix.
+    /// The prefix is wrong.
     #[error("an enrolment token starts with {PREFIX}")]
     Prefix,
-    /// Cut or mistyped.
+    /// The token is truncated or mistyped.
     #[error("the enrolment token is damaged; copy it again in full")]
     Damaged,
     /// An expiry before 1970.
     #[error("the enrolment token's expiry is out of bounds")]
     Expiry,
-    /// Past its time.
+    /// The token has expired.
     #[error("the enrolment token expired at {0}; ask for a new one, and check the clock")]
     Expired(String),
     /// The random generator failed.
@@ -54,7 +54,7 @@ pub enum TokenError {
 }
 
 impl EnrolmentToken {
-    /// Draws a token for `member`, valid until `expires` (whole seconds).
+    /// Generates a token for `member`, valid until `expires` (whole seconds).
     ///
     /// # Errors
     /// [`TokenError::Expiry`] or [`TokenError::Randomness`].
@@ -80,7 +80,7 @@ impl EnrolmentToken {
         Self::from_bytes(&Zeroizing::new(bytes)).ok_or(TokenError::Damaged)
     }
 
-    /// Whom the token is for.
+    /// Returns the member that the token enrols.
     pub fn member(&self) -> &Member {
         &self.member
     }
@@ -90,12 +90,12 @@ impl EnrolmentToken {
         self.ca
     }
 
-    /// When the token ends.
+    /// Returns the token's expiry time.
     pub fn expires(&self) -> Option<SystemTime> {
         UNIX_EPOCH.checked_add(Duration::from_secs(self.expires))
     }
 
-    /// Refuses a token past its time.
+    /// Checks that the token has not expired.
     ///
     /// # Errors
     /// [`TokenError::Expired`] from the second of the expiry on.
@@ -108,8 +108,8 @@ impl EnrolmentToken {
         }
     }
 
-    /// What the aggregator's database keeps. It covers every field, so that a token with another
-    /// member or a later expiry is simply unknown.
+    /// Returns the hash that the aggregator stores. It covers every field, so a token with an altered member or expiry
+    /// is not found.
     pub fn secret_hash(&self) -> [u8; 32] {
         let mut context = digest::Context::new(&digest::SHA256);
         context.update(HASH_LABEL);

@@ -1,6 +1,6 @@
-//! The checks of the aggregator's certificate. Each is webpki's full verification plus one rule of
-//! ours: the aggregator must be the aggregator, and during enrolment the root must be the one that the
-//! token names. The check of members is in [`crate::pki::members`].
+//! Verification of the aggregator's certificate. In addition to webpki's validation, the certificate must carry the
+//! aggregator's URI, and during enrolment the root must match the token's fingerprint. [`crate::pki::members`] verifies
+//! client certificates.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use crate::pki::certificate::Fingerprint;
 use crate::pki::identity::{self, TrustDomain};
 
-/// The server did not show the pinned authority.
+/// The server did not present the pinned authority.
 #[derive(Debug, thiserror::Error)]
 #[error("the chain does not hold the authority {expected}")]
 pub(crate) struct Pinned {
     pub(crate) expected: Fingerprint,
 }
 
-/// A node's check of the aggregator.
+/// A client's verifier of the aggregator's certificate.
 #[derive(Debug)]
 pub(crate) struct AggregatorVerifier {
     pub(crate) roots: Roots,
@@ -30,12 +30,12 @@ pub(crate) struct AggregatorVerifier {
     pub(crate) trust_domain: TrustDomain,
 }
 
-/// Whom a node trusts.
+/// A client's trust anchors.
 #[derive(Debug)]
 pub(crate) enum Roots {
     /// The authorities in its credentials.
     Known(Arc<RootCertStore>),
-    /// Before it has any: the one with the token's fingerprint, which the server has to show.
+    /// During enrolment: the CA with the token's fingerprint, which the server must include in its chain.
     Pinned(Fingerprint),
 }
 

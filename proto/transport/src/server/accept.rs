@@ -1,8 +1,8 @@
-//! From a listening socket to authenticated connections: the accept loop.
+//! The accept loop, which turns a listening socket into authenticated connections.
 //!
-//! Handshakes run beside each other, bounded in number and time. A connection ends by itself when
-//! its member or certificate is revoked, when its certificate ends or its authority is no longer
-//! trusted, when an anonymous client overstays, and when the server stops.
+//! Handshakes run concurrently, limited in number and duration. A connection is closed when its member or certificate
+//! is revoked, its certificate expires, its CA is no longer trusted, an anonymous client exceeds its lifetime, or the
+//! server stops.
 
 use std::future::Future;
 use std::io;
@@ -96,10 +96,10 @@ impl Acceptor {
                 accepted = self.accept(&listener) => accepted,
             };
             let Some((stream, remote, permit)) = accepted else { continue };
-            // Whoever opens connections and says nothing must not hold every place.
+            // One address must not occupy every handshake slot with idle connections.
             let most = self.options.max_handshakes_per_address;
             let Some(address) = self.addresses.take(&remote.ip(), most) else {
-                self.log_refusal(remote, &format!("{most} handshakes from there already"));
+                self.log_refusal(remote, &format!("{most} handshakes from this address already"));
                 continue;
             };
             let acceptor = self.clone();
@@ -140,7 +140,7 @@ impl Acceptor {
         }
     }
 
-    /// The handshake, and what it says about the peer.
+    /// Performs the TLS handshake, identifies the peer and applies the connection limits.
     async fn handshake(&self, stream: TcpStream, remote: SocketAddr) -> Result<PeerStream, String> {
         socket::tune(&stream).map_err(|e| e.to_string())?;
         let settings = self.tls.watch();
@@ -155,7 +155,7 @@ impl Acceptor {
             .negotiated_key_exchange_group()
             .and_then(|group| group.name().as_str())
             .unwrap_or("unknown");
-        // The handshake verified the chain; this says which member it was that got through.
+        // The handshake verified the chain. Now identify the member.
         let chain: Vec<CertificateDer<'static>> = session
             .peer_certificates()
             .unwrap_or_default()
@@ -189,7 +189,7 @@ impl Acceptor {
     }
 }
 
-/// What a peer has shown, and the settings it is checked against.
+/// A peer's certificate chain, and the TLS settings against which it is rechecked.
 struct PresentedIdentity {
     info: PeerInfo,
     chain: Vec<CertificateDer<'static>>,
@@ -201,7 +201,7 @@ impl PresentedIdentity {
     async fn until_foreign(mut self) {
         loop {
             if self.settings.changed().await.is_err() {
-                // Nobody replaces the settings any more.
+                // The sender was dropped, so the settings can no longer change.
                 std::future::pending::<()>().await;
             }
             let members = self.settings.borrow_and_update().members.clone();
@@ -246,7 +246,7 @@ async fn end(
     }
 }
 
-/// A member that was let in only to enrol again has as long as a stranger.
+/// Limits a revoked member that connected to enrol again to the lifetime of an anonymous connection.
 async fn reenrolment_timeout(
     revocations: &RevocationList,
     member: &Member,

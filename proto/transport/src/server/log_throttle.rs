@@ -1,9 +1,9 @@
-//! How often something is written into the log: a flood of bad connections, or a server that is away, must not fill a disk.
+//! Rate limiting of log lines, so that a flood of bad connections or an unavailable server cannot fill the disk.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Lets so many lines through in each window.
+/// Allows a fixed number of log lines per time window.
 #[derive(Debug)]
 pub struct LogThrottle {
     lines: u64,
@@ -18,7 +18,8 @@ impl LogThrottle {
         Self { lines, window, counted: Mutex::default() }
     }
 
-    /// Whether one more line is written, with how many were not since the last window.
+    /// Returns `None` if the line must be suppressed. Otherwise returns the number of lines suppressed in the previous
+    /// window, which is reported once.
     pub fn next(&self, now: Instant) -> Option<u64> {
         let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, count) = counted.get_or_insert((now, 0));

@@ -21,22 +21,22 @@ use crate::pki::tls;
 pub struct ServerOptions {
     /// A handshake that takes longer is cut off.
     pub handshake_timeout: Duration,
-    /// Handshakes at the same time; further connections wait in the operating system's queue.
+    /// Maximum number of concurrent handshakes; further connections wait in the operating system's queue.
     pub max_handshakes: usize,
-    /// Handshakes of one address at the same time; further connections are closed at once.
+    /// Maximum number of concurrent handshakes per address; further connections are closed at once.
     pub max_handshakes_per_address: usize,
-    /// Connections of members at the same time; further ones are refused.
+    /// Maximum number of concurrent connections of members; further ones are refused.
     pub max_connections: usize,
-    /// Connections of one member at the same time; further ones are refused. A node needs one, and
-    /// for a moment a second where it replaces a lost one.
+    /// Maximum number of concurrent connections per member; further ones are refused. A node needs one, and briefly a
+    /// second while it replaces a lost one.
     pub max_connections_per_member: usize,
-    /// Connections without a certificate at the same time; further ones are refused.
+    /// Maximum number of concurrent connections without a certificate; further ones are refused.
     pub max_anonymous_connections: usize,
     /// A connection without a certificate is closed after this time: enrolment is one call.
     pub anonymous_lifetime: Duration,
     /// HTTP/2 ping interval.
     pub keep_alive_interval: Duration,
-    /// A peer that does not answer a ping for this long is gone.
+    /// A peer that does not answer a ping for this long is considered dead.
     pub keep_alive_timeout: Duration,
     /// How long calls may go on after the shutdown signal.
     pub shutdown_grace: Duration,
@@ -59,7 +59,7 @@ impl Default for ServerOptions {
     }
 }
 
-/// The aggregator's TLS settings. They can be replaced while it serves: the new ones hold for new
+/// The aggregator's TLS settings. They can be replaced while it serves: the new ones apply to new
 /// connections, and a live one whose certificate they no longer accept is closed.
 #[derive(Debug)]
 pub struct ServerTls {
@@ -68,7 +68,7 @@ pub struct ServerTls {
     revocations: RevocationList,
 }
 
-/// The settings of one moment.
+/// A snapshot of the TLS settings.
 #[derive(Debug)]
 pub(crate) struct Current {
     pub(crate) config: Arc<rustls::ServerConfig>,

@@ -1,4 +1,4 @@
-//! Serving calls on the aggregator's one port, until it is to stop.
+//! The gRPC server on the aggregator's port, with graceful shutdown.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const FRAME_BYTES: u32 = 48 * 1024 - 9;
 /// Largest set of HTTP headers.
 const HEADER_BYTES: u32 = 16 * 1024;
-/// Calls that one connection may have open.
+/// Maximum number of concurrent calls per connection.
 const STREAMS: u32 = 16;
 
 /// Serves until `shutdown` completes. Then no connection is accepted, open calls have

@@ -1,15 +1,13 @@
-//! So many places for each key: connections of a member, handshakes of an address.
-//!
-//! Knows no sockets.
+//! Per-key concurrency limits, such as connections per member or handshakes per address.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// How many places each key has taken.
+/// The number of slots in use for each key.
 #[derive(Debug)]
 pub struct ConnectionSlots<K: Ord>(Arc<Mutex<BTreeMap<K, usize>>>);
 
-/// A place that is taken; given back when it is dropped.
+/// An acquired slot, which is released on drop.
 #[derive(Debug)]
 pub struct ConnectionSlot<K: Ord> {
     key: K,
@@ -29,9 +27,9 @@ impl<K: Ord> Default for ConnectionSlots<K> {
 }
 
 impl<K: Ord + Clone> ConnectionSlots<K> {
-    /// One more place for a key, if it has fewer than `most`.
+    /// Acquires a slot for `key`, if the key holds fewer than `limit`.
     pub fn take(&self, key: &K, most: usize) -> Option<ConnectionSlot<K>> {
-        // A panic elsewhere says nothing about the numbers.
+        // The counts remain valid even if the lock is poisoned.
         let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let count = taken.get(key).copied().unwrap_or(0);
         if count >= most {

@@ -1,4 +1,4 @@
-//! The node's end of a session, which asks for a pulse (`liveness.rs`) and keeps it from the caller.
+//! The node's end of a session. It requests heartbeats (see `liveness.rs`) and filters them out of the stream.
 
 use tokio_stream::Stream;
 use tonic::transport::Channel;
@@ -9,10 +9,10 @@ use super::PULSE;
 use crate::client::ClientOptions;
 use crate::services::federation_client;
 
-/// Pulses that have to be missed before the aggregator counts as gone.
+/// Number of missed heartbeats after which the aggregator is considered dead.
 const MISSED: u32 = 4;
 
-/// What the aggregator sends in a session.
+/// The stream of frames that the aggregator sends in a session.
 #[derive(Debug)]
 pub struct ServerFrames(Streaming<ServerFrame>);
 
@@ -34,10 +34,10 @@ impl ServerFrames {
         Ok(Self(response.into_inner()))
     }
 
-    /// The next frame; `None` once the aggregator has ended the call. Nothing is lost if the wait is given up.
+    /// Returns the next frame, or `None` once the aggregator has ended the call. This method is cancellation safe.
     ///
     /// # Errors
-    /// Why the session is over.
+    /// The status with which the session ended.
     pub async fn message(&mut self) -> Result<Option<ServerFrame>, Status> {
         loop {
             match self.0.message().await? {

@@ -1,4 +1,4 @@
-//! What a node sends, message by message. Each has memory of its own, which goes with it.
+//! Decoding of a node's gRPC messages. Each message has its own buffer, which is freed with it.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -17,11 +17,11 @@ const PREFIX: usize = 5;
 #[derive(Debug)]
 pub struct NodeFrames {
     body: Body,
-    /// What has arrived and is not in `part` yet.
+    /// Received bytes that have not yet been moved into `part`.
     arrived: Bytes,
     /// The prefix so far, or the message so far.
     part: Vec<u8>,
-    /// Of the message, once its prefix is read.
+    /// The message's length, once its prefix has been read.
     length: Option<usize>,
 }
 
@@ -30,7 +30,7 @@ impl NodeFrames {
         Self { body, arrived: Bytes::new(), part: Vec::new(), length: None }
     }
 
-    /// The next frame; `None` once the node has ended or cancelled the call. Nothing is lost if the wait is given up.
+    /// The next frame; `None` once the node has ended or cancelled the call. This method is cancellation safe.
     ///
     /// # Errors
     /// [`Code::OutOfRange`] for a message above [`MAX_MESSAGE_BYTES`], before any of it is kept; others if the
@@ -65,7 +65,7 @@ impl NodeFrames {
 
     /// Waits for more bytes; false if none will come.
     async fn receive(&mut self) -> Result<bool, Status> {
-        // Even empty it would keep the connection's buffer from being used again.
+        // Even an empty slice would prevent reuse of the connection's buffer.
         self.arrived = Bytes::new();
         match poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await {
             Some(Ok(frame)) => {
@@ -91,7 +91,7 @@ fn length_of(prefix: &[u8]) -> Result<usize, Status> {
     Ok(length)
 }
 
-/// Why a message does not travel, in either direction.
+/// Returns the error for an oversized message, in either direction.
 pub(super) fn too_long(length: usize) -> Status {
     Status::out_of_range(format!(
         "a message of {length} bytes; the limit is {MAX_MESSAGE_BYTES} bytes"

@@ -1,7 +1,8 @@
 //! The call `Federation.Session` at the aggregator, in gRPC's framing (PROTOCOL-HTTP2.md, "Length-Prefixed-Message").
 //!
 //! The generated service would copy a sum once for every node that fetches it, and keep buffers as long as the longest
-//! message for as long as a session lasts: about a megabyte a node. Knows nothing of what is in a frame.
+//! message for as long as a session lasts: about a megabyte per node. This implementation avoids both, and treats
+//! frames as opaque.
 
 mod client;
 mod incoming;
@@ -28,22 +29,23 @@ use outgoing::Outgoing;
 const SERVICE: &str = "tributary.v1.Federation";
 const PATH: &str = "/tributary.v1.Federation/Session";
 
-/// Header by which a node asks for an empty frame every so many milliseconds, and the aggregator agrees.
+/// The header that negotiates the heartbeat ("pulse"). The node requests an interval in milliseconds between empty
+/// frames, and the aggregator confirms it.
 const PULSE: &str = "tributary-pulse";
-/// What it may ask for.
+/// Minimum and maximum heartbeat interval, in milliseconds.
 const PULSE_MILLIS: (u64, u64) = (100, 3_600_000);
 
-/// Who serves the sessions of nodes.
+/// The handler of node sessions.
 #[tonic::async_trait]
 pub trait Federation: Send + Sync + 'static {
-    /// Frames to the node. An error is the last of them.
+    /// The stream of frames to the node. An error ends it.
     type Frames: Stream<Item = Result<ServerFrame, Status>> + Send + Unpin + 'static;
 
     /// A node opens a session.
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status>;
 }
 
-/// The service around it.
+/// The gRPC service that wraps a session handler.
 pub(crate) struct FederationServer<F>(pub(crate) Arc<F>);
 
 impl<F: Federation> Service<http::Request<Body>> for FederationServer<F> {

@@ -1,4 +1,4 @@
-//! What goes to a node: short frames that are ready together in one piece, long ones from where they lie.
+//! Encoding of frames to a node. Short frames are batched, and long ones are sent without copying.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -15,21 +15,21 @@ use tributary_wire::v1::ServerFrame;
 
 use super::incoming::too_long;
 
-/// Bytes from which on a piece is worth a write of its own.
+/// Size from which data is written separately instead of being batched.
 const LONG: usize = 16 * 1024;
 
-/// A message without content: a sign of life.
+/// An empty gRPC message, which serves as the heartbeat.
 const EMPTY: [u8; 5] = [0; 5];
 
-/// The body of a session's answer.
+/// The response body of a session.
 pub(super) struct Outgoing<S> {
-    /// `None` once they have ended.
+    /// The frame stream, or `None` once it has ended.
     frames: Option<S>,
-    /// The rest of the message whose beginning went last.
+    /// The payload of the long message whose header was sent last.
     rest: Option<Bytes>,
-    /// How the call ends, until that is said.
+    /// The call's final status, until it is sent in the trailers.
     status: Option<Status>,
-    /// When signs of life are due, if the node has asked for them.
+    /// The heartbeat timer, if the node requested heartbeats.
     pulse: Option<Interval>,
 }
 
@@ -38,7 +38,7 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
         Self { frames: Some(frames), rest: None, status: None, pulse: None }
     }
 
-    /// Sends a sign of life so often, unless it is busy sending.
+    /// Sends a heartbeat every `period` while there is nothing else to send.
     pub(super) fn with_pulse(mut self, period: Option<Duration>) -> Self {
         self.pulse = period.map(|period| {
             let mut pulse = interval_at(Instant::now() + period, period);

@@ -1,4 +1,4 @@
-//! The framing against tonic's own, however the bytes are cut.
+//! Compares the framing with tonic's, for arbitrary splits of the byte stream.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

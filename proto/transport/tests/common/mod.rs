@@ -66,9 +66,9 @@ pub struct World {
     pub port: u16,
     pub revocations: Revocations,
     pub tls: Arc<ServerTls>,
-    /// What the enrolment service does to a reply before it is sent.
+    /// A hook that modifies the enrolment service's reply.
     pub tamper: Arc<Mutex<Option<Tamper>>>,
-    /// What the membership service does to a reply before it is sent.
+    /// A hook that modifies the membership service's reply.
     pub renewing: Arc<Mutex<Option<RenewTamper>>>,
     pub stop: Option<oneshot::Sender<()>>,
     pub server: JoinHandle<Result<(), TransportError>>,
@@ -130,12 +130,12 @@ impl World {
         node_credentials(&self.ca, name, SystemTime::now())
     }
 
-    /// Connects an agency that nothing is wrong with.
+    /// Connects an agency with valid credentials.
     pub async fn connect(&self, name: &str) -> tonic::transport::Channel {
         connect(&self.endpoint, &self.node(name), &ClientOptions::default()).await.unwrap()
     }
 
-    /// Why these credentials do not get in.
+    /// Returns the error with which these credentials are rejected.
     pub async fn refusal(&self, credentials: &NodeCredentials) -> TransportError {
         connect(&self.endpoint, credentials, &ClientOptions::default()).await.unwrap_err()
     }
@@ -158,7 +158,7 @@ pub fn short() -> ServerOptions {
     }
 }
 
-/// One session: what the node sends, and what comes back.
+/// Both directions of one session.
 pub struct Session {
     pub to_server: mpsc::Sender<NodeFrame>,
     pub from_server: Streaming<ServerFrame>,
@@ -182,7 +182,7 @@ impl Session {
     }
 }
 
-/// Says who is there, then returns every secure-aggregation frame.
+/// A session handler that reports the caller's identity and then echoes every secure-aggregation frame.
 struct Echo;
 
 #[tonic::async_trait]
@@ -190,7 +190,7 @@ impl Federation for Echo {
     type Frames = ReceiverStream<Result<ServerFrame, Status>>;
 
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
-        // The gate before the service has put this here; the handler checks nothing.
+        // The access control middleware has inserted the identity; the handler checks nothing.
         let Some(PeerIdentity::Member(agency)) = request.extensions().get().cloned() else {
             return Err(Status::internal("the gate let a stranger in"));
         };
@@ -226,7 +226,7 @@ impl Federation for Echo {
     }
 }
 
-/// Issues a certificate to whoever shows a token of this authority.
+/// An enrolment service that issues a certificate for any token of this CA.
 struct Desk {
     ca: Arc<CertificateAuthority>,
     tamper: Arc<Mutex<Option<Tamper>>>,
@@ -259,7 +259,7 @@ impl EnrolmentService for Desk {
     }
 }
 
-/// Renews for whoever has a certificate.
+/// A membership service that renews any member's certificate.
 struct Counter {
     ca: Arc<CertificateAuthority>,
     tamper: Arc<Mutex<Option<RenewTamper>>>,
@@ -293,7 +293,7 @@ impl Membership for Counter {
     }
 }
 
-/// Says of every call that it got through.
+/// A control service that only reports that a call reached it.
 struct NoControl;
 
 type Reached<T> = Result<Response<T>, Status>;

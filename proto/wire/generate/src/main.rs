@@ -40,7 +40,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// The messages alone: whoever reads and writes them needs no network.
+/// Generates only the messages, so that their users need no networking dependencies.
 fn messages() -> Builder {
     tonic_prost_build::configure()
         .build_client(false)
@@ -56,7 +56,7 @@ fn messages() -> Builder {
         ])
 }
 
-/// The services alone, about those messages.
+/// Returns the builder for the services only, which refer to the separately generated messages.
 fn services() -> Builder {
     tonic_prost_build::configure()
         .extern_path(".tributary.v1", "::tributary_wire::v1")

@@ -1,4 +1,4 @@
-//! Datasets: what is on offer, and studies that ask for access to it.
+//! Control messages for the dataset catalogue and for studies.
 
 use super::{read_notes, write_notes};
 use crate::convert::{array, bounded, optional};
@@ -8,7 +8,7 @@ use crate::names::{AgencyName, DatasetName, NameError};
 use crate::text::Text;
 use crate::v1;
 
-/// What is looked for in the catalogue.
+/// A search of the catalogue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wanted {
     /// Datasets that have all of these words; every one if there are none.
@@ -18,7 +18,7 @@ pub enum Wanted {
 }
 
 impl Wanted {
-    /// One dataset, as it is written.
+    /// Parses `agency/dataset`.
     ///
     /// # Errors
     /// [`NameError`] if a part is not a name, or there are not two.
@@ -69,9 +69,9 @@ pub struct CatalogueEntry {
     pub declared_records: u64,
     /// Ed25519 key of the agency's protocol messages.
     pub signing_key: [u8; 32],
-    /// What the agency publishes about it: canonical JSON, and the signature over its hash.
+    /// The dataset card as canonical JSON, with the agency's signature over its hash.
     pub card: Option<(Vec<u8>, [u8; 64])>,
-    /// Whether the agency's node is known to have no session now.
+    /// Whether the agency's node is known to be disconnected.
     pub away: bool,
     /// The limits that the agency publishes for it, as JSON.
     pub limits: Option<Vec<u8>>,
@@ -116,7 +116,7 @@ impl From<CatalogueEntry> for v1::CatalogueEntry {
     }
 }
 
-/// Access is asked for.
+/// A request to create a study.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestAccess {
     /// The text of the file that describes the study, TOML.
@@ -139,10 +139,10 @@ impl From<RequestAccess> for v1::AccessRequest {
     }
 }
 
-/// A study is closed before its last day.
+/// A request to close a study before its end date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CloseStudy {
-    /// Its hash.
+    /// The study's hash.
     pub study: [u8; 32],
 }
 
@@ -160,12 +160,12 @@ impl From<CloseStudy> for v1::CloseStudyRequest {
     }
 }
 
-/// A study is on its way to the agencies.
+/// The reply to a request that creates or closes a study.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccessRequested {
-    /// Its hash.
+    /// The study's hash.
     pub study: [u8; 32],
-    /// What the requester should know.
+    /// Notes for the requester.
     pub notes: Vec<Text>,
 }
 

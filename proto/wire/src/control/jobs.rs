@@ -1,4 +1,4 @@
-//! Jobs: submitted, named and arranged.
+//! Control messages that submit jobs and manage the queue.
 
 use super::{read_notes, write_notes};
 use crate::convert::bounded;
@@ -53,9 +53,9 @@ impl JobName {
 pub struct SubmitJob {
     /// The file's text, TOML.
     pub job_toml: String,
-    /// A job that is over, from whose model this one goes on.
+    /// A finished job whose model this job continues to train.
     pub from_job: Option<JobName>,
-    /// The same job with its defaults still open. An older aggregator ignores it and runs `job_toml`.
+    /// The same job before its defaults were filled in. An older aggregator ignores it and runs `job_toml`.
     pub open_job_toml: Option<String>,
 }
 
@@ -85,12 +85,12 @@ impl From<SubmitJob> for v1::SubmitJobRequest {
     }
 }
 
-/// A job is queued.
+/// The reply to a job submission.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Submitted {
-    /// Its identifier.
+    /// The new job's identifier.
     pub job: JobName,
-    /// What the submitter should know.
+    /// Notes for the submitter.
     pub notes: Vec<Text>,
     /// Notes on the defaults that the aggregator chose for [`SubmitJob::open_job_toml`]; `None` if it did not read that.
     pub default_notes: Option<Vec<Text>>,
@@ -118,12 +118,12 @@ impl From<Submitted> for v1::SubmitJobReply {
     }
 }
 
-/// A job is put elsewhere in the queue, or away.
+/// A request to hold, release, prioritise or retire a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArrangeJob {
     /// The job.
     pub job: JobName,
-    /// What is done to it.
+    /// The action to apply.
     pub arrangement: Arrangement,
 }
 
@@ -144,20 +144,20 @@ impl From<ArrangeJob> for v1::ArrangeJobRequest {
     }
 }
 
-/// What is done to a job in the queue, or to one that is over.
+/// An action on a queued or finished job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arrangement {
-    /// It waits until it is released.
+    /// Keep the job waiting until it is released.
     Hold,
-    /// It takes its turn again.
+    /// Let a held job be scheduled again.
     Release,
-    /// It goes before all others that wait.
+    /// Move the job to the front of the queue.
     First,
-    /// It is over, and lists leave it out.
+    /// Hide a finished job from listings.
     Retire,
 }
 
 impl Arrangement {
-    /// Every one, in the order of the schema.
+    /// All variants, in schema order.
     pub const ALL: [Self; 4] = [Self::Hold, Self::Release, Self::First, Self::Retire];
 }

@@ -1,4 +1,4 @@
-//! Members: agencies, the ways in for them and for people, and revocation.
+//! Control messages for membership: agency listings, enrolment tokens, revocation and portal links.
 
 use std::fmt;
 
@@ -13,12 +13,12 @@ use crate::names::AgencyName;
 use crate::text::Text;
 use crate::v1;
 
-/// One agency as the aggregator knows it.
+/// The aggregator's information about one agency.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgencyReport {
-    /// Its name.
+    /// The agency's name.
     pub agency: AgencyName,
-    /// Whether it is refused.
+    /// Whether the agency is revoked.
     pub revoked: bool,
     /// Ed25519 key of its protocol messages.
     pub signing_key: [u8; 32],
@@ -85,12 +85,12 @@ fn parse_serial(field: &'static str, text: &str) -> Result<Serial, WireError> {
     Serial::new(text).ok_or(WireError::Invalid { field, problem })
 }
 
-/// A one-time token is wanted.
+/// A request for a one-time enrolment token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IssueToken {
-    /// For whom.
+    /// The member that the token enrols.
     pub member: Member,
-    /// How long it may be used.
+    /// The token's validity, in hours.
     pub valid_hours: u32,
 }
 
@@ -120,7 +120,7 @@ impl From<IssueToken> for v1::IssueTokenRequest {
 pub struct IssuedToken {
     /// The token.
     pub token: Zeroizing<String>,
-    /// What the operator should know: who had the name before.
+    /// Notes for the operator, such as an earlier holder of the name.
     pub notes: Vec<Text>,
 }
 
@@ -153,14 +153,14 @@ impl fmt::Debug for v1::IssueTokenReply {
     }
 }
 
-/// Who or what is refused from now on.
+/// A request to revoke a member or a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Revoke {
     /// A member, with every certificate.
     Member {
-        /// Who.
+        /// The member to revoke.
         member: Member,
-        /// Whether the jobs of a person go on. Else they end.
+        /// Whether the user's jobs continue. Otherwise they are ended.
         keep_jobs: bool,
     },
     /// One certificate, with those that were renewed from it.
@@ -198,12 +198,12 @@ impl From<Revoke> for v1::RevokeRequest {
     }
 }
 
-/// What came of a refusal.
+/// The reply to a revocation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Revoked {
-    /// Certificates that are refused from now on.
+    /// Number of certificates revoked.
     pub certificates: u32,
-    /// What has ended with them, and what goes on.
+    /// Notes on the work that the revocation ended or left running.
     pub notes: Vec<Text>,
 }
 
@@ -221,7 +221,7 @@ impl From<Revoked> for v1::RevokeReply {
     }
 }
 
-/// A link that signs its first visitor in: a secret.
+/// A secret, single-use sign-in link.
 pub struct PortalLink {
     /// The address.
     pub link: Zeroizing<String>,

@@ -1,5 +1,5 @@
-//! What people ask of the aggregator, and what it answers. Each type stands beside its conversions from and to the wire, which
-//! check every field.
+//! Requests and replies of the control API, through which users call the aggregator. Each type is defined with its
+//! protobuf conversions, which validate every field.
 
 mod catalogue;
 mod jobs;

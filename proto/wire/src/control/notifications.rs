@@ -4,14 +4,14 @@ use crate::error::WireError;
 use crate::text::Text;
 use crate::v1;
 
-/// What a person changes about their mail. The default changes nothing.
+/// A change to a user's mail settings. The default changes nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MailChange {
     /// A new address, to which a confirmation code is sent.
     pub address: Option<Text>,
     /// The code that confirms that address.
     pub code: Option<Text>,
-    /// Whether they want mail.
+    /// Whether the user wants to receive mail.
     pub wants_mail: Option<bool>,
 }
 

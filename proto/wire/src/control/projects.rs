@@ -1,4 +1,4 @@
-//! Projects: made, given other members, closed.
+//! Control messages that create a project, change its members or close it.
 
 use super::{read_notes, write_notes};
 use crate::convert::bounded;
@@ -7,21 +7,21 @@ use crate::limits::{MAX_PROJECT_MEMBERS, MAX_STUDY_BYTES};
 use crate::text::Text;
 use crate::v1;
 
-/// What an operator does about a project.
+/// An operator's change to a project.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProjectChange {
-    /// Makes one from the text of its file, TOML.
+    /// Creates a project from the TOML text of its file.
     Create(String),
-    /// Changes who is in it.
+    /// Changes a project's members.
     Members {
-        /// Its name.
+        /// The project's name.
         project: Text,
-        /// Who comes.
+        /// The members to add.
         add: Vec<Text>,
-        /// Who goes.
+        /// The members to remove.
         remove: Vec<Text>,
     },
-    /// Closes the one of this name.
+    /// Closes the named project.
     Close(Text),
 }
 
@@ -70,10 +70,10 @@ impl From<ProjectChange> for v1::ChangeProjectRequest {
     }
 }
 
-/// It is done.
+/// The reply to a project change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProjectChanged {
-    /// What the operator should know.
+    /// Notes for the operator.
     pub notes: Vec<Text>,
 }
 

@@ -1,4 +1,4 @@
-//! What jobs leave behind: files, where they come from, and whether they may leave.
+//! Control messages for job results: file transfer, lineage and waivers.
 
 use super::catalogue::Wanted;
 use super::jobs::JobName;
@@ -17,7 +17,7 @@ pub struct FileChunk {
     pub path: String,
     /// The bytes that follow.
     pub data: Vec<u8>,
-    /// Bytes of all files of the answer together: in its first piece, if the aggregator says it.
+    /// Total size of all files in the response. Only the first chunk carries it, if the aggregator reports it.
     pub total_bytes: Option<u64>,
 }
 
@@ -29,7 +29,7 @@ impl TryFrom<v1::FileChunk> for FileChunk {
         let found = m.path.len();
         let path = bounded(field, m.path, found, 1, MAX_PATH_CHARS)?;
         if !path.split('/').all(is_file_name) {
-            // Whoever writes the file must not be led out of the folder.
+            // Prevent path traversal when the receiver writes the file.
             let problem = "is not a plain relative path";
             return Err(WireError::Invalid { field, problem });
         }
@@ -54,14 +54,14 @@ fn is_file_name(part: &str) -> bool {
     (1..=64).contains(&part.len()) && !part.starts_with('.') && part.bytes().all(allowed)
 }
 
-/// Of what the origin is asked.
+/// The subject of a lineage request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Traced {
     /// A job's model or answer, by the job's identifier.
     Job(JobName),
-    /// The same by the job's hash, as released models carry it.
+    /// A job's model or answer, by the job hash that released models contain.
     JobHash([u8; 32]),
-    /// Which models and answers have this agency's dataset in them. Written as `nih/flights`.
+    /// All models and answers that used this agency's dataset. Written as `nih/flights`.
     Dataset(AgencyName, DatasetName),
 }
 
@@ -99,12 +99,12 @@ impl From<Traced> for v1::LineageRequest {
     }
 }
 
-/// A model may leave though it did not pass its job's gate.
+/// A request for a waiver, which permits releasing a model that failed its job's fairness gate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WaiveModel {
     /// The job.
     pub job: JobName,
-    /// Why; not empty.
+    /// The justification, which must not be empty.
     pub reason: Text,
 }
 

@@ -1,4 +1,4 @@
-//! Messages of nodes to domain types and back, and the checks of fields that [`crate::control`] shares with them.
+//! Conversions between protobuf messages and domain types, and the field validators that [`crate::control`] also uses.
 
 mod codes;
 mod enrolment;
@@ -73,7 +73,7 @@ fn pem(field: &'static str, text: String) -> Result<String, WireError> {
     bounded(field, text, found, 1, MAX_PEM_BYTES)
 }
 
-/// Where an agency's budget book stands; `field` names its mark.
+/// Parses the position of an agency's budget ledger. `field` names the mark in errors.
 fn book_mark(field: &'static str, book: &v1::BookMark) -> Result<BookMark, WireError> {
     Ok(BookMark { entries: book.entries, mark: array(field, &book.mark)? })
 }

@@ -1,4 +1,4 @@
-//! Frames of a node.
+//! Protobuf conversions of a node's frames.
 
 use std::collections::BTreeSet;
 
@@ -186,7 +186,7 @@ fn hello(m: v1::Hello) -> Result<Hello, WireError> {
             all.into_iter().map(withdrawal).collect::<Result<_, _>>()?
         },
         book: m.book.map(|book| book_mark("hello.book.mark", &book)).transpose()?,
-        // Later software may take more.
+        // Newer software may support more jobs.
         training_jobs: m.training_jobs.clamp(1, MAX_TRAINING_JOBS),
         other_jobs,
     })

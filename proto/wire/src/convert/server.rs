@@ -1,4 +1,4 @@
-//! Frames of the aggregator.
+//! Protobuf conversions of the aggregator's frames.
 
 use super::{array, book_mark, bounded, bytes, optional};
 use crate::error::WireError;

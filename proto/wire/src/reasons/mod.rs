@@ -18,26 +18,26 @@ use crate::session::{RefusalCode, RefusalDetail};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "code", rename_all = "kebab-case")]
 pub enum WaitReason {
-    /// A person holds it back.
+    /// A user has put the job on hold.
     Held,
     /// Agencies are not connected with the job's dataset.
     AgenciesMissing {
-        /// Their names.
+        /// The agencies' names.
         agencies: Vec<String>,
     },
     /// Agencies run software that is too old for the job.
     AgenciesOutdated {
-        /// Their names.
+        /// The agencies' names.
         agencies: Vec<String>,
     },
     /// Agencies have not joined the job's project.
     ProjectNotJoined {
-        /// Their names.
+        /// The agencies' names.
         agencies: Vec<String>,
     },
-    /// Every agency is there, and other jobs take the capacity that it needs.
+    /// All agencies are connected, but other jobs occupy the required slots.
     NoCapacity,
-    /// Something that it needs, such as the model that it continues, cannot be read from the aggregator's state.
+    /// An input of the job, such as the model that it continues, cannot be read from the aggregator's state.
     Damaged,
 }
 
@@ -45,16 +45,16 @@ pub enum WaitReason {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "code", rename_all = "kebab-case")]
 pub enum PauseReason {
-    /// It is ready, and another job has the turn at its agencies.
+    /// The job is ready, but another job has the turn at its agencies.
     Turn,
     /// Agencies have not accepted it yet.
     NotAccepted {
-        /// Their names.
+        /// The agencies' names.
         agencies: Vec<String>,
     },
-    /// All other agencies have accepted it, and these have no room beside their other jobs.
+    /// All other agencies have accepted the job, and these have no free slot.
     AgenciesBusy {
-        /// Their names.
+        /// The agencies' names.
         agencies: Vec<String>,
     },
     /// Fewer agencies can take part than a round needs.
@@ -66,7 +66,7 @@ pub enum PauseReason {
     NextAttempt,
     /// The process that runs it is stopping, or handing it over to another one.
     Handover,
-    /// It must not continue until an operator has acted, such as after the restore of an older backup.
+    /// The job must not continue until an operator has acted, such as after the restore of an older backup.
     Halted,
     /// The aggregator's disk, database or object store is unavailable.
     StoreUnavailable,
@@ -95,15 +95,15 @@ impl PauseReason {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "code", rename_all = "kebab-case")]
 pub enum EndReason {
-    /// It has its result.
+    /// The job produced its result.
     Completed,
-    /// A person cancelled it, or ended its project or its submitter's membership in that.
+    /// A user cancelled the job, closed its project or removed its submitter from the project.
     Cancelled,
     /// An agency refused it before the first round.
     Refused(AgencyRefusal),
     /// Agencies did not accept it before the deadline.
     NotAccepted {
-        /// Their names.
+        /// The agencies' names.
         agencies: Vec<String>,
     },
     /// Too few agencies came back before the deadline.
@@ -115,7 +115,7 @@ pub enum EndReason {
     Other,
 }
 
-/// What a node answered when it did not accept a job.
+/// A node's reason for not accepting a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusalReason {
     /// The node's code; `None` if this software does not know it or an old sentence does not name it.
@@ -124,7 +124,7 @@ pub struct RefusalReason {
     /// The special case of that code, if any.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub detail: Option<RefusalDetail>,
-    /// The refusal for people, with the node's public numbers.
+    /// The message for display, with the node's public numbers.
     pub text: String,
 }
 
@@ -133,7 +133,7 @@ pub struct RefusalReason {
 pub struct AgencyRefusal {
     /// The agency's name.
     pub agency: String,
-    /// What its node answered.
+    /// The reason that the agency's node gave.
     #[serde(flatten)]
     pub reason: RefusalReason,
 }

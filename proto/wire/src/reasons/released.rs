@@ -93,12 +93,12 @@ pub fn parse_stalled(step: &str) -> bool {
     step.starts_with(STANDS_STILL)
 }
 
-/// The outcome that a node's audit record states for an ended job, `outcome: text`; `None` if the node ended it.
+/// The outcome that a node's audit log states for an ended job, `outcome: text`; `None` if the node ended it.
 pub fn parse_outcome(text: &str) -> Option<JobOutcome> {
     JobOutcome::from_name(text.split(':').next()?)
 }
 
-/// An outcome as a node's audit record states it.
+/// Formats an outcome for a node's audit log.
 pub fn outcome_text(outcome: JobOutcome, text: &str) -> String {
     format!("{outcome}: {text}")
 }
@@ -121,7 +121,7 @@ pub fn wait_text(reason: &WaitReason, dataset: &str, text: &str) -> String {
     }
 }
 
-/// The sentence about an ended job for released clients and for the aggregator's signed record, which has no field for a
+/// The sentence about an ended job for released clients and for the aggregator's signed log, which has no field for a
 /// code: `text` if they understand it.
 pub fn end_text(reason: &EndReason, text: &str) -> String {
     match (reason, parse_failure(text)) {
@@ -157,7 +157,7 @@ pub fn step_text(deferrals: &[AgencyRefusal], step: &str) -> String {
     }
 }
 
-/// Whether released clients act alike on both.
+/// Whether released clients treat both refusals the same.
 fn is_same_refusal(left: &AgencyRefusal, right: &AgencyRefusal) -> bool {
     left.agency == right.agency
         && left.reason.cause() == right.reason.cause()

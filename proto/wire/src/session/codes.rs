@@ -45,7 +45,7 @@ codes! {
         PolicyEpsilon = "policy-epsilon",
         /// The job's delta is above the policy's.
         PolicyDelta = "policy-delta",
-        /// Fewer survivors than the policy's floor could open a sum.
+        /// The job allows unmasking a sum with fewer survivors than the policy's minimum.
         PolicySurvivors = "policy-survivors",
         /// The job tolerates fewer colluding nodes than the policy asks for.
         PolicyCollusion = "policy-collusion",
@@ -65,15 +65,15 @@ codes! {
         BadSignature = "bad-signature",
         /// The roster does not have this agency, or has another key for it.
         NotInRoster = "not-in-roster",
-        /// Somebody at the agency has yet to approve the job.
+        /// A data steward has not yet approved the job.
         NotApproved = "not-approved",
-        /// Somebody at the agency has refused the job.
+        /// A data steward has refused the job.
         ApprovalRefused = "approval-refused",
         /// This software cannot run the job.
         Unsupported = "unsupported",
         /// The node is in another job.
         Busy = "busy",
-        /// The budget book is locked until somebody looks at it.
+        /// The budget ledger is locked until the agency has inspected it.
         BookLocked = "book-locked",
         /// The node cannot write its state.
         DiskError = "disk-error",
@@ -85,8 +85,8 @@ codes! {
         PolicyTerms = "policy-terms",
         /// The job names a study that the agency does not know, or that does not cover it.
         UnknownStudy = "unknown-study",
-        /// The dataset is not what the job began with, and the job cannot go on with another one. Only for jobs of manifest
-        /// version 12 or later.
+        /// The dataset has changed since the job started, and the job cannot continue with different data. Only for
+        /// jobs of manifest version 12 or later.
         DatasetChanged = "dataset-changed",
         /// The agency is not in the job's project, or the project does not cover the job. Only for jobs that name one.
         OutsideProject = "outside-project",
@@ -110,13 +110,13 @@ codes! {
 }
 
 codes! {
-    /// What an agency says to a study.
+    /// An agency's decision on a study.
     StudyAnswer {
-        /// Somebody there has yet to decide.
+        /// A data steward has not yet decided.
         Waits = "waits",
         /// Jobs of the study may run, within its bounds.
         Approved = "approved",
-        /// Somebody has refused it, or taken the approval back.
+        /// A data steward has refused the study or withdrawn the approval.
         Refused = "refused",
         /// The dataset's terms exclude its purpose.
         Terms = "terms",
@@ -146,7 +146,7 @@ impl RefusalDetail {
 }
 
 impl RefusalCode {
-    /// Whether it may pass by itself: somebody at the agency has yet to approve the job, or the hour is to come.
+    /// Returns whether the refusal only defers the job, pending approval or the policy's permitted hours.
     pub const fn is_temporary(self) -> bool {
         matches!(self, Self::NotApproved | Self::OutsideHours)
     }
@@ -179,7 +179,7 @@ codes! {
         DatasetChanged = "dataset-changed",
         /// An operator at the agency stopped it.
         OperatorStopped = "operator-stopped",
-        /// The budget book is locked until somebody looks at it.
+        /// The budget ledger is locked until the agency has inspected it.
         BookLocked = "book-locked",
     }
 }

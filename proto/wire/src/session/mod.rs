@@ -26,7 +26,7 @@ use std::fmt;
 /// directions.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secagg {
-    /// The job.
+    /// The job's hash.
     pub job: [u8; 32],
     /// The frame, at most [`crate::limits::MAX_SECAGG_BYTES`], never empty.
     pub frame: bytes::Bytes,
@@ -38,18 +38,18 @@ impl fmt::Debug for Secagg {
     }
 }
 
-/// Where an agency's budget book stands.
+/// The position of an agency's budget ledger.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct BookMark {
-    /// Its entries.
+    /// Number of ledger entries.
     pub entries: u64,
-    /// Names the last of them to whoever has the agency's salt, and says nothing to anybody else.
+    /// Identifies the last entry. It reveals nothing without the agency's salt.
     pub mark: [u8; 32],
 }
 
 impl fmt::Debug for BookMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "BookMark({}, {})", self.entries, short_hash(&self.mark))
+        write!(f, "LedgerMark({}, {})", self.entries, short_hash(&self.mark))
     }
 }
 

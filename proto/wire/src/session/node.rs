@@ -1,4 +1,4 @@
-//! What a node says.
+//! The frames that a node sends.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub enum FromNode {
     Report(Report),
     /// The node is alive.
     Heartbeat,
-    /// Its budget book has new entries. Earlier software takes it for a [`FromNode::Heartbeat`].
+    /// The node's budget ledger has new entries. Older software reads this as a [`FromNode::Heartbeat`].
     Book(BookMark),
     /// The node is still computing for a round of this job. Earlier software takes it for a [`FromNode::Heartbeat`].
     Computing([u8; 32]),
@@ -32,33 +32,34 @@ pub enum FromNode {
     StudyReply(StudyReply),
 }
 
-/// Who the node is and where it stands.
+/// A node's first frame, with its versions, datasets and job progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     /// The protocol version it speaks; compare with [`crate::PROTOCOL_VERSION`].
     pub protocol_version: u32,
-    /// Its software version, for people.
+    /// The node's software version, for display.
     pub software_version: Text,
     /// Datasets on offer: distinct names, at most [`crate::limits::MAX_DATASETS`].
     pub datasets: Vec<Dataset>,
-    /// The job it is in.
+    /// The job in which the node is participating, if any.
     pub resume: Option<Resume>,
-    /// The newest version of the manifest that it knows; 0 from software that knows the first alone.
+    /// The newest manifest version that the node supports, or 0 if it supports only version 1.
     pub manifest_version: u32,
-    /// When its process started, and random bytes; absent from earlier software.
+    /// Identifies the node's process by its start time and random bytes. Older software omits it.
     pub process: Option<[u8; 16]>,
-    /// Jobs of earlier sessions that still wait for somebody at the agency, at most
-    /// [`crate::limits::MAX_WAITING_JOBS`]: a [`JobEnd`](super::JobEnd) answers for those that are over. Also a question
-    /// that the node is in beside the job in `resume`.
+    /// Jobs from earlier sessions that still await action at the agency, at most [`crate::limits::MAX_WAITING_JOBS`].
+    /// The aggregator sends a [`JobEnd`](super::JobEnd) for each one that has ended. The list also includes a query
+    /// that the node runs alongside the job in `resume`.
     pub waiting_jobs: Vec<[u8; 32]>,
     /// Datasets that the agency has withdrawn, at most [`crate::limits::MAX_WITHDRAWALS`].
     pub withdrawals: Vec<Withdrawal>,
-    /// Where its budget book stands; absent from earlier software.
+    /// The position of the node's budget ledger. Older software omits it.
     pub book: Option<BookMark>,
-    /// How many jobs that train it takes at once, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]; 1 from earlier software.
+    /// Number of concurrent training jobs that the node accepts, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]. It is
+    /// 1 for older software.
     pub training_jobs: u32,
-    /// The jobs that train which it is in besides the one in `resume`: distinct, and with that one at most
-    /// [`crate::limits::MAX_TRAINING_JOBS`]. They may be more than it takes by now.
+    /// The node's training jobs other than the one in `resume`. They are distinct, and with that job number at most
+    /// [`crate::limits::MAX_TRAINING_JOBS`]. The total may exceed the current `training_jobs`.
     pub other_jobs: Vec<Resume>,
 }
 
@@ -67,7 +68,7 @@ pub struct Hello {
 pub struct Withdrawal {
     /// The dataset.
     pub dataset: DatasetName,
-    /// When, seconds since 1970.
+    /// Time of the withdrawal, in Unix seconds.
     pub unix_seconds: u64,
     /// Ed25519 signature over agency, dataset and time.
     pub signature: [u8; 64],
@@ -89,9 +90,9 @@ pub struct StudyReply {
     pub study: [u8; 32],
     /// The answer.
     pub answer: StudyAnswer,
-    /// Until when it is approved, seconds since 1970; 0 in other answers.
+    /// Expiry of the approval in Unix seconds, or 0 for other answers.
     pub until: u64,
-    /// With a refusal: what a data steward has written for the requester. Otherwise empty.
+    /// For a refusal, the data steward's message to the requester. Otherwise empty.
     pub message: Text,
 }
 
@@ -106,7 +107,7 @@ pub struct Dataset {
     pub card: Option<[u8; 32]>,
 }
 
-/// What an agency publishes about a dataset.
+/// An agency's signed dataset card.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Card {
     /// The dataset.
@@ -117,10 +118,10 @@ pub struct Card {
     pub signature: [u8; 64],
 }
 
-/// How far a node is in a job.
+/// A node's progress in a job, from which it resumes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Resume {
-    /// The job.
+    /// The job's hash.
     pub job: [u8; 32],
     /// First round whose result the node does not have.
     pub next_round: u32,
@@ -133,27 +134,28 @@ pub struct Resume {
 /// A node's answer to a job offer.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JobReply {
-    /// The job.
+    /// The job's hash.
     pub job: [u8; 32],
-    /// Yes or no.
+    /// Whether the node accepts the job.
     pub answer: JobAnswer,
-    /// With yes: what the agency says it takes part with, at most [`crate::limits::MAX_SOURCE_BYTES`]. Absent from
-    /// earlier software.
+    /// On acceptance, the agency's source statement, of at most [`crate::limits::MAX_SOURCE_BYTES`]. Older software
+    /// omits it.
     pub source: Option<Signed>,
 }
 
-/// Yes, or no with a reason.
+/// A node's acceptance or refusal of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JobAnswer {
     /// The node takes part.
     Accepted,
-    /// It does not.
+    /// The node refuses or defers the job.
     Refused {
         /// The reason.
         code: RefusalCode,
         /// The special case of that reason, if any.
         detail: Option<RefusalDetail>,
-        /// Public numbers beside it; with [`RefusalCode::ApprovalRefused`], a data steward's message to the submitter.
+        /// Public values that accompany the code; with [`RefusalCode::ApprovalRefused`], a data steward's message to
+        /// the submitter.
         text: Text,
     },
 }
@@ -161,7 +163,7 @@ pub enum JobAnswer {
 /// An attempt, or the job, is over for the node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Report {
-    /// The job.
+    /// The job's hash.
     pub job: [u8; 32],
     /// The round.
     pub round: u32,
@@ -169,7 +171,7 @@ pub struct Report {
     pub attempt: u16,
     /// The reason.
     pub code: ReportCode,
-    /// Public numbers beside it; never row content, batch sizes or data-dependent text.
+    /// Public values that accompany the code; never row content, batch sizes or data-dependent text.
     pub text: Text,
 }
 
@@ -196,7 +198,7 @@ impl fmt::Debug for Withdrawal {
 
 impl fmt::Debug for Signed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Signed({} bytes)", self.text.len())
+        write!(f, "SignedJson({} bytes)", self.text.len())
     }
 }
 

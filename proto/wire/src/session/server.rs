@@ -1,4 +1,4 @@
-//! What the aggregator says.
+//! The frames that the aggregator sends.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::text::Text;
 /// A frame of the aggregator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ToNode {
-    /// Always the first frame of a session that goes on.
+    /// The first frame of an accepted session.
     Welcome(Welcome),
     /// The session is over.
     Refused(Refused),
@@ -18,25 +18,26 @@ pub enum ToNode {
     JobOffer(JobOffer),
     /// A frame for a job's state machines.
     Secagg(Secagg),
-    /// A piece of a certified state.
+    /// A chunk of a certified state.
     StateChunk(StateChunk),
-    /// The node sits out.
+    /// The node is not participating at the moment.
     Idle {
-        /// Why.
+        /// The reason, for display.
         text: Text,
     },
     /// A job is over.
     JobEnd(JobEnd),
-    /// Where the record of a job ends.
+    /// The signed head of a job log.
     Checkpoint(Checkpoint),
-    /// The card of a dataset is wanted. Only for a node that has named one.
+    /// A request for a dataset card. It is sent only to a node that announced one.
     CardRequest {
         /// The dataset.
         dataset: DatasetName,
     },
-    /// Somebody asks for access. Only for a node that knows jobs that name studies.
+    /// A data access request. It is sent only to a node that supports studies.
     StudyOffer(StudyOffer),
-    /// What the aggregator heard last of the agency's budget book, if it ever did. Only for a node that has told its own.
+    /// The last position of the agency's budget ledger that the aggregator recorded, if any. It is sent only to a node
+    /// that reported its own.
     KnownBook(Option<BookMark>),
 }
 
@@ -47,13 +48,14 @@ pub struct StudyOffer {
     pub study: Vec<u8>,
     /// Ed25519 signature over its hash.
     pub signature: [u8; 64],
-    /// Why it is over before its last day; `None` while it is open. Only for a node that knows the study.
+    /// The reason why the study closed early, or `None` while it is open. It is sent only to a node that already has
+    /// the study.
     pub ended: Option<Text>,
-    /// Who asks; `None` from earlier software.
+    /// The requester, or `None` from older software.
     pub requester: Option<Requester>,
 }
 
-/// Who asks for a job or a study, for data stewards to read. It is not part of what they approve.
+/// The user who requests a job or study, for display to data stewards. It is not covered by their approval.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requester {
     /// Role and name, or `local` for the aggregator's own machine.
@@ -62,10 +64,10 @@ pub struct Requester {
     pub details: Vec<PersonDetails>,
 }
 
-/// What one party says about a person. Fields that it does not know are empty.
+/// One party's description of a user. Unknown fields are empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PersonDetails {
-    /// The issuer of the OpenID Connect provider that says it; empty if an operator of the aggregator has entered it.
+    /// The issuer of the OpenID Connect provider that supplied the details, or empty if an operator entered them.
     pub provider: Text,
     /// The full name.
     pub full_name: Text,
@@ -81,23 +83,23 @@ impl fmt::Debug for StudyOffer {
     }
 }
 
-/// Who the aggregator is.
+/// The aggregator's first frame, with its versions and clock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Welcome {
     /// The protocol version it speaks.
     pub protocol_version: u32,
-    /// Its software version, for people.
+    /// The aggregator's software version, for display.
     pub software_version: Text,
-    /// Its clock, seconds since 1970, so that the node can name a skew.
+    /// The aggregator's clock in Unix seconds, so that the node can report clock skew.
     pub unix_seconds: u64,
 }
 
-/// Why a session is over.
+/// The reason why the aggregator ends a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     /// The reason.
     pub code: SessionRefusalCode,
-    /// What to do about it.
+    /// A message with the remedy.
     pub text: Text,
 }
 
@@ -108,16 +110,16 @@ pub struct JobOffer {
     pub manifest: Vec<u8>,
     /// Ed25519 signature over the manifest.
     pub signature: [u8; 64],
-    /// The job from whose model this one goes on, if its manifest names one.
+    /// The job whose model this job continues to train, if the manifest names one.
     pub start: Option<JobStart>,
     /// The job's place in the order in which all nodes reserve: a lower rank goes first, and the lower hash among equal
-    /// ranks. `None` from earlier software, and for questions.
+    /// ranks. `None` from earlier software, and for queries.
     pub rank: Option<u64>,
-    /// Who has submitted the job; `None` from earlier software.
+    /// The submitter, or `None` from older software.
     pub requester: Option<Requester>,
 }
 
-/// A job from whose model another one goes on.
+/// An earlier job whose model is the starting point of an offered job.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JobStart {
     /// Canonical JSON of its manifest, at most [`crate::limits::MAX_MANIFEST_BYTES`].
@@ -126,21 +128,21 @@ pub struct JobStart {
     pub certificate: Vec<u8>,
 }
 
-/// A piece of a certified state.
+/// A chunk of a certified state.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StateChunk {
-    /// The job.
+    /// The job's hash.
     pub job: [u8; 32],
     /// Round whose result the state is.
     pub round: u32,
-    /// Position of this piece, less than `count`.
+    /// Position of this chunk, less than `count`.
     pub index: u32,
-    /// Number of pieces, 1 to [`crate::limits::MAX_STATE_CHUNKS`].
+    /// Number of chunks, 1 to [`crate::limits::MAX_STATE_CHUNKS`].
     pub count: u32,
     /// The bytes, at most [`crate::limits::MAX_STATE_CHUNK_BYTES`], never empty. They are shared by
     /// the frames of all nodes that get the same state.
     pub data: bytes::Bytes,
-    /// The certificate of the state's hash: present in piece 0 and only there, so that a node knows
+    /// The certificate of the state's hash: present in chunk 0 and only there, so that a node knows
     /// what it is loading before it stores a byte.
     pub certificate: Option<Vec<u8>>,
 }
@@ -148,7 +150,7 @@ pub struct StateChunk {
 /// A job is over.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JobEnd {
-    /// The job.
+    /// The job's hash.
     pub job: [u8; 32],
     /// How it ended.
     pub outcome: JobOutcome,
@@ -158,21 +160,21 @@ pub struct JobEnd {
     pub certificate: Option<Vec<u8>>,
 }
 
-/// Where the record of a job ends, signed by the aggregator.
+/// The head of a job log, signed by the aggregator.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The job.
+    /// The job's hash.
     pub job: [u8; 32],
-    /// Entries of the record, at least 1.
+    /// Number of log entries, at least 1.
     pub length: u64,
-    /// Hash of the last one.
+    /// Hash of the last entry.
     pub head: [u8; 32],
-    /// Ed25519 signature over the three.
+    /// Ed25519 signature over job, length and head.
     pub signature: [u8; 64],
 }
 
 impl JobOffer {
-    /// Bytes of all that it carries, which together must be at most [`crate::limits::MAX_OFFER_BYTES`].
+    /// Returns the payload size in bytes, which must not exceed [`crate::limits::MAX_OFFER_BYTES`].
     pub fn size(&self) -> usize {
         let start = self.start.as_ref();
         let start = start.map_or(0, |start| start.manifest.len() + start.certificate.len());

@@ -1,8 +1,9 @@
-//! The loss of many releases on a grid, by nothing but sums of products of non-negative numbers.
+//! Composes privacy-loss distributions on a grid by direct convolution, using only sums of products of non-negative
+//! numbers.
 //!
-//! Such sums lose at most `n u` of themselves to rounding, n terms long, however small they are (Higham,
-//! "Accuracy and stability of numerical algorithms", 2002, section 3.1): so a bound stays one far out in
-//! the tail, where a fast Fourier transform leaves noise. Knows no account.
+//! Such a sum of n terms has a relative rounding error of at most `n u`, however small it is (Higham, "Accuracy and
+//! stability of numerical algorithms", 2002, section 3.1). Bounds therefore stay valid far into the tail, where a fast
+//! Fourier transform leaves numerical noise.
 
 use super::super::grid::LossGrid;
 use super::super::mechanism::Direction;
@@ -10,38 +11,39 @@ use super::SampledNoise;
 use super::normal::hockey_stick;
 use crate::accountant::functions::{exp, exp_m1, ln, ln_1p, power_of_two_below};
 
-/// How fine laws are.
+/// The resolution at which loss distributions are discretised.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Fineness {
-    /// Most points of a release's law. Whatever a job plans, no law becomes longer than twice as many.
+    /// Maximum number of grid points for one release. For any job, no distribution grows beyond twice this number.
     points: f64,
-    /// Distance of two points in standard deviations that is fine enough: it adds a sixth of its square to the variance,
-    /// once a release.
+    /// A sufficiently fine grid spacing, in standard deviations. It adds a sixth of its square to the variance per
+    /// release.
     step: f64,
 }
 
-/// For a price, of which many are asked for.
+/// The resolution for prices, of which many are computed.
 pub(super) const PRICED: Fineness = Fineness { points: 1024.0, step: 0.12 };
 
-/// For a job that is looked at as a whole.
+/// The resolution for the epsilon of a whole job.
 pub(super) const WHOLE: Fineness = Fineness { points: 4096.0, step: 0.05 };
 
-/// A larger loss is as good as a complete one.
+/// Larger losses are treated as infinite.
 const MOST: f64 = 64.0;
 
-/// What the rounding of its argument may do to a hockey stick, relatively.
+/// Relative allowance for the effect of argument rounding on a hockey-stick divergence.
 const ROUNDING: f64 = 1e-9;
 
-/// Share of the complete losses that cutting a tail off may add to them.
+/// Maximum relative increase of the infinite-loss mass from truncating a tail.
 const CUT: f64 = 0.01;
 
-/// The loss of one release, at multiples of `grid` times or over a power of two. Outputs that say at least so much
-/// that they have a probability of about `rare` count as complete losses. `fine` is [`PRICED`] or [`WHOLE`].
+/// Discretises the loss of one release, with a spacing of `grid` multiplied or divided by a power of two. The
+/// highest-loss outputs, with a total probability of about `rare`, count as infinite losses. `resolution` is [`PRICED`]
+/// or [`WHOLE`].
 ///
-/// For losses `l = ln(1-q + q exp(g))` the release has the hockey stick `q G(g)`, G being that of its noise
-/// without sampling (Balle, Barthe, Gaboardi, "Privacy amplification by subsampling", 2018, theorem 8). It is
-/// convex in `exp(l)`. The law on the grid has the chords between the grid's points instead, and so dominates it
-/// (Doroshenko and others, "Connect the dots", 2022).
+/// For losses `l = ln(1-q + q exp(g))`, the release has the hockey-stick divergence `q G(g)`, where G is that of its
+/// noise without sampling (Balle, Barthe, Gaboardi, "Privacy amplification by subsampling", 2018, theorem 8). This
+/// curve is convex in `exp(l)`. The discretised distribution has the chords between the grid points instead, and so
+/// dominates it (Doroshenko and others, "Connect the dots", 2022).
 pub(super) fn of_release(
     noise: &SampledNoise,
     direction: Direction,
@@ -63,8 +65,8 @@ pub(super) fn of_release(
     let (width, deviation) = (high - low, q * exp_m1(mu * mu).sqrt());
     let wanted = (fine.step * deviation).clamp(width / fine.points, width / 64.0);
     let step = grid * power_of_two_below(wanted / grid);
-    // What the release adds to the hockey stick of a mechanism without any loss, at a loss of at least 0 with the
-    // unit; the other neighbour's is its mirror image.
+    // The excess of the release's hockey-stick curve over that of a zero-loss mechanism, at a loss of at least 0 with
+    // the unit. The other neighbour's is its mirror image.
     let added = |l: f64| -> f64 {
         let (with, factor) = match direction {
             Direction::Remove => (l, 1.0),
@@ -94,8 +96,8 @@ pub(super) fn of_release(
     LossGrid { step, first, mass, infinity: heights.last().map_or(1.0, |last| last.max(rare)) }
 }
 
-/// The loss of `times` releases, each with this one. Dominates it: whatever is moved is moved towards more
-/// loss, or apart with its mass under both data sets kept.
+/// Composes a loss distribution with itself for `times` releases. The result dominates the exact composition: mass is
+/// either moved towards higher loss, or split so that it is preserved under both datasets.
 pub(super) fn repeated(one: &LossGrid, times: u32, fine: Fineness) -> LossGrid {
     let mut power = trimmed(one.clone());
     let mut product: Option<LossGrid> = None;
@@ -120,7 +122,7 @@ pub(super) fn repeated(one: &LossGrid, times: u32, fine: Fineness) -> LossGrid {
     }
 }
 
-/// The variance of the loss, where it is finite.
+/// Returns the variance of the finite part of the loss.
 pub(super) fn variance(law: &LossGrid) -> f64 {
     let losses = || (law.first..).map(|index| index as f64 * law.step).zip(&law.mass);
     let whole: f64 = law.mass.iter().sum();
@@ -128,7 +130,7 @@ pub(super) fn variance(law: &LossGrid) -> f64 {
     losses().map(|(loss, mass)| mass * (loss - mean) * (loss - mean)).sum::<f64>() / whole
 }
 
-/// The same law on every second point: the mass at the others is shared between their neighbours.
+/// Doubles the grid spacing. The mass of each removed point is split between its neighbours.
 pub(super) fn coarser(law: &LossGrid) -> LossGrid {
     let up = 1.0 / (1.0 + exp(-law.step));
     let first = law.first.div_euclid(2);
@@ -166,8 +168,8 @@ fn convolved(a: &[f64], b: &[f64]) -> Vec<f64> {
     sums
 }
 
-/// Without the ends: a little at the upper one counts as complete losses, as little at the lower one as the
-/// lowest that is left.
+/// Truncates both tails. A small upper-tail mass becomes infinite loss, and a lower-tail mass within the same allowance
+/// moves to the lowest remaining point.
 fn trimmed(mut law: LossGrid) -> LossGrid {
     let little = CUT * law.infinity;
     let mut beyond = 0.0;
@@ -205,7 +207,7 @@ mod tests {
         (law.first..).zip(&law.mass).map(part).sum()
     }
 
-    /// Hockey stick of a law.
+    /// Returns the hockey-stick divergence of a loss distribution.
     fn stick(law: &LossGrid, epsilon: f64) -> f64 {
         let part =
             |(index, m): (i64, &f64)| m * -(epsilon - index as f64 * law.step).min(0.0).exp_m1();

@@ -1,41 +1,42 @@
-//! What jobs cost an account whose next job is chosen with the results of earlier ones in view: by their
-//! privacy-loss distributions, in one number that adds up, and from above.
+//! A privacy filter for adaptively chosen jobs. Each job's privacy-loss distribution is converted to a price: a single
+//! additive number that is an upper bound on its cost.
 //!
-//! **Currency.** Let `F_s(e)` be the hockey stick, at `exp(e)`, of a mechanism whose loss has three parts: that of
-//! Gaussian noise at `mu^2 = s`; now and then something more, at a small rate for every unit of s; and more rarely
-//! everything. What comes at a rate adds up, so two of them in a row make one of the sum: `F_a * F_b = F_(a+b)`, where
-//! `(J * V)(e)` is the mean of `V(e - L)` over the loss L of J (and 1 where L is infinite). If whatever happens next
-//! discloses at most V, whichever output J gave, both together disclose at most `J * V`. That is all that is used
-//! here; for Gaussian noise alone it is the filter of Smith and Thakurta, "Fully adaptive composition for Gaussian
-//! differential privacy" (2022). The rare parts are for the tails of jobs with few rounds at small rates, which no
-//! cheap Gaussian curve covers.
+//! **Currency.** Let `F_s(e)` be the hockey-stick divergence, at `exp(e)`, of a reference mechanism whose loss has
+//! three parts: that of Gaussian noise at `mu^2 = s`; occasional finite *jumps*, at a small rate per unit of s; and,
+//! more rarely, an infinite loss. Rates add up, so composing two reference mechanisms gives the one for the sum:
+//! `F_a * F_b = F_(a+b)`, where `(J * V)(e)` is the mean of `V(e - L)` over the loss L of J (and 1 where L is
+//! infinite). If, for every output of J, the subsequent mechanism is bounded by V, then their composition is bounded by
+//! `J * V`. The argument uses nothing else. For Gaussian noise alone it is the filter of Smith and Thakurta, "Fully
+//! adaptive composition for Gaussian differential privacy" (2022). The rare parts cover the tails of jobs with few
+//! rounds at small sampling rates, which no cheap Gaussian curve covers.
 //!
-//! **Promise.** An account of which b is left and in which no job is open promises `F_b`. Nothing that is
-//! allowed may break the promise, so it holds from the first job to the last: everything together is
-//! (epsilon, delta)-private if `F_S(epsilon) <= delta` for the whole S.
+//! **Invariant.** An account with remaining budget b and no open job guarantees `F_b`. Every permitted action must
+//! preserve this guarantee, so it holds from the first job to the last: all releases together are (epsilon,
+//! delta)-private if `F_S(epsilon) <= delta` for the total budget S.
 //!
-//! **A job** of M steps is played backwards. With m of them to come it may stop, and gets `m c` back, or take one
-//! more, J: `W_m = max(F_(m c), J * W_(m-1))`, `W_0` nothing. If `W_M <= F_(f + M c)`, it may begin for that amount,
-//! pay f with its first step and c with each, and stop whenever it likes: meanwhile the account promises
-//! `W_m * F_b`, and the product of all W where several jobs run. A step may be several releases; who stops within
-//! one has paid for all of it, and had less.
+//! **A job** of M steps is priced by backward induction. With m steps remaining, it may stop and be refunded `m c`, or
+//! take one more step J: `W_m = max(F_(m c), J * W_(m-1))`, where `W_0` is the curve of releasing nothing. If
+//! `W_M <= F_(f + M c)`, the job may start by reserving that amount, pay f with its first step and c with every step,
+//! and stop at any time. Meanwhile the account guarantees `W_m * F_b`, with the product of all W if several jobs run. A
+//! step may comprise several releases. A job that stops within a step has paid for the whole step and released less.
 //!
-//! **What was paid is a bound in itself**, since f is chosen so that `W_m <= F_(f + m c)` holds for every m: a job
-//! that was limited to m steps from the beginning would have fitted into an account of what it paid. So amounts may
-//! be read as an epsilon, compared with a lower limit, and added to those of another book.
+//! **The amount paid is itself a bound**, since f is chosen so that `W_m <= F_(f + m c)` holds for every m: a job
+//! limited to m steps from the start would have fitted into an account of the amount that it paid. Amounts may
+//! therefore be converted to an epsilon, compared with a lower limit, and added to those of another ledger.
 //!
-//! **Accounts of different limits** have different rates, so that their amounts are of different currencies. One bounds
-//! the other as it is if it includes at least as many complete losses, and further losses that are at least as large and
-//! add at least as much to the curve of releasing nothing: then each small part of it dominates, and so does the whole.
+//! **Accounts with different limits** have different rates, so their amounts are in different currencies. One currency
+//! bounds another without conversion if it includes at least as many infinite losses, and jumps that are at least as
+//! large and add at least as much to the curve of releasing nothing. Each small increment then dominates, and so does
+//! the total.
 //!
-//! **Noise for a target epsilon follows from prices** (`budget/target.rs`), and all parties of a job must agree on it. So
-//! another price for the same release needs a version of the manifest.
+//! **The noise for a target epsilon is derived from prices** (`budget/target.rs`), and all parties of a job must agree
+//! on it. Changing the price of a release therefore requires a new manifest version.
 //!
-//! Inequalities hold for every epsilon and against neighbours with and without the unit. Both are computed,
-//! for epsilon from 0 on: F is the same against either, and `H(-e) = 1 - exp(-e) (1 - H'(e))` with the other
-//! neighbour's H' gives the rest. A release of a Poisson sample is dominated by a scalar one at the sensitivity, also
-//! where earlier results chose it (Zhu, Dong, Wang, "Optimal accounting of differential privacy via characteristic
-//! function", 2022, theorems 10 and 11).
+//! The inequalities hold for every epsilon and against the neighbours with and without the unit. Both directions are
+//! computed for epsilon from 0 upwards: F is the same against either neighbour, and `H(-e) = 1 - exp(-e) (1 - H'(e))`,
+//! with the other neighbour's H', gives the rest. A release on a Poisson sample is dominated by a scalar release at the
+//! sensitivity, even if it was chosen adaptively (Zhu, Dong, Wang, "Optimal accounting of differential privacy via
+//! characteristic function", 2022, theorems 10 and 11).
 
 mod law;
 mod normal;
@@ -54,44 +55,43 @@ use normal::{Disclosed, hockey_stick};
 
 pub use whole::WholeLoss;
 
-/// Shares of delta that complete and further losses take of an account that is used up.
+/// Shares of delta taken by infinite losses and by jumps when an account is exhausted.
 const FAILURES: f64 = 0.08;
 const FURTHER: f64 = 0.01;
 
-/// How fast further losses become rarer with their size, over how fast delta of the whole account falls with epsilon.
+/// Decay rate of the jump sizes, relative to the rate at which the whole account's delta falls with epsilon.
 const DECAY: f64 = 0.8;
 
-/// The amount of what no account holds.
+/// A price that exceeds every account's limit.
 const TOO_DEAR: f64 = 1e6;
 
-/// More noise than this costs as little.
+/// Larger noise multipliers are priced as if they had this value.
 const MOST_NOISE: f64 = 1e3;
 
-/// A price that is computed once: whoever asks meanwhile waits for it.
+/// A price that is computed once. Concurrent callers wait for the result.
 type Shared = Arc<OnceLock<Price>>;
 
-/// Prices that were asked for before. A job's are asked for several times at an offer, and by every agency of a
-/// simulation at once.
+/// Cached prices. A job's prices are needed several times per offer, and by all agencies of a simulation at once.
 static KNOWN: Mutex<BTreeMap<[u64; 7], Shared>> = Mutex::new(BTreeMap::new());
 
-/// Most prices that are kept.
+/// Maximum number of cached prices.
 const MOST_KNOWN: usize = 4096;
 
 /// An account's terms in Gaussian differential privacy.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GaussianLimit {
-    /// Most `mu^2` over all jobs.
+    /// Maximum total `mu^2` of all jobs.
     pub mu_squared: f64,
-    /// Rate of complete losses that every `mu^2` includes.
+    /// Rate of infinite losses per unit of `mu^2`.
     pub failure: f64,
-    /// Rate of further losses.
+    /// Rate of finite jumps in the loss per unit of `mu^2`.
     pub leak: f64,
-    /// One over the mean of a further loss.
+    /// Reciprocal of the mean size of a positive jump.
     pub decay: f64,
 }
 
-/// Gaussian noise on a Poisson sample: what the loss of a release follows from.
+/// The parameters that determine the privacy loss of Gaussian noise on a Poisson sample.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct SampledNoise {
     /// Probability that a unit is in the sample, in (0, 1].
@@ -100,20 +100,20 @@ pub struct SampledNoise {
     pub noise_multiplier: f64,
 }
 
-/// What releases of one kind cost, in `mu^2`.
+/// The price of releases of one kind, in `mu^2`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Price {
-    /// Paid with the first release.
+    /// One-time charge at the first release.
     pub first: f64,
-    /// Releases that a step pays for.
+    /// Number of releases per step.
     pub step: u32,
-    /// Paid with every step that is begun.
+    /// Charge at the start of each step.
     pub each: f64,
 }
 
 impl GaussianLimit {
-    /// The terms of a new account; `None` if epsilon or delta leaves nothing.
+    /// Creates the limit of a new account. Returns `None` if epsilon or delta leaves nothing to spend.
     pub fn new(epsilon: f64, delta: f64) -> Option<Self> {
         if !(epsilon > 0.0 && epsilon.is_finite() && delta > 0.0 && delta < 1.0) {
             return None;
@@ -131,22 +131,23 @@ impl GaussianLimit {
         limit.with_epsilon(epsilon, delta)
     }
 
-    /// The same account with an epsilon and a delta that are not above its own: prices that were paid stay what they
-    /// are. `None` if that leaves nothing.
+    /// Lowers the limit to an epsilon and delta that do not exceed the account's own. Prices already paid stay valid.
+    /// Returns `None` if nothing can be spent.
     #[must_use]
     pub fn tightened(&self, epsilon: f64, delta: f64) -> Option<Self> {
         let limit = self.with_epsilon(epsilon, delta)?;
         Some(Self { mu_squared: limit.mu_squared.min(self.mu_squared), ..limit })
     }
 
-    /// Whether an amount of another account is a bound in this one as it is, whatever their limits are.
+    /// Whether amounts of `other` are valid bounds in this account without conversion, regardless of the two limits.
     pub fn bounds(&self, other: &Self) -> bool {
         let added = |limit: &Self| limit.leak / (2.0 * limit.decay + 1.0);
         let further = self.decay <= other.decay && added(self) >= added(other);
         further && self.failure >= other.failure
     }
 
-    /// Terms in which amounts of both accounts are bounds as they are, with the lower limit.
+    /// Returns terms in which both accounts' amounts are valid bounds without conversion, with the lower of the two
+    /// limits.
     #[must_use]
     pub fn covering(&self, other: &Self) -> Self {
         let decay = self.decay.min(other.decay);
@@ -170,8 +171,8 @@ impl GaussianLimit {
         Some(Self { mu_squared: largest(fits)?, ..*self })
     }
 
-    /// Epsilon of an amount, rounded upwards; 0 for nothing. Infinite above about eleven times the limit, where
-    /// complete losses take delta up.
+    /// Converts an amount to epsilon, rounded upwards; 0 for a zero amount. The result is infinite above about eleven
+    /// times the limit, where infinite losses exhaust delta.
     pub fn epsilon(&self, amount: f64, delta: f64) -> f64 {
         if amount <= 0.0 {
             return 0.0;
@@ -195,8 +196,8 @@ impl GaussianLimit {
         high
     }
 
-    /// The price of up to so many releases: one that no account holds where they would disclose more than a few such
-    /// accounts may.
+    /// Returns the price of up to `releases` releases. If they would cost more than a few times this account's limit,
+    /// the price is one that no account can afford.
     ///
     /// # Errors
     /// If a parameter is outside its domain.
@@ -217,7 +218,7 @@ impl GaussianLimit {
         Ok(*price.get_or_init(|| price::of(self, &noise, releases).unwrap_or(too_dear)))
     }
 
-    /// The place of a price.
+    /// Returns the cache entry for a price, creating it if necessary.
     fn known(&self, noise: &SampledNoise, releases: u32) -> Shared {
         let Self { mu_squared, failure, leak, decay } = *self;
         let SampledNoise { sampling_rate, noise_multiplier } = *noise;
@@ -233,7 +234,7 @@ impl GaussianLimit {
 }
 
 impl Price {
-    /// Of the first so many releases, rounded upwards; never less for more.
+    /// Returns the total charge for the first `releases` releases, rounded upwards. It is non-decreasing in `releases`.
     pub fn of(&self, releases: u32) -> f64 {
         if releases == 0 {
             return 0.0;
@@ -242,14 +243,14 @@ impl Price {
         (self.first + (self.each * steps).next_up()).next_up()
     }
 
-    /// Whether its numbers can be.
+    /// Whether all fields are finite and within their domains.
     pub fn is_valid(&self) -> bool {
         let finite = self.first.is_finite() && self.each.is_finite();
         finite && self.first >= 0.0 && self.each > 0.0 && self.step > 0
     }
 }
 
-/// The largest amount that fits, rounded downwards; `None` for next to nothing.
+/// Returns the largest amount that fits, rounded downwards, or `None` if it is negligible.
 fn largest(fits: impl Fn(f64) -> bool) -> Option<f64> {
     let (mut low, mut high) = (0.0, 1.0);
     while fits(high) {

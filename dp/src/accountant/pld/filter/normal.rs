@@ -1,14 +1,15 @@
-//! Hockey sticks of the account's currency: a Gaussian mechanism, and rarely something more.
+//! Hockey-stick divergences of the account's reference mechanism: a Gaussian mechanism with rare jumps and infinite
+//! losses.
 //!
-//! Knows numbers only: no release, no grid. Every value comes with its error.
+//! This module is independent of releases and grids. Every value has error bounds.
 
 use std::f64::consts::{FRAC_1_SQRT_2, PI};
 
 use super::GaussianLimit;
 use crate::accountant::functions::{exp, exp_m1, ln};
 
-/// What rounding may do to a hockey stick, relative to the first of its two tails. Measured against 40
-/// digits it is below 2e-13 wherever that tail is above 1e-290.
+/// Allowance for rounding in a hockey-stick divergence, relative to the first of its two tails. Measured against
+/// 40-digit arithmetic, the error is below 2e-13 wherever that tail is above 1e-290.
 const ERROR: f64 = 1e-12;
 
 /// Distance h of the points of the trapezoidal rule.
@@ -38,14 +39,14 @@ pub(super) struct Bounds {
     pub high: f64,
 }
 
-/// Hockey stick of a Gaussian mechanism, `G(e) = Q(e/mu - mu/2) - exp(e) Q(e/mu + mu/2)` with Q the
-/// upper tail of the normal distribution (Balle and Wang, "Improving the Gaussian mechanism for
-/// differential privacy", 2018, theorem 8); that of releasing nothing for `mu` = 0.
+/// Bounds the hockey-stick divergence of a Gaussian mechanism, `G(e) = Q(e/mu - mu/2) - exp(e) Q(e/mu + mu/2)` with Q
+/// the upper tail of the normal distribution (Balle and Wang, "Improving the Gaussian mechanism for differential
+/// privacy", 2018, theorem 8); that of releasing nothing for `mu` = 0.
 pub(super) fn hockey_stick(mu: f64, epsilon: f64) -> Bounds {
     Tails::new(mu, epsilon).difference()
 }
 
-/// The two tails that a Gaussian hockey stick is the difference of.
+/// The two tail terms whose difference is a Gaussian hockey-stick divergence.
 struct Tails {
     /// `e/mu - mu/2`, and `exp(-x^2/2)` of it.
     near: f64,
@@ -75,14 +76,14 @@ impl Tails {
     }
 }
 
-/// The curve F of the module for an amount s of the currency.
+/// The privacy profile F, defined in the parent module, for an amount s of the currency.
 ///
-/// Let n be the number of further losses, and a the probability of one or more. One gives `G + X`, and several at
-/// least as much: so without failures it is at least `G + a X`. For several the hockey stick is below the probability
-/// of a loss above e, which Chernoff's inequality bounds by `m^n exp(t (t+1) s / 2 - t e)`, m being the moment
-/// generating function of a further loss at `t = 3/4 d`.
+/// Let n be the number of jumps, and a the probability of one or more. One gives `G + X`, and several at least as much:
+/// so without infinite losses it is at least `G + a X`. For several jumps, the hockey-stick divergence is below the
+/// probability of a loss above e, which Chernoff's inequality bounds by `m^n exp(t (t+1) s / 2 - t e)`, m being the
+/// moment generating function of a jump at `t = 3/4 d`.
 ///
-/// A further loss l has the density `exp(-d l)` for `l > 0` and `exp((d+1) l)` below, times `d (d+1) / (2d+1)`: it is
+/// A jump l has the density `exp(-d l)` for `l > 0` and `exp((d+1) l)` below, times `d (d+1) / (2d+1)`: it is
 /// the same against either neighbour. It adds `exp(-d e) / (2d+1)` to the curve of releasing nothing
 /// (`exp((d+1) e) / (2d+1)` below 0), and X, the mean of that over the Gaussian loss, to G. The second part of X is
 /// between 0 and that of `exp(e)`, which is the discounted tail.
@@ -91,12 +92,13 @@ pub(super) struct Disclosed {
     decay: f64,
     /// `d (d+1) s / 2`.
     growth: f64,
-    /// Probability of a further loss.
+    /// Probability of at least one jump.
     any: f64,
-    /// Bound on the probability of several; logarithm of Chernoff's at e = 0, over that.
+    /// A bound on the probability of several jumps, and the logarithm of the ratio of the Chernoff bound at e = 0 to
+    /// that bound.
     several: f64,
     chernoff: f64,
-    /// Probability that everything is disclosed: what the curve comes down to for large e.
+    /// Probability of an infinite loss, which is the limit of the curve for large e.
     pub everything: f64,
 }
 
@@ -128,7 +130,7 @@ impl Disclosed {
         }
     }
 
-    /// X: what one further loss adds to the curve of the noise.
+    /// Returns an upper bound on X, the amount that one jump adds to the Gaussian curve.
     pub fn further(&self, epsilon: f64) -> f64 {
         self.more(&Tails::new(self.mu, epsilon), epsilon).high
     }
@@ -162,7 +164,7 @@ fn mills(x: f64) -> f64 {
     let square = a * a;
     let sum: f64 = POINTS.iter().map(|(t, weight)| weight / (t + square)).sum();
     let rule = SPACING * a / PI * sum;
-    // The poles of the integrand, as long as they are near.
+    // Correct for the poles of the integrand when they are close.
     if a < PI / SPACING {
         return rule + exp(square) / (exp(2.0 * PI / SPACING * a) + 1.0);
     }
@@ -208,7 +210,7 @@ mod tests {
         (-10_000..=10_000).map(part).sum()
     }
 
-    /// The mean of a curve over a further loss.
+    /// The mean of a curve over a jump.
     fn after_further(d: f64, curve: impl Fn(f64) -> f64) -> f64 {
         let part = |i: i32| {
             let loss = (f64::from(i) + 0.5) * 1e-3;

@@ -1,4 +1,4 @@
-//! The price of releases: the game that the module describes, played backwards on a grid.
+//! Computes the price of releases on a grid, by the backward induction that the parent module describes.
 
 use std::ops::Range;
 
@@ -10,29 +10,29 @@ use super::window::Window;
 use super::{GaussianLimit, Price, SampledNoise};
 use crate::accountant::functions::{exp, exp_m1};
 
-/// Numbers of steps that a job's releases may be paid in, if it has as many: the one that comes out best.
+/// Candidate numbers of payment steps for a job with enough releases. The one that pads the releases least is chosen.
 const STEPS: Range<u32> = 12..25;
-/// Share of a price that goes with the steps, and so comes back where they are not used; at most.
+/// Maximum share of a price that is charged per step, and is therefore refunded for unused steps.
 const BY_STEPS: f64 = 0.96;
-/// Share of the failures that a price includes which cutting losses off may use up.
+/// Share of a price's infinite-loss probability that truncation may use.
 const RARE: f64 = 0.01;
-/// Distance of two points of the game in roots of the price. What the grid adds to the price is a sixth of its
-/// square, once a step.
+/// Grid spacing of the induction, relative to the square root of the price. The grid adds a sixth of its squared
+/// spacing to the price per step.
 const FINE: f64 = 0.04;
-/// Most points of the game, about.
+/// Approximate maximum number of grid points in the induction.
 const POINTS: f64 = 640.0;
-/// Relative width at which the search for a price stops, at its upper end.
+/// Relative width at which the search for a price stops. The upper end is returned.
 const PRECISION: f64 = 2e-3;
-/// Shares of the whole limit below which all prices are the same, and above which there is none.
+/// Multiples of the account's limit below which all prices are equal, and above which no price is computed.
 const CHEAP: f64 = 1e-6;
 const DEAR: f64 = 4.0;
-/// Relative error of sums over a law, a release.
+/// Relative error of sums over a loss distribution, per release.
 const ROUNDING: f64 = 1e-11;
 
 const DIRECTIONS: [Direction; 2] = [Direction::Remove, Direction::Add];
 
-/// `W_m = max(F_(m each), step * W_(m-1))` from nothing up to all steps, and the least `first` with
-/// `W_m <= F_(first + m each)` for every m. `None` for what no account holds.
+/// Computes `W_m = max(F_(m each), step * W_(m-1))` from zero steps up to all steps, and the least `first` with
+/// `W_m <= F_(first + m each)` for every m. Returns `None` if the releases are unaffordable.
 pub(super) fn of(limit: &GaussianLimit, noise: &SampledNoise, releases: u32) -> Option<Price> {
     let whole = |steps: &u32| u64::from(*steps) * u64::from(releases.div_ceil(*steps));
     let steps = STEPS.min_by_key(whole)?.min(releases);
@@ -41,7 +41,7 @@ pub(super) fn of(limit: &GaussianLimit, noise: &SampledNoise, releases: u32) -> 
 
     let SampledNoise { sampling_rate: q, noise_multiplier: z } = *noise;
     let deviation = q * exp_m1(1.0 / (z * z)).sqrt();
-    // About the variance of the loss; and as if each unit in a sample were disclosed.
+    // Take the smaller of the loss's approximate variance and the price of fully disclosing every sampled unit.
     let about = (deviation * deviation * releases).min(q * releases / limit.failure);
     if about > 2.0 * DEAR * limit.mu_squared {
         return None;
@@ -52,8 +52,8 @@ pub(super) fn of(limit: &GaussianLimit, noise: &SampledNoise, releases: u32) -> 
     let blocks = DIRECTIONS
         .map(|side| repeated(&of_release(noise, side, (rare, grid), PRICED), step, PRICED));
 
-    // What a price grows by from half of the job to all of it is what its steps cost: then the curve of all prices
-    // is below the line.
+    // The per-step charge is the slope of the price from half of the job to all of it, so that the curve of all prices
+    // lies below the line.
     let all = roughly(limit, &blocks, steps)?;
     let half = if steps > 1 { roughly(limit, &blocks, steps / 2)? } else { 0.0 };
     let most = BY_STEPS * all / f64::from(steps);
@@ -97,7 +97,8 @@ pub(super) fn of(limit: &GaussianLimit, noise: &SampledNoise, releases: u32) -> 
     Some(Price { first, step, each })
 }
 
-/// The least number from `low` on that is enough, but for `precision`; `None` above `most`.
+/// Finds the smallest value from `low` upwards that satisfies `enough`, to within `precision`. Returns `None` once the
+/// search passes `maximum`.
 fn search(enough: impl Fn(f64) -> bool, low: f64, precision: f64, most: f64) -> Option<f64> {
     if enough(low) {
         return Some(low);
@@ -118,7 +119,7 @@ fn search(enough: impl Fn(f64) -> bool, low: f64, precision: f64, most: f64) -> 
     Some(low + more)
 }
 
-/// About what so many blocks cost if all of them are released.
+/// Estimates the cost of `times` blocks if all of them are released.
 fn roughly(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> Option<f64> {
     let points = blocks.each_ref().map(|block| {
         let law = repeated(block, times, PRICED);
@@ -142,7 +143,7 @@ fn roughly(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> Option<
     search(covers, high / 2.0, PRECISION * high, high)
 }
 
-/// Epsilon beyond which an amount discloses hardly more than its failures.
+/// Returns an epsilon beyond which an amount's privacy profile barely exceeds its infinite-loss probability.
 fn reach(limit: &GaussianLimit, amount: f64) -> f64 {
     let paid = Disclosed::new(limit, amount);
     let little = |epsilon: f64| paid.at(epsilon).high <= (1.0 + RARE) * paid.everything;
@@ -153,7 +154,8 @@ fn reach(limit: &GaussianLimit, amount: f64) -> f64 {
     far
 }
 
-/// The law on the coarsest grid whose points are at most so far apart; as it is if they are further.
+/// Coarsens a distribution as far as possible with a spacing of at most `maximum`. An already coarser grid is
+/// unchanged.
 fn spread(mut law: LossGrid, most: f64) -> LossGrid {
     while law.step * 2.0 <= most * 1.000_001 {
         law = coarser(&law);

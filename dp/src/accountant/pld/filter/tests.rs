@@ -1,18 +1,18 @@
-//! Against dp-accounting, against the composition of everything that was released, and refusals.
+//! Tests prices against dp-accounting and against the composition of all releases, and tests invalid parameters.
 
 use proptest::prelude::*;
 
 use super::super::pld_epsilon;
 use super::*;
 
-/// What the estimate of a composition may be above the truth, relatively.
+/// Maximum ratio of a composition's estimate to its true value.
 const ESTIMATE: f64 = 1.003;
 
 fn noise(sampling_rate: f64, noise_multiplier: f64) -> SampledNoise {
     SampledNoise { sampling_rate, noise_multiplier }
 }
 
-/// Epsilon of a composition, all of it fixed beforehand.
+/// Returns the epsilon of a composition that is fixed in advance.
 fn composed(releases: &[(SampledNoise, u32)], delta: f64) -> f64 {
     let uses: Vec<_> = releases
         .iter()
@@ -49,7 +49,8 @@ fn a_job_costs_what_its_loss_distribution_says_and_little_more() {
     }
 }
 
-/// A job ends early: what it paid covers what it released, in its own account and in one that is as large as that.
+/// If a job ends early, its payment covers its releases, both in its own account and in an account the size of that
+/// payment.
 #[test]
 fn what_is_paid_covers_what_was_released_wherever_a_job_ends() {
     let delta = 1e-6;
@@ -69,7 +70,7 @@ fn what_is_paid_covers_what_was_released_wherever_a_job_ends() {
         }
         assert_eq!(price.of(0), 0.0);
     }
-    // Half of a job with little skew is not paid like a whole one.
+    // Half of a job with little skew costs much less than the whole job.
     let price = limit.price(&noise(0.1, 3.0), 200).unwrap();
     assert!(price.of(100) < 0.6 * price.of(200));
 }
@@ -106,7 +107,7 @@ fn the_limit_is_its_epsilon_and_a_lower_one_is_less() {
     }
 }
 
-/// Amounts of two accounts are bounds in the terms that cover both.
+/// Amounts spent in two accounts remain upper bounds under their joint terms.
 #[test]
 fn terms_that_cover_two_accounts_disclose_as_much_everywhere() {
     let new = |epsilon, delta| GaussianLimit::new(epsilon, delta).unwrap();
@@ -144,12 +145,12 @@ fn a_price_is_computed_once_however_many_ask() {
     });
     let known = limit.known(&noise, releases);
     assert!(prices.iter().all(|price| Some(price) == known.get()));
-    // What holds nothing has no price to look for.
+    // An empty budget needs no search for a price.
     let nothing = GaussianLimit { mu_squared: 0.0, ..limit };
     assert!(nothing.price(&noise, releases).unwrap().of(1) > 1e5);
 }
 
-/// Whatever a job plans, its price takes a bounded time, and is one that no account holds or enough.
+/// Pricing takes bounded time for any job, and the price is either sufficient or unaffordable.
 #[test]
 fn extremes_have_prices_and_nonsense_has_none() {
     let limit = GaussianLimit::new(4.0, 1e-6).unwrap();

@@ -1,9 +1,9 @@
-//! A job as a whole: epsilon of releases that are all planned before the first, from above.
+//! An upper bound on the epsilon of a whole job, whose releases are all planned in advance.
 //!
-//! The plan fixes noise and sample of each; what it is about may follow from earlier ones. Then the composition of the
-//! scalar releases that dominate each of them dominates the job (Zhu, Dong, Wang, "Optimal accounting of differential
-//! privacy via characteristic function", 2022, theorem 10). Nothing is said of jobs that come after: that is what a
-//! [price](super::Price) is for, which is a little more.
+//! The plan fixes each release's noise and sampling rate, although the function released may depend on earlier results.
+//! The composition of the scalar releases that dominate each of them then dominates the job (Zhu, Dong, Wang, "Optimal
+//! accounting of differential privacy via characteristic function", 2022, theorem 10). The bound does not cover later
+//! jobs. That requires a [price](super::Price), which is slightly higher.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -17,40 +17,40 @@ use super::normal::hockey_stick;
 use crate::accountant::functions::exp;
 use crate::error::DpError;
 
-/// Share of delta that cutting losses off may take.
+/// Share of delta allowed for truncated losses.
 const RARE: f64 = 1e-3;
-/// Relative width at which the search for an epsilon stops, at its upper end.
+/// Relative width at which the search for epsilon stops. The upper end is returned.
 const PRECISION: f64 = 1e-8;
-/// Relative error of sums over a law, a release.
+/// Relative error of sums over a loss distribution, per release.
 const ROUNDING: f64 = 1e-11;
-/// No epsilon above this is looked for.
+/// Upper end of the search for epsilon.
 const MOST: f64 = 1e4;
 
-/// An epsilon that is computed once: whoever asks meanwhile waits for it.
+/// An epsilon that is computed once. Concurrent callers wait for the result.
 type Shared = Arc<OnceLock<Option<f64>>>;
 
-/// Epsilons that were asked for before, by the bits of all that they follow from. A job's is asked for whenever its plan
-/// is derived.
+/// Cached epsilons, keyed by the bits of all inputs. A job's epsilon is needed whenever its plan is derived.
 static KNOWN: Mutex<BTreeMap<Vec<u64>, Shared>> = Mutex::new(BTreeMap::new());
 
-/// Most epsilons that are kept.
+/// Maximum number of cached epsilons.
 const MOST_KNOWN: usize = 4096;
 
 /// The privacy loss of all releases of a job.
 #[derive(Debug, Clone)]
 pub struct WholeLoss {
-    /// Of those that everybody is in, together: one Gaussian release with noise `1 / mu`.
+    /// All releases without subsampling, combined into one Gaussian release with noise multiplier `1 / mu`.
     mu: f64,
-    /// The others, each so many times.
+    /// The subsampled releases, with their counts.
     sampled: Vec<(SampledNoise, u32)>,
-    /// Probability of a release's losses that are cut off.
+    /// Probability of the truncated losses of one release.
     rare: f64,
-    /// What rounding may do to a probability.
+    /// Factor that bounds the effect of rounding on a probability.
     rounding: f64,
 }
 
 impl WholeLoss {
-    /// Of releases with this noise, each so many times; `delta` is about what epsilon will be asked for.
+    /// Creates the loss of the given `(noise, count)` releases. `delta` should be close to the delta at which epsilon
+    /// will be computed.
     ///
     /// # Errors
     /// If a parameter is outside its domain.
@@ -70,12 +70,12 @@ impl WholeLoss {
         Ok(Self { mu: precision.sqrt(), sampled, rare, rounding: exp(ROUNDING * (all + 1.0)) })
     }
 
-    /// The least epsilon at this delta, rounded upwards; `None` where losses are so large that no grid holds them.
+    /// Returns the smallest epsilon at `delta`, rounded upwards, or `None` if the losses are too large for any grid.
     pub fn epsilon(&self, delta: f64) -> Option<f64> {
         *self.known(delta).get_or_init(|| self.search(delta))
     }
 
-    /// The place of an epsilon.
+    /// Returns the cache entry for an epsilon, creating it if necessary.
     fn known(&self, delta: f64) -> Shared {
         let Self { mu, ref sampled, rare, rounding } = *self;
         let kinds = sampled.iter().flat_map(|&(noise, count)| {
@@ -126,7 +126,7 @@ impl WholeLoss {
         })
     }
 
-    /// Delta against that neighbour at an epsilon of at least 0.
+    /// Returns delta for one direction's loss distribution, at an epsilon of at least 0.
     fn delta(&self, law: &LossGrid, epsilon: f64) -> f64 {
         let noise = |epsilon: f64| hockey_stick(self.mu, epsilon).high;
         let losses = (law.first..).map(|index| index as f64 * law.step).zip(&law.mass);
@@ -135,7 +135,7 @@ impl WholeLoss {
     }
 }
 
-/// The law on a grid as coarse as another one; as it is if its own is.
+/// Coarsens a distribution until its spacing is at least `step`.
 fn spread(mut law: LossGrid, step: f64) -> LossGrid {
     while law.step < step {
         law = coarser(&law);

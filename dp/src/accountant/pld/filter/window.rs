@@ -1,7 +1,7 @@
-//! Hockey sticks on a grid of epsilons: what is still to come after a release, and whether one curve stays
-//! below another between the points, too.
+//! Hockey-stick curves on a grid of epsilons: composition with an earlier release, and a comparison of curves that also
+//! holds between grid points.
 //!
-//! A hockey stick `H(e)` is convex and falling in `x = exp(e)`, with `H = 1` at `x = 0`. Knows no release.
+//! A hockey-stick divergence `H(e)` is convex and non-increasing in `x = exp(e)`, with `H = 1` at `x = 0`.
 
 use super::super::grid::LossGrid;
 use super::normal::Bounds;
@@ -23,20 +23,20 @@ impl Window {
         Self { step, first, points: (last - first + 1) as usize }
     }
 
-    /// A curve at the epsilons.
+    /// Evaluates a curve at the grid's epsilons.
     pub fn curve<T>(self, at: impl FnMut(f64) -> T) -> Vec<T> {
         (self.first..).take(self.points).map(|index| index as f64 * self.step).map(at).collect()
     }
 
-    /// The part from 0 on, with one point more, and where it begins.
+    /// Returns the window from one point below 0 upwards, and its start index in this window.
     pub fn positive_part(self) -> (Self, usize) {
         let start = (-self.first - 1) as usize;
         (Self { first: -1, points: self.points - start, ..self }, start)
     }
 
-    /// What is promised before a release with this loss, if `values` bound what comes after it: the mean
-    /// of `H(e - loss)`. Never too little: between 0 and the lowest point the chord is above the curve, and
-    /// beyond the highest the curve has fallen.
+    /// Bounds the curve before a release with loss distribution `pld`, given that `values` bounds everything after it:
+    /// the mean of `H(e - loss)`. The result is an upper bound, because the chord from `x = 0` to the lowest point lies
+    /// above the curve, and the curve does not increase beyond the highest point.
     pub fn before(self, law: &LossGrid, values: &[f64]) -> Vec<f64> {
         let length = law.mass.len() as i64;
         let below = (law.first + length - 1).max(0);
@@ -57,13 +57,14 @@ impl Window {
         sums
     }
 
-    /// Whether the curve through `values` stays below `limit` between the second point and the end. `everywhere` is
-    /// what the limit never falls below.
+    /// Whether the curve through `values` stays below `limit` from the second point to the end. `limit_floor` is a
+    /// lower bound on the limit everywhere.
     ///
-    /// Between two points the values are below their chord, and the limit, being convex, above the
-    /// continued chords of the intervals beside: these cross once, and there the chord is compared.
+    /// Between two points, the values lie below their chord. The limit is convex, so it lies above the extended chords
+    /// of the two adjacent intervals. These cross once, and the values' chord is compared at the crossing.
     pub fn stays_below(self, values: &[f64], limit: &[Bounds], everywhere: f64) -> bool {
-        // exp(e) grows by these from a point to the one before, after, and from there to the next.
+        // Distances in exp(e), relative to the current point: to the previous point, to the next, and from the next to
+        // the one after it.
         let (back, on) = (-exp_m1(-self.step), exp_m1(self.step));
         let further = on * exp(self.step);
         let mut intervals = limit.windows(4).zip(values.windows(4));
@@ -109,7 +110,7 @@ mod tests {
             let exact = 0.3 * after[i + 1] + 0.6 * after[i - 2] + 0.1;
             assert!((found - exact).abs() < 1e-15, "{i}");
         }
-        // Off the grid the answer is from above.
+        // Outside the grid, the result is an upper bound.
         let lowest = window.curve(|epsilon| epsilon)[0];
         let exact = 0.3 * after[1] + 0.6 * hockey_stick(1.0, lowest - 1.0).high + 0.1;
         assert!(before[0] >= exact && before[0] < exact + 0.01);
@@ -125,7 +126,7 @@ mod tests {
             let most = window.curve(|epsilon| all.at(epsilon));
             let scaled = |factor: f64| window.curve(|epsilon| less.at(epsilon).low * factor);
             let below = |factor, end| window.stays_below(&scaled(factor), &most, end);
-            // At the points it is below the limit; its chords are not.
+            // The curve is below the limit at the grid points, but its chords are not.
             assert!(!below(1.0, 0.4e-6), "{step}");
             let low = if step < 0.1 { 0.98 } else { 0.02 };
             assert!(below(low, 0.4e-6) && !below(1.01, 0.4e-6), "{step}");

@@ -128,7 +128,7 @@ pub(super) fn evaluate(
     (Evaluation { score, information: information.scaled(events / expected_events), loss }, sets)
 }
 
-/// What a record that ends in one bin has been exposed to.
+/// The cumulative exposure of a record whose follow-up ends in a given bin.
 #[derive(Debug, Clone)]
 struct Exposure {
     hazard: f64,

@@ -117,7 +117,7 @@ fn target_bins(design: &Design) -> usize {
     (20_000 / (design.terms.len() + 2)).clamp(200, 600)
 }
 
-/// Returns the most bins that the grid of times can have.
+/// Returns the maximum number of bins that the grid of times can have.
 pub(super) fn max_time_bins(design: &Design) -> usize {
     3 * target_bins(design) + 1
 }

@@ -75,7 +75,7 @@ pub(super) fn shape(design: &Design) -> Shape {
     Shape { rounds: schedule(design).len() as u32, length }
 }
 
-/// What follows from the published sums once Newton's method has started.
+/// The state derived from the published sums once Newton's method has started.
 struct State {
     moments: Moments,
     baseline: Option<Baseline>,

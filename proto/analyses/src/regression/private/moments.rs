@@ -29,7 +29,7 @@ pub(super) struct Layout {
     norm: f64,
 }
 
-/// What the first round tells about the data.
+/// The moments of the data, estimated from the first round.
 #[derive(Debug, Clone)]
 pub(super) struct Moments {
     pub units: f64,

@@ -1,7 +1,7 @@
-//! Whether what a study is for fits a dataset's terms, and which terms a model inherits.
+//! Checks a study's purpose against a dataset's terms of use, and combines terms for a model.
 //!
-//! Reads the codes of the GA4GH Data Use Ontology as it defines them. Decides only what the codes and the study say
-//! plainly; everything else is for a person.
+//! Codes are interpreted as the GA4GH Data Use Ontology defines them. Only clear cases are decided automatically; the
+//! rest need human review.
 
 use std::collections::BTreeSet;
 
@@ -13,15 +13,15 @@ use super::{Research, Study};
 /// How a study's purpose fits a dataset's terms.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fit {
-    /// Nothing in the terms speaks against it.
+    /// The terms permit the study.
     Fits,
-    /// A person has to look at these, a line each: `IRB: with an ethics committee's approval`.
+    /// These terms need human review, one per line: `IRB: with an ethics committee's approval`.
     Person(Vec<String>),
-    /// The terms exclude it: the reasons, a line each.
+    /// These terms exclude the study, one per line.
     Excluded(Vec<String>),
 }
 
-/// What one code says to a study.
+/// The outcome of checking one code against a study.
 enum Says {
     Yes,
     Ask,
@@ -30,7 +30,7 @@ enum Says {
 
 use Says::{Ask, No, Yes};
 
-/// Holds a study against a dataset's terms.
+/// Checks a study against a dataset's terms.
 #[must_use]
 pub fn fit(terms: &Terms, study: &Study) -> Fit {
     let (mut ask, mut no) = (Vec::new(), Vec::new());
@@ -51,29 +51,29 @@ pub fn fit(terms: &Terms, study: &Study) -> Fit {
     }
 }
 
-/// The main code: what data may be used for at all.
+/// Checks the permission code.
 fn permits(written: &str, study: &Study) -> Says {
     let Some(research) = study.kind() else { return No };
     match (split(written), research) {
         (("NRES" | "GRU", _), _) => Yes,
         (("HMB", _), Research::Health | Research::Disease(_)) => Yes,
         (("DS", Some(disease)), Research::Disease(other)) if disease == other => Yes,
-        // One disease may be a kind of the other: MONDO knows, and this program does not.
+        // One disease may be a subtype of the other, and the MONDO hierarchy is not available here.
         (("DS", _), Research::Disease(_)) => Ask,
         (("POA", _), Research::Ancestry) => Yes,
-        // A method may well be one for what is permitted.
+        // The methods may serve the permitted purpose.
         (("HMB" | "DS" | "POA", _), Research::Methods) => Ask,
         _ => No,
     }
 }
 
-/// The other codes: on which conditions.
+/// Checks a modifier code.
 fn modifies(written: &str, study: &Study) -> Says {
     let no_if = |excluded: bool| if excluded { No } else { Yes };
     let research = study.kind();
     match split(written) {
         ("NCU", _) => no_if(study.commercial),
-        // That an organisation is a non-profit one only a person can tell.
+        // Non-profit status needs human review.
         ("NPUNCU" | "NPU", _) => {
             if study.commercial {
                 No
@@ -83,7 +83,7 @@ fn modifies(written: &str, study: &Study) -> Says {
         }
         ("NMDS", _) => no_if(research == Some(Research::Methods)),
         ("NPOA", _) => no_if(research == Some(Research::Ancestry)),
-        // There has to be a document, and somebody has to read it.
+        // An ethics approval must exist, and a steward must review it.
         ("IRB", _) => {
             if study.ethics.trim().is_empty() {
                 No
@@ -95,14 +95,13 @@ fn modifies(written: &str, study: &Study) -> Says {
             Some(last) => no_if(study.until > last),
             None => Ask,
         },
-        // Allows more than without it.
+        // This modifier only widens the permission.
         ("CC", _) => Yes,
         _ => Ask,
     }
 }
 
-/// A day so many months later, as it is written; it may be one that the month does not have, which is fine to compare
-/// with.
+/// Adds months to a `YYYY-MM-DD` date. The day may not exist in the resulting month, which is harmless for comparisons.
 fn later(day: &str, months: u32) -> Option<String> {
     let year: u32 = day.get(..4)?.parse().ok()?;
     let month: u32 = day.get(5..7)?.parse().ok()?;
@@ -114,7 +113,7 @@ fn later(day: &str, months: u32) -> Option<String> {
     Some(format!("{year:04}-{:02}-{}", months % 12 + 1, day.get(8..)?))
 }
 
-/// What the terms of several datasets come to for a model that has seen all of them: every code holds.
+/// The combined terms of all datasets in a model. Every code applies.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InheritedTerms {
@@ -125,7 +124,7 @@ pub struct InheritedTerms {
 }
 
 impl InheritedTerms {
-    /// From those of the datasets.
+    /// Combines the terms of several datasets.
     pub fn of<'a>(all: impl IntoIterator<Item = &'a Terms>) -> Self {
         let (mut permissions, mut modifiers) = (BTreeSet::new(), BTreeSet::new());
         let mut months: Option<u32> = None;
@@ -142,7 +141,7 @@ impl InheritedTerms {
             }
         }
         modifiers.extend(months.map(|months| format!("TS:{months}")));
-        // Whatever fits the narrower one fits the wider one, too.
+        // Drop permissions that a narrower one implies.
         let has = |code: &str| permissions.iter().any(|written| split(written).0 == code);
         let (disease, health, ancestry) = (has("DS"), has("HMB"), has("POA"));
         let general = has("GRU");
@@ -166,13 +165,13 @@ impl InheritedTerms {
             let terms = Terms { permission: permission.clone(), modifiers: Vec::new() };
             all.extend(terms.uses());
         }
-        // The permission beside them is left out again.
+        // The placeholder permission is skipped below.
         let terms = Terms { permission: "GRU".to_owned(), modifiers: self.modifiers.clone() };
         all.extend(terms.uses().into_iter().skip(1));
         all
     }
 
-    /// All of it in words.
+    /// Describes all terms in one line.
     #[must_use]
     pub fn words(&self) -> String {
         self.uses().into_iter().map(|one| one.words).collect::<Vec<_>>().join("; ")

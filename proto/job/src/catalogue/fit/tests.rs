@@ -1,4 +1,4 @@
-//! Every code against every purpose that it speaks of.
+//! Tests every code against every relevant study purpose.
 
 use super::super::Asked;
 use super::*;
@@ -74,7 +74,7 @@ fn each_condition_is_held_against_what_it_speaks_of() {
     ] {
         assert_eq!(word(&fit(&terms("GRU", &[code]), study)), expected, "{code}");
     }
-    // What excludes it is all that is said.
+    // Only the term that excludes the study is reported.
     let both = fit(&terms("GRU", &["PUB", "NCU"]), &commercial);
     assert_eq!(both, Fit::Excluded(vec!["NCU: no commercial use".into()]));
 }

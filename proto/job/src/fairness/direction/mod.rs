@@ -1,11 +1,12 @@
-//! The direction round: how the gap between two groups moves with the records that the model was trained on.
+//! The direction round, which estimates how the gap between two groups depends on the training records.
 //!
-//! An influence function (Koh and Liang 2017, "Understanding black-box predictions via influence functions", section 2.1)
-//! of the last layer alone. With x what that layer gets of a record, a 1 behind it, and p the predicted probability, the
-//! records' `p (1 - p) x x^T` add up to a matrix H, and those of the two groups to the gap's gradient g: the mean of
-//! `p (1 - p) x` in one group less that in the other. The direction is `H^-1 g`. x is divided by its own length: so every
-//! record has the same weight, whatever its inputs. A record whose gradient training clips is not in H
-//! (`clipping.rs`). What is summed in the next round follows from it, so `+ - * / sqrt` only. Knows no noise but its size.
+//! It computes an influence function for the last layer (Koh and Liang 2017, "Understanding black-box predictions via
+//! influence functions", section 2.1). Let x be that layer's input with a trailing 1, and p the predicted probability.
+//! The Hessian H is the sum of `p (1 - p) x x^T`. The gap's gradient g is the difference between the two groups' means
+//! of `p (1 - p) x`. The direction is `H^-1 g`.
+//!
+//! x is normalised to unit length, so all records have equal weight. Records with clipped gradients are excluded from H
+//! (`clipping.rs`). The next round's sum depends on the result, so only `+ - * / sqrt` are used.
 
 use std::f64::consts::SQRT_2;
 
@@ -17,35 +18,35 @@ use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::JobSpec;
 
-/// Where a record counts in the sum of the direction round.
+/// Computes a record's contribution to the direction round.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Direction {
     pub(super) gap: Gap,
     width: usize,
     /// Share of the records that is held out.
     holdout: f64,
-    /// `None` where whole gradients count.
+    /// `None` if clipping is ignored.
     clipping: Option<Clipping>,
 }
 
-/// What the last layer gets of a record, with the 1 behind it.
+/// A record's input to the last layer, with a trailing 1.
 pub(super) struct Inputs {
-    /// Divided by their length.
+    /// The input normalised to unit length.
     pub(super) scaled: Vec<f64>,
-    /// That length.
+    /// The L2 norm before normalisation.
     length: f64,
 }
 
-/// How the gap moves with the last layer's inputs.
+/// The solved direction `H^-1 g` and its score bound.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Along {
     pub(super) direction: Vec<f64>,
-    /// Largest score that counts.
+    /// Bound on the absolute value of a score.
     pub(super) most: f64,
 }
 
 impl Direction {
-    /// Of a job that explains why its model does not pass; `None` before its fairness round, and where there is no gap to
+    /// Prepares the round for a job with attribution; `None` before the fairness round or if there is no gap to
     /// explain.
     pub(crate) fn after(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
         let (gate, sums) = plan.gate.as_ref().zip(state.kept_sums.as_ref())?;
@@ -55,28 +56,28 @@ impl Direction {
         Some(Self { gap, width: width(spec)?, holdout, clipping })
     }
 
-    /// Coordinates of the sum; `None` of a job without such a round.
+    /// Returns the length of the sum, or `None` if the job has no direction round.
     pub(crate) fn coordinates(spec: &JobSpec) -> Option<usize> {
         spec.fairness.as_ref().filter(|fairness| fairness.attribution)?;
         let width = width(spec)?;
         Some(products(width) + width)
     }
 
-    /// Inputs of the last layer, and the 1 behind them that the methods below add.
+    /// Returns the number of last-layer inputs, including the trailing 1.
     #[must_use]
     pub fn width(&self) -> usize {
         self.width
     }
 
-    /// Adds a record as one that the model learns from. `x` is what the last layer gets, without the 1, and `p` the
-    /// predicted probability; what is not finite, or of another width, adds nothing.
+    /// Adds a record to the Hessian. `x` is the last layer's input without the 1, and `p` the predicted probability.
+    /// Non-finite or wrongly sized inputs add nothing.
     ///
-    /// Every record of an agency, held out or not, is added by this and by [`Self::add_held_out`], into one vector: with
-    /// those alone that are held out the noise of the gap's gradient would decide. Both together add at most 1 in L2 norm.
+    /// Every record, held out or not, goes through both this method and [`Self::add_held_out`] into one vector; with
+    /// held-out records alone, noise would dominate the gap's gradient. Together the two add at most 1 in L2 norm.
     pub fn add_training(&self, label: bool, x: &[f32], p: f64, out: &mut [f64]) {
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
-        // The norm stays within the release's: the products of x have length 1, as x has, and are weighted with `MAIN` and
-        // a curvature of at most 1. What a record's label decides is whether that is added or nothing.
+        // The sensitivity bound holds: the outer product has norm 1, and is scaled by `PRIMARY_WEIGHT` and a curvature
+        // of at most 1. The label only determines whether it is added.
         if self.kept(&inputs, p, label) < 1.0 {
             return;
         }
@@ -88,15 +89,15 @@ impl Direction {
             if let Some((to, same)) = values.next() {
                 *to += weight * one * same;
             }
-            // Each of these stands for two of the matrix.
+            // Each off-diagonal value represents two matrix entries.
             let twice = SQRT_2 * weight * one;
             values.for_each(|(to, other)| *to += twice * other);
             rest = further;
         }
     }
 
-    /// Adds a record as one that the gap is measured on, if the gap is about it: see [`Self::add_training`]. `groups` has a
-    /// byte for each column of groups, as in [`Cells::add`](super::Cells::add).
+    /// Adds a record to the gap's gradient if its group and label are relevant: see [`Self::add_training`]. `groups`
+    /// has a byte for each column of groups, as in [`Cells::add`](super::Cells::add).
     pub fn add_held_out(&self, groups: &[u8], label: bool, x: &[f32], p: f64, out: &mut [f64]) {
         let is_meant = self.gap.label.is_none_or(|wanted| wanted == label);
         let Some(side) = self.gap.side(groups).filter(|_| is_meant) else { return };
@@ -114,7 +115,7 @@ impl Direction {
         self.clipping.map_or(1.0, |clipping| clipping.kept(error, inputs.length))
     }
 
-    /// `None` if they are of another width, or not finite.
+    /// Normalises the inputs; `None` if they have the wrong width or are not finite.
     pub(super) fn inputs(&self, x: &[f32]) -> Option<Inputs> {
         let squares = x.iter().map(|v| f64::from(*v) * f64::from(*v)).sum::<f64>() + 1.0;
         if x.len() + 1 != self.width || !squares.is_finite() {
@@ -125,7 +126,8 @@ impl Direction {
         Some(Inputs { scaled, length })
     }
 
-    /// What a sum says; `sigma` is the standard deviation of the noise in each value. `None` if it says nothing.
+    /// Solves for the direction from a sum with noise standard deviation `sigma` per value. `None` if there is no
+    /// usable solution.
     pub(super) fn solve(&self, sum: &[f64], sigma: f64) -> Option<Along> {
         let (mut rest, gradient) = sum.split_at_checked(products(self.width))?;
         let (mut matrix, mut trace) = (Vec::with_capacity(self.width), 0.0);
@@ -157,7 +159,7 @@ impl Direction {
     }
 }
 
-/// Solves the equations with the ridge, and once more for what it has left over: that takes most of its shrinkage away.
+/// Solves the ridge system with one step of iterative refinement, which removes most of the shrinkage.
 fn refined(matrix: &[Vec<f64>], ridge: f64, right: &[f64]) -> Option<Vec<f64>> {
     let root = Root::of(matrix, ridge)?;
     let first = root.solve(right)?;
@@ -166,12 +168,12 @@ fn refined(matrix: &[Vec<f64>], ridge: f64, right: &[f64]) -> Option<Vec<f64>> {
     Some(first.iter().zip(second).map(|(first, second)| first + second).collect())
 }
 
-/// Inputs of a model's last layer with a 1 behind them; `None` if nobody knows that layer.
+/// Returns the number of last-layer inputs plus 1; `None` if the family does not expose that layer.
 fn width(spec: &JobSpec) -> Option<usize> {
     Some(spec.model.family().last_layer(spec.data.input_width())?.inputs + 1)
 }
 
-/// Products of so many inputs, each pair once.
+/// Returns the size of the upper triangle of a `width` by `width` matrix.
 fn products(width: usize) -> usize {
     width * (width + 1) / 2
 }

@@ -1,9 +1,9 @@
-//! The direction against a plain solve, and what a record adds at most.
+//! Tests the direction against a direct solve, and the sensitivity of a record's contribution.
 
 use super::*;
 use crate::fairness::tests::job;
 
-/// Numbers in (0, 1), always the same.
+/// A deterministic generator of numbers in (0, 1).
 fn uniform(mut state: u64) -> impl FnMut() -> f64 {
     move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -11,13 +11,13 @@ fn uniform(mut state: u64) -> impl FnMut() -> f64 {
     }
 }
 
-/// Of models with three inputs, about positive records of the first two groups.
+/// A direction round with three inputs, for positive records of the first two groups.
 fn direction(records: [f64; 2]) -> Direction {
     let gap = Gap { column: 0, groups: [1, 0], label: Some(true), records };
     Direction { gap, width: 4, holdout: 0.25, clipping: None }
 }
 
-/// What training clips, in a job that knows it.
+/// Clipping for a job that accounts for it.
 const CLIPPING: Option<Clipping> = Some(Clipping { norm: 1.0, features: 3 });
 
 #[test]
@@ -33,7 +33,7 @@ fn no_record_adds_more_than_the_release_counts_on() {
     }
 }
 
-/// Of random records and odd ones, in every group, with both labels.
+/// The largest contribution over random and extreme records, all groups and both labels.
 fn largest_norm(direction: &Direction) -> f64 {
     let mut uniform = uniform(3);
     let odd = [0.0, f32::MAX, -f32::MAX, 1e-30, f32::NAN, f32::INFINITY];
@@ -104,7 +104,7 @@ fn the_direction_of_a_table_is_that_of_a_plain_solve() {
         let x = [f64::from(x[0]), f64::from(x[1]), f64::from(x[2]), 1.0];
         let length = x.iter().map(|v| v * v).sum::<f64>().sqrt();
         let x = x.map(|v| v / length);
-        // Of 75 in 100 records that are trained on; three times as many as are held out.
+        // 75 % of the records are used for training, three times as many as are held out.
         let each = match (group, label) {
             (1, true) => 1.0 / (40.0 * 3.0),
             (0, true) => -1.0 / (60.0 * 3.0),
@@ -120,7 +120,7 @@ fn the_direction_of_a_table_is_that_of_a_plain_solve() {
     for (found, wanted) in found.direction.iter().zip(&wanted) {
         assert!((found / wanted - 1.0).abs() < 1e-6, "{found} {wanted}");
     }
-    // Under noise the same sum says less, and never nonsense.
+    // With noise, the same sum gives a weaker but still valid direction.
     let noisy = direction.solve(&sum, 50.0).unwrap();
     let length = |along: &Along| along.direction.iter().map(|v| v * v).sum::<f64>();
     assert!(length(&noisy) < length(&found) && noisy.most > 0.0);

@@ -1,7 +1,7 @@
-//! What the sum of the fairness round says: each line of the gate, and whether the model passes.
+//! The fairness gate: evaluates each criterion on the fairness round's sum and decides whether the model passes.
 //!
-//! Every party recomputes it from the certified sum that its own state carries, so nobody is told whether the job goes on.
-//! `+ - * / sqrt` only. Knows no rounds and no models.
+//! Every party recomputes the verdict from the certified sum in its own state, so none has to trust another about
+//! whether the job continues. Only `+ - * / sqrt` are used.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use super::spec::{FairnessSpec, GateSpec};
 use crate::evaluation::{Interval, deviations, deviations_by};
 use crate::spec::GroupSpec;
 
-/// What follows from a fairness round's sum besides the sum itself.
+/// The criteria and parameters needed to evaluate a fairness sum.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Gate {
     pub(crate) spec: FairnessSpec,
@@ -24,65 +24,65 @@ pub struct Gate {
     /// Standard deviation of the noise in each value of the sum, in records, if every agency's vector is in it. Fewer
     /// agencies make less noise: intervals are then rather too wide.
     pub(crate) sigma: f64,
-    /// Most that one unit counts in a group, in records.
+    /// Maximum weight of one privacy unit in a group, in records.
     pub(crate) weight: f64,
 }
 
-/// What a job's fairness round says.
+/// The result of a job's fairness round.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Checked {
-    /// Of all lines together: the worst.
+    /// The worst verdict of all criteria.
     pub verdict: Verdict,
-    /// Line by line, as in the job.
+    /// The result of each criterion, in the job's order.
     pub lines: Vec<GateLine>,
-    /// Every group's figures, by column.
+    /// Every group's metrics, by column.
     pub figures: Vec<GroupFigures>,
 }
 
-/// What it says of one line of the gate.
+/// The result of one gate criterion.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GateLine {
-    /// The line.
+    /// The criterion.
     pub line: GateSpec,
-    /// Whether it holds.
+    /// The criterion's verdict.
     pub verdict: Verdict,
-    /// The difference or the ratio of `groups`, with an interval that holds for all pairs of all lines at once in 95 of 100
-    /// cases; absent if no two groups can be compared.
+    /// The difference or ratio for `groups`, with a 95 % interval that holds simultaneously for all pairs and criteria;
+    /// absent if no two groups can be compared.
     pub value: Option<Interval>,
-    /// The two groups that decide: with the lower metric and with the higher one.
+    /// The pair of groups that determines the verdict, the one with the lower metric first.
     pub groups: Option<(String, String)>,
-    /// Why, in a sentence; where nobody can tell, what would decide.
+    /// A one-sentence explanation, with a remedy if the verdict is inconclusive.
     pub why: String,
 }
 
-/// The gap that the rounds after the verdict explain: of the average predicted probability between two groups.
+/// The gap in mean predicted probability between two groups, which the rounds after the verdict attribute to agencies.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Gap {
-    /// The column of groups, by its place.
+    /// Index of the group column.
     pub(super) column: usize,
-    /// The group with the higher probability, and that with the lower one, by their places.
+    /// Indices of the groups with the higher and the lower probability.
     pub(super) groups: [usize; 2],
-    /// The label of the records that it is about; `None` for all.
+    /// The label to which the gap is restricted; `None` for all records.
     pub(super) label: Option<bool>,
-    /// Held-out records with that label in each of the two groups, about.
+    /// Noisy count of held-out records with that label in each of the two groups.
     pub(super) records: [f64; 2],
 }
 
-/// A line with what decides it.
+/// A gate criterion with the comparisons that decide it.
 pub(super) struct Line<'a> {
     pub(super) spec: &'a GateSpec,
     column: usize,
     pub(super) groups: &'a GroupSpec,
-    /// Of the pairs with the worst verdict the one that is furthest beyond the bound.
+    /// Among the pairs with the worst verdict, the one that exceeds the bound most.
     pub(super) worst: Option<Pair>,
     /// Groups that cannot be compared.
     pub(super) few: Vec<(usize, TooFew)>,
 }
 
 impl Gate {
-    /// What a sum says.
+    /// Evaluates the gate on a fairness sum.
     #[must_use]
     pub fn judge(&self, sum: &[i64]) -> Checked {
         let records = self.in_records(sum);
@@ -106,8 +106,8 @@ impl Gate {
         }
     }
 
-    /// Held-out records that every group needs, line by line, of those that the line is about: with fewer in one of them, or
-    /// none, no model passes.
+    /// Returns, for each criterion, the minimum number of relevant held-out records per group. No model passes if any
+    /// group has fewer.
     pub fn needed(&self) -> impl Iterator<Item = (&GateSpec, f64)> {
         let source = self.source(deviations(1));
         let of_nobody = move |metric| Rate::of(metric, &Counts::default(), &source).err();
@@ -119,15 +119,14 @@ impl Gate {
         self.gap(sum).is_some()
     }
 
-    /// The gap that is to be explained after this sum: of the first line that does not hold, as far as anybody can tell.
-    /// `None` if the model passes, or no two groups are apart.
+    /// Returns the gap of the first criterion with a failed or inconclusive pair; `None` if there is no such pair.
     pub(super) fn gap(&self, sum: &[i64]) -> Option<Gap> {
         let records = self.in_records(sum);
         let lines = self.lines(&records);
         let apart = |line: &&Line<'_>| line.worst.is_some_and(|pair| pair.verdict != Verdict::Pass);
         let line = lines.iter().find(apart)?;
         let (column, pair, label) = (line.column, line.worst?, line.spec.metric.label());
-        // Among all records a group may be more often right, or chosen, and have the lower probability.
+        // Over all records, the group with the higher accuracy or selection rate may have the lower mean probability.
         let cells = self.cells();
         let mean = |group: usize| {
             let counts = cells.counts(&records, column, group);
@@ -152,7 +151,7 @@ impl Gate {
         Source { sigma, weight, threshold, deviations }
     }
 
-    /// Every line. A job has none about a column that it does not name.
+    /// Evaluates every criterion. Validation ensures that each names a known column.
     fn lines(&self, records: &[f64]) -> Vec<Line<'_>> {
         let column = |line: &GateSpec| {
             self.groups.iter().enumerate().find(|(_, groups)| groups.column == line.by)
@@ -195,7 +194,7 @@ impl<'a> Line<'a> {
         Self { spec, column, groups, worst, few }
     }
 
-    /// A group that cannot be compared may be apart from every other.
+    /// Returns the verdict. A group with too few records prevents a pass, because it could differ from any other.
     pub(super) fn verdict(&self) -> Verdict {
         match &self.worst {
             Some(pair) if pair.verdict != Verdict::Pass || self.few.is_empty() => pair.verdict,
@@ -218,7 +217,7 @@ impl Gap {
     }
 }
 
-/// The exponential of a number in [-800, 0], by the series of a 2048th of it.
+/// The exponential for `x` in `[-800, 0]`, by a Taylor series of `x / 2048` and repeated squaring.
 fn exp(x: f64) -> f64 {
     let part = x / 2048.0;
     let series = (1..=16).rev().fold(1.0, |sum, n| 1.0 + part / f64::from(n) * sum);

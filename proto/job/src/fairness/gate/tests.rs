@@ -1,4 +1,4 @@
-//! The verdict: lines together, what would decide them, and intervals that hold as often as they say.
+//! Tests of the combined verdict, the suggested remedies and interval coverage.
 
 use super::*;
 use crate::fairness::Metric;
@@ -56,7 +56,7 @@ fn the_worst_line_decides_and_each_says_why() {
     assert!(groups[3].figures.is_empty());
     let json = serde_json::to_string(&judged).unwrap();
     assert_eq!(serde_json::from_str::<Checked>(&json).unwrap(), judged);
-    // A small group hides no failure, and keeps the model from passing.
+    // A small group does not hide a failure, but prevents the model from passing.
     let few = counts([[20.0, 5.0], [5.0, 10.0]], 15.0);
     assert_eq!(gate.judge(&sum(&gate, &[women, men, few])).verdict, Verdict::Fail);
     let judged = gate.judge(&sum(&gate, &[men, men, few]));
@@ -65,7 +65,7 @@ fn the_worst_line_decides_and_each_says_why() {
     let positive = "too few positive records of x (about 15, 71 are needed)";
     assert!(judged.lines[1].why.contains(positive), "{}", judged.lines[1].why);
     assert!(gate.gap(&sum(&gate, &[men, men, few])).is_none());
-    // As anybody can know before.
+    // The required group sizes can be computed in advance.
     let needed: Vec<f64> = gate.needed().map(|(_, records)| records.ceil()).collect();
     assert_eq!(needed, [100.0, 71.0]);
     // Just below the bound.
@@ -103,7 +103,7 @@ fn deviations_are_those_of_evaluations_without_a_library() {
     }
 }
 
-/// Draws records and noise over and over: the intervals of all lines hold at once at least as often as they say.
+/// Over repeated draws of records and noise, the simultaneous intervals reach their nominal coverage.
 #[test]
 fn intervals_hold_as_often_as_they_say() {
     let mut state = 7_u64;
@@ -111,7 +111,7 @@ fn intervals_hold_as_often_as_they_say() {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         ((state >> 11) as f64 + 0.5) / 9_007_199_254_740_992.0
     };
-    // By group: the share of positives, and which shares of negatives and positives are chosen.
+    // Per group: the share of positives, the false positive rate and the true positive rate.
     let groups = [(0.4, [0.2, 0.6]), (0.5, [0.2, 0.8])];
     let truth = [0.2, 0.0, 0.08, 0.03, 0.72];
     let lines = vec![
@@ -147,6 +147,6 @@ fn intervals_hold_as_often_as_they_say() {
         };
         missed += i32::from(!judged.lines.iter().zip(truth).all(holds));
     }
-    // 5 % and three deviations of a binomial.
+    // The limit is 5 % plus three binomial standard deviations.
     assert!((5..=71).contains(&missed), "{missed} of {trials}");
 }

@@ -1,7 +1,8 @@
-//! The attribution round: how the gap would change without each agency's records, and what they are.
+//! The attribution round, which estimates how the gap would change without each agency's records and counts them by
+//! group and label.
 //!
-//! Each agency writes into coordinates of its own, and zeros into all others. Noise is as everywhere: what hides a record is
-//! that of the honest agencies in the same coordinate. Knows no noise but its size.
+//! Each agency writes into its own coordinates and zeros into the others. As in every round, a record is hidden by the
+//! honest agencies' noise in the same coordinate.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,15 +13,15 @@ use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::JobSpec;
 
-/// Coordinates of an agency: the scores of its records, then how many it has of the group with the higher probability with
-/// label 0 and with label 1, of that with the lower one likewise, and of all others.
+/// Coordinates per agency: the sum of scores, the negative and positive counts of the higher group, those of the lower
+/// group, and the count of all other records.
 const EACH: usize = 6;
 
-/// Where a record counts in the sum of the attribution round, and what it does to the gap.
+/// Computes a record's influence score and its contribution to the attribution round.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scores {
     direction: Direction,
-    /// `None` if the direction round says nothing: then every score is zero.
+    /// `None` if the direction round had no usable solution; every score is then zero.
     along: Option<Along>,
 }
 
@@ -32,28 +33,30 @@ pub struct Attribution {
     pub by: String,
     /// The group with the higher average probability, and the one with the lower.
     pub groups: [String; 2],
-    /// The label of the records that the gap is about; absent for all.
+    /// The label to which the gap is restricted; absent for all records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<bool>,
-    /// Whether only the order of the agencies says something: of a network the last layer alone was looked at, and training
-    /// again would change the gap by more.
+    /// Whether only the ranking is meaningful. For a network only the last layer is analysed, so retraining would
+    /// change the gap by more.
     pub is_ranked_only: bool,
-    /// The one first without whose records the gap would shrink most; those that cannot be told from noise last.
+    /// Agencies, starting with the one whose removal would shrink the gap most. Those indistinguishable from noise come
+    /// last.
     pub agencies: Vec<AgencyPart>,
 }
 
-/// What is said of one agency.
+/// The attribution result for one agency.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AgencyPart {
     /// The agency.
     pub agency: String,
-    /// By how much the gap would change without its records; negative if it would shrink. The interval holds for all agencies
-    /// at once in 95 of 100 cases. It is from the noise, and from what such a prediction is off by: that not where only the
-    /// order says something, and not in jobs whose [`Version`](crate::Version) does not explain clipped gradients. Absent if
-    /// its records do not stand out of the noise, or it did not take part in the round.
+    /// Estimated change of the gap without the agency's records; negative if it would shrink. The 95 % interval holds
+    /// simultaneously for all agencies. It covers noise and approximation error, the latter except for ranking-only
+    /// results and a [`Version`](crate::Version) that ignores clipping. Absent if the agency's records are
+    /// indistinguishable from noise or it missed the round.
     pub change: Option<Interval>,
-    /// Of its records in each of the two groups, the share with a positive label, with an interval of the same kind.
+    /// The share of positive labels among the agency's records in each of the two groups, with an interval of the same
+    /// kind.
     pub positives: [Option<Interval>; 2],
 }
 
@@ -65,36 +68,36 @@ struct Own<'a> {
 }
 
 impl Scores {
-    /// Of a job that explains why its model does not pass; `None` before its direction round.
+    /// Prepares the round for a job with attribution; `None` before the direction round.
     pub(crate) fn after(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
         let direction = Direction::after(spec, plan, state)?;
         let (sum, sigma) = plan.direction_sum(state)?;
         Some(Self { along: direction.solve(&sum, sigma), direction })
     }
 
-    /// Coordinates of the sum of so many agencies.
+    /// Returns the vector length for the given number of agencies.
     pub(crate) fn coordinates(agencies: u16) -> usize {
         usize::from(agencies) * EACH
     }
 
-    /// What a record that the model was trained on adds to the gap's change if it is left out: below zero it widens the gap.
-    /// `x` is what the last layer gets, without the 1, and `p` the predicted probability; 0 if one is not finite. Cut at the
-    /// largest score that counts, so that those of an agency's records add up to its own in the round's sum.
+    /// Returns the estimated change of the gap if a training record is removed; a negative score means that the record
+    /// widens the gap. `x` is the last layer's input without the 1, and `p` the predicted probability; the score is 0
+    /// if either is not finite. Scores are clamped as in the round, so they add up to the agency's sum.
     #[must_use]
     pub fn score(&self, x: &[f32], p: f64, label: bool) -> f64 {
         let inputs = self.direction.inputs(x).filter(|_| (0.0..=1.0).contains(&p));
         let Some((inputs, along)) = inputs.zip(self.along.as_ref()) else { return 0.0 };
         let moved: f64 =
             inputs.scaled.iter().zip(&along.direction).map(|(x, along)| x * along).sum();
-        // An aggregator may have made up the sum that the direction follows from. Infinite times 0 is no number, and would
-        // take the scores of all other records with it.
+        // A malicious aggregator may have forged the direction's sum. Infinity times 0 is NaN, which would corrupt the
+        // sum of all scores.
         let moved = moved.clamp(f64::MIN, f64::MAX);
         let pull = (p - f64::from(u8::from(label))) * self.direction.kept(&inputs, p, label);
         (moved * pull).clamp(-along.most, along.most)
     }
 
-    /// Adds a record that the model was trained on, for the agency at this place in the roster: at most 1 in L2 norm. For
-    /// `groups` see [`Cells::add`](super::Cells::add), for the rest [`Self::score`].
+    /// Adds a record that the model was trained on, for the agency at this index in the roster: at most 1 in L2 norm.
+    /// For `groups` see [`Cells::add`](super::Cells::add), for the rest [`Self::score`].
     pub fn add(
         &self,
         agency: usize,
@@ -105,7 +108,8 @@ impl Scores {
         out: &mut [f64],
     ) {
         let most = self.along.as_ref().map_or(1.0, |along| along.most);
-        // Between -1 and 1 whatever the clip norm, and one count: `MAIN` and `SIDE` keep the norm of both at 1.
+        // The score is in `[-1, 1]` for any clip norm. With one count, `PRIMARY_WEIGHT` and `SECONDARY_WEIGHT` bound
+        // the norm by 1.
         let score = (self.score(x, p, label) / most).clamp(-1.0, 1.0);
         let place = match self.direction.gap.side(groups) {
             Some(side) => 2 * side + usize::from(label),
@@ -119,7 +123,7 @@ impl Scores {
 }
 
 impl Attribution {
-    /// What the attribution round of a state says.
+    /// Computes the attribution from the sums in a state.
     pub(crate) fn after(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
         let Scores { direction, along } = Scores::after(spec, plan, state)?;
         let (most, gap) = (along?.most, direction.gap);
@@ -142,7 +146,7 @@ impl Attribution {
     }
 }
 
-/// The mean score of all agencies' records in the attribution round, and how many they are.
+/// Returns the mean score and the number of all agencies' records in the attribution round.
 pub(crate) fn mean_score(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<(f64, f64)> {
     let most = Scores::after(spec, plan, state)?.along?.most;
     let (sum, sigma) = plan.attribution_sum(state)?;
@@ -162,25 +166,25 @@ impl<'a> Own<'a> {
     }
 }
 
-/// Records and scores of all agencies together, but for those whose records do not stand out of the noise: they may not have
-/// taken part.
+/// Sums records and scores over agencies, skipping those whose count is within the noise and which may not have taken
+/// part.
 fn total(all: &[Own<'_>], noise: f64) -> (f64, f64) {
     let there = all.iter().filter(|own| stands_out(own.records(), noise, own.counts.len()));
     there.fold((0.0, 0.0), |(records, scores), own| (records + own.records(), scores + own.score))
 }
 
-/// What is said of each agency, among those that are in the [`total`]. `off` is the standard deviation of what a change is
-/// off by without any noise, as a share of it.
+/// Computes each agency's result relative to the [`total`]. `relative_error` is the relative standard deviation of the
+/// approximation error.
 fn parts(all: &[Own<'_>], most: f64, sigma: f64, off: f64) -> Vec<AgencyPart> {
     let (deviations, noise) = (deviations(all.len() as u32), sigma / SIDE);
     let is_there = |own: &&Own<'_>| stands_out(own.records(), noise, own.counts.len());
     let there = || all.iter().filter(is_there);
-    // A model beside its optimum, by noise or too few rounds, pulls at everybody alike.
+    // A model away from its optimum, through noise or too few rounds, shifts all scores equally; subtract that shift.
     let (records, pull) = total(all, noise);
     let others = there().count() as f64 - 1.0;
     let part = |own: &Own<'_>| {
         let share = own.records() / records;
-        // Without them a smaller table is left, on which all other records weigh more.
+        // Removing the agency gives the remaining records more weight.
         let left = 1.0 - share;
         let value = most * (own.score - share * pull) / left;
         let moved = (left * left + share * share * others).sqrt() / left;
@@ -202,7 +206,7 @@ fn parts(all: &[Own<'_>], most: f64, sigma: f64, off: f64) -> Vec<AgencyPart> {
     parts
 }
 
-/// The share of positive records, if all of them stand out of the noise.
+/// Returns the share of positive records, if the total count is significantly above the noise.
 fn positives((no, yes): (f64, f64), noise: f64, deviations: f64) -> Option<Interval> {
     let all = no + yes;
     let value = yes / all;
@@ -212,7 +216,7 @@ fn positives((no, yes): (f64, f64), noise: f64, deviations: f64) -> Option<Inter
     stands_out(all, noise, 2).then_some(Interval { value, low, high })
 }
 
-/// Whether a sum of so many counts is more than its noise.
+/// Whether a sum of `counts` noisy counts exceeds its noise.
 fn stands_out(records: f64, noise: f64, counts: usize) -> bool {
     records >= (STANDS_OUT * noise * (counts as f64).sqrt()).max(1.0)
 }

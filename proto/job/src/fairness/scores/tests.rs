@@ -1,4 +1,4 @@
-//! Whose data widened a gap: what a record adds at most, and the whole chain against training again.
+//! Tests of attribution: the sensitivity of a contribution, and end-to-end agreement with retraining.
 
 use super::*;
 use crate::Job;
@@ -18,7 +18,7 @@ struct Record {
     x: [f32; 3],
 }
 
-/// Logistic regression, a bias last.
+/// Logistic regression weights, with the bias last.
 type Model = [f64; 4];
 
 fn predicted(model: &Model, x: &[f32; 3]) -> f64 {
@@ -27,7 +27,7 @@ fn predicted(model: &Model, x: &[f32; 3]) -> f64 {
     1.0 / (1.0 + (-odds).exp())
 }
 
-/// By Newton's method, with the curvature of whole gradients: where they are clipped it comes there in smaller steps.
+/// Fits by Newton's method with the curvature of unclipped gradients, so that clipping only makes the steps smaller.
 fn trained<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm: f64) -> Model {
     let mut model = [0.0; 4];
     for _ in 0..12 {
@@ -88,7 +88,7 @@ fn gap(model: &Model, table: &[Record]) -> f64 {
     mean(1) - mean(0)
 }
 
-/// Also where training clips 28 of 100 records. By whole gradients it would be off by 0.005 there.
+/// This also holds when training clips 28 % of the records, where unclipped gradients would be off by 0.005.
 #[test]
 fn what_is_predicted_is_what_training_without_an_agency_does() {
     for clip_norm in [100.0, 1.0] {
@@ -97,7 +97,7 @@ fn what_is_predicted_is_what_training_without_an_agency_does() {
 }
 
 fn check_what_is_predicted(clip_norm: f64) {
-    // With so little noise that nothing is to be seen of it.
+    // The noise is negligible.
     let text = text("attribution = true\nnoise_multiplier = 0.01\n")
         .replace("epsilon = 2.0", "noise_multiplier = 1.0")
         .replace("clip_norm = 1.0", &format!("clip_norm = {clip_norm:.1}"))
@@ -154,7 +154,7 @@ fn check_what_is_predicted(clip_norm: f64) {
         let [men, women] = part.positives.map(|share| share.unwrap().value);
         assert!(men > 0.6 && (women < 0.3) == (part.agency == "c"), "{part:?}");
     }
-    // The steward's own look: what its records do one by one adds up to the same.
+    // The per-record scores that a data steward sees add up to the same value.
     let (scores, (mean, all)) =
         (Scores::of(&job, &state).unwrap(), job.mean_score(&state).unwrap());
     let own = || trained_on().filter(|record| record.agency == 2);
@@ -206,13 +206,13 @@ fn a_clipped_record_counts_with_what_is_left_of_its_gradient() {
     }
 }
 
-/// The state in which agencies are asked for their scores, after a direction round that says nothing.
+/// The state before the attribution round, after a direction round without a solution.
 fn before_attribution(job: &Job) -> ModelState {
     let mut state = job.initial_state();
     while let Some(planned) = job.plan().next(&state).filter(|p| !p.operation.is_by_agency()) {
         let mut sum = vec![0; planned.vector_len as usize];
         if planned.operation.name() == "fairness" {
-            // Of 5000 each, half of the positive women are chosen, and nearly all such men.
+            // Of 5,000 positives per group, half of the women and nearly all of the men are predicted positive.
             let records = [0.0, 0.0, 2500.0, 2500.0, 2500.0, 0.0, 0.0, 500.0, 4500.0, 4500.0];
             let records = records.map(|records| (records * planned.scale()) as i64);
             sum.iter_mut().zip(records).for_each(|(to, records)| *to = records);
@@ -228,7 +228,7 @@ fn no_record_adds_more_than_the_release_counts_on() {
     let round = job.plan().releases().find(|planned| planned.operation.is_by_agency()).unwrap();
     assert_eq!((round.clip_norm(), round.vector_len as usize), (1.0, Scores::coordinates(5)));
     let state = before_attribution(&job);
-    // A sum of nothing gives no direction, and any direction may follow from another.
+    // A zero sum gives no direction; other sums can give any direction.
     let mut scores = Scores::of(&job, &state).unwrap();
     assert!(scores.along.is_none() && scores.score(&[1.0; 4], 0.5, true) == 0.0);
     let along = |direction| Some(Along { direction, most: 0.1 });

@@ -1,7 +1,5 @@
-//! `[fairness]` and `[repair]` of a job: what is compared between groups and how far they may be apart, and which records
-//! training leaves out to bring them together.
-//!
-//! Numbers and their bounds; no counts.
+//! The `[fairness]` and `[repair]` sections of a job: the gate's criteria, and the subsampling that reduces a gap
+//! between groups.
 
 use std::fmt;
 
@@ -12,67 +10,67 @@ use super::constants::MAX_WIDTH;
 use crate::serde_defaults::is_default;
 use crate::spec::{GroupSpec, JobSpec, LabelValues, Mistakes, PrivacyMode, SpecError};
 
-/// Most lines of a gate.
+/// Maximum number of criteria in a gate.
 const MAX_LINES: usize = 16;
 
-/// `[fairness]`: a round after the last evaluation that counts held-out records by group, label and prediction. What it
-/// says decides whether the model may leave.
+/// `[fairness]`: a round after the last evaluation that counts held-out records by group, label and prediction. The
+/// result determines whether the model may be released.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FairnessSpec {
-    /// Noise multiplier of the round. Every attempt that it may take is charged in advance. Left out, it follows from
-    /// `privacy.epsilon`: the round shares the budget of held-out records with the evaluations. In a job without `epsilon`
-    /// it is 10.
+    /// Noise multiplier of the round. Every attempt that it may take is charged in advance. By default it is derived
+    /// from `privacy.epsilon`: the round shares the budget of held-out records with the evaluations. In a job without
+    /// `epsilon` it is 10.
     #[serde(default = "default_noise")]
     #[schemars(default = "crate::serde_defaults::not_given")]
     pub noise_multiplier: f64,
-    /// Predicted probability from which a record counts as chosen, in (0, 1).
+    /// Predicted probability from which a record is predicted positive, in (0, 1).
     #[serde(default = "default_threshold")]
     pub threshold: f64,
-    /// Whether two more rounds say whose data widened the gap, if the model does not pass: with each agency's name stands
-    /// a number about its data alone. Policies have to name `direction` and `attribution` for it; needs the family
-    /// `mlp` or `trees`.
+    /// Whether two more rounds estimate each agency's effect on the gap if the model does not pass. The results are per
+    /// agency and name it. Policies must explicitly allow `direction` and `attribution`, and the family must be `mlp`
+    /// or `trees`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attribution: bool,
-    /// What has to hold for the model to pass; 1 to 16 lines.
+    /// The 1 to 16 criteria that the model must meet to pass.
     pub gate: Vec<GateSpec>,
 }
 
-/// A line of the gate: how far the groups of a column may be apart, as a `difference` or as a `ratio`.
+/// One gate criterion: a limit on the `difference` or `ratio` of a metric between the groups of a column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GateSpec {
-    /// What is compared.
+    /// The metric to compare.
     pub metric: Metric,
-    /// Between which groups: a column of `data.groups`.
+    /// The column of `data.groups` whose groups are compared.
     pub by: String,
-    /// Most that the metric of one group may be above that of another, in (0, 1).
+    /// Maximum difference between the metrics of any two groups, in (0, 1).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub difference: Option<f64>,
-    /// Or the least that one group's metric may be of another's, in (0, 1): 0.8 is the rule of four fifths.
+    /// Alternatively, the minimum ratio between the metrics of any two groups, in (0, 1). The four-fifths rule is 0.8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ratio: Option<f64>,
 }
 
-/// What is compared between groups.
+/// A metric that is compared between groups.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Metric {
-    /// Share of all records that are chosen.
+    /// Fraction of all records that are predicted positive.
     SelectionRate,
-    /// Share of the positive records that are chosen.
+    /// Fraction of positive records that are predicted positive.
     TruePositiveRate,
-    /// Share of the negative records that are chosen.
+    /// Fraction of negative records that are predicted positive.
     FalsePositiveRate,
-    /// Share of all records that are predicted right.
+    /// Fraction of all records that are predicted correctly.
     Accuracy,
     /// Mean predicted probability minus the share of positive records; as a difference only.
     Calibration,
 }
 
-/// `[repair]`: leaves records out of training's samples, so that the label is as frequent in one group as in another
+/// `[repair]`: subsamples training records so that all groups have the same positive rate
 /// (Kamiran and Calders 2012, "Data preprocessing techniques for classification without discrimination", section 5.2,
 /// by sampling). `aggregator fairness repair` writes it from what an earlier job has counted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -80,10 +78,10 @@ pub enum Metric {
 pub struct RepairSpec {
     /// A column of `data.groups`.
     pub by: String,
-    /// For each of its groups, which share of the records is kept: of negative ones and of positive ones, in (0, 1]. Those
-    /// in no group are all kept.
+    /// For each group, the fractions of negative and of positive records to keep, in `(0, 1]`. Records in no group are
+    /// all kept.
     pub keep: Vec<[f64; 2]>,
-    /// The share of all records that is kept on average: a sum of training is divided by so many fewer.
+    /// The expected fraction of all records that is kept. It scales the batch size by which training sums are divided.
     pub share: f64,
 }
 
@@ -96,7 +94,7 @@ fn default_threshold() -> f64 {
 }
 
 impl Metric {
-    /// All of them.
+    /// All metrics.
     pub const ALL: [Self; 5] = [
         Self::SelectionRate,
         Self::TruePositiveRate,
@@ -105,7 +103,7 @@ impl Metric {
         Self::Calibration,
     ];
 
-    /// As it is in a job file.
+    /// Returns the name used in job files.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -117,7 +115,7 @@ impl Metric {
         }
     }
 
-    /// The label of the records that it is about; `None` for all.
+    /// Returns the label to which the metric is restricted; `None` for all records.
     #[must_use]
     pub fn label(self) -> Option<bool> {
         match self {
@@ -129,7 +127,7 @@ impl Metric {
 }
 
 impl fmt::Display for GateSpec {
-    /// What has to hold. The column is called as the job's author likes.
+    /// Describes the criterion. The column name is untrusted text from the job's author.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (metric, by) = (self.metric.name().replace('_', " "), &self.by);
         match (self.difference, self.ratio) {
@@ -156,14 +154,14 @@ impl GateSpec {
     }
 }
 
-/// Checks both sections against the rest of the job, whose data and model are right by themselves.
+/// Validates both sections against the rest of a job whose data and model are valid.
 pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
     let mut found = Mistakes::default();
     let binary = matches!(job.data.label.values, LabelValues::Binary { .. });
     let binary = binary && job.data.label.duration.is_none();
     let label = match job.data.label.is_number() {
         true => {
-            "compares whom a model chooses, and a number or a count chooses nobody: needs a label of two values"
+            "compares positive predictions, which a numeric or count label does not have: needs a label of two values"
         }
         false => "needs a label of two values, and no time to an event",
     };
@@ -202,15 +200,14 @@ impl FairnessSpec {
         found.unless(!stops, "evaluation.stopping", problem);
         let problem = "mode \"silo\" protects agencies as a whole, and what they count by group is clipped as one record";
         found.unless(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);
-        let problem = "is about one model, and with training.personal every agency has its own";
+        let problem = "evaluates a single model, but with training.personal every agency has its own";
         found.unless(job.training.personal.is_empty(), "fairness", problem);
         if self.attribution {
             let layer = job.model.family().last_layer(job.data.input_width());
             let inputs = layer.map(|layer| layer.inputs);
-            let problem = "needs the model family \"mlp\" or \"trees\": of others nobody knows what a prediction is a sum of";
+            let problem = "needs the model family \"mlp\" or \"trees\": other families do not expose their last layer";
             found.unless(inputs.is_some(), "fairness.attribution", problem);
-            let problem = "shows numbers about each agency alone, and mode \"none\" has no noise that would hide a record \
-                           in them";
+            let problem = "reveals per-agency figures, and mode \"none\" adds no noise to protect the records in them";
             found.unless(job.privacy.mode.is_private(), "fairness.attribution", problem);
             if let Some(inputs) = inputs.filter(|inputs| *inputs >= MAX_WIDTH) {
                 let most = MAX_WIDTH - 1;
@@ -237,10 +234,10 @@ impl RepairSpec {
                 found.unless(rates().all(is_share), "repair.keep", "each share must be in (0, 1]");
             }
         }
-        // An average lies among what it is the average of.
+        // An average cannot be below the smallest rate.
         let fine = is_share(self.share) && self.share >= rates().fold(1.0, f64::min);
         found.unless(fine, "repair.share", "must be an average of what is kept, at most 1");
-        let problem = "leaves records out of samples, and training.local takes none";
+        let problem = "subsamples batches, which training.local does not use";
         found.unless(job.training.local.is_none(), "repair", problem);
     }
 }

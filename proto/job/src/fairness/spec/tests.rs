@@ -1,4 +1,4 @@
-//! Sections about groups: what is refused, and with which words.
+//! Tests of the validation errors for the fairness, repair and groups sections.
 
 use super::*;
 use crate::fairness::tests::text;
@@ -39,7 +39,7 @@ fn what_does_not_fit_together_is_named() {
         (
             "mode = \"record\"\nepsilon = 2.0",
             "mode = \"none\"",
-            "no noise that would hide a record",
+            "no noise to protect the records",
         ),
         ("{ column = \"sex\", values", "{ column = \"y\", values", "y is the label"),
     ] {

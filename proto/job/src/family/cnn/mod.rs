@@ -1,6 +1,5 @@
-//! Convolutional networks, for images with one column per pixel and channel.
-//!
-//! Must not know what is computed. What each block sees and gives is `shape`'s.
+//! The convolutional family, for images with one column per pixel and channel. `shape` derives the block dimensions;
+//! trainers implement the computation.
 
 mod shape;
 
@@ -15,7 +14,7 @@ use crate::spec::{DataSpec, FeatureSpec, SpecError, require};
 
 pub use shape::{CnnBlock, CnnShape, ImageShape};
 
-/// Images computed at a time, if the job does not say.
+/// Default number of images per microbatch.
 const MICROBATCH: u32 = 64;
 
 /// A convolutional network over images whose pixels are the features, row by row, the channels
@@ -27,20 +26,20 @@ const MICROBATCH: u32 = 64;
 pub struct Cnn {
     /// Height, width and channels of an image; their product is the number of features.
     pub image: ImageShape,
-    /// Filters of each block.
+    /// Number of filters in each block.
     pub channels: Vec<u32>,
-    /// Side of the filters, the same in every block.
+    /// Kernel size, the same in every block.
     pub kernel: u32,
-    /// Side of the squares of which pooling keeps the largest value.
+    /// Size of the max-pooling window.
     #[serde(default = "number::<2>", skip_serializing_if = "is_number::<2>")]
     pub pool: u32,
-    /// Images that a node with a CUDA device computes at a time: bounds its memory, whatever the batch.
+    /// Images per microbatch on a CUDA device. It bounds memory use regardless of the batch size.
     #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
 }
 
 impl Cnn {
-    /// What its blocks see and give.
+    /// Returns the input and output dimensions of each block.
     ///
     /// # Errors
     /// As [`CnnShape::of`].
@@ -58,7 +57,7 @@ impl Family for Cnn {
         self.shape()?.check_memory(self.kernel, self.microbatch)
     }
 
-    /// Whether the features are an image's values.
+    /// Checks that the features are exactly an image's pixel values.
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         super::check_no_text(data, self.name(), "the pixels of images")?;
         for feature in &data.features {
@@ -82,11 +81,10 @@ impl Family for Cnn {
 
     /// `convN.weight` `[filters, channels, kernel, kernel]` and `convN.bias` of each block, counted from 1,
     /// then `fc.weight` `[outputs, values]` and `fc.bias`. The head reads channel by channel, each row by
-    /// row, as `torch.flatten` gives them. Initial values are PyTorch's: uniform within one over the root
-    /// of what a value is summed from.
+    /// row, as `torch.flatten` gives them. Initial values are PyTorch's: uniform within `1 / sqrt(fan_in)`.
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
-        // Sizes that do not fit together were refused long before.
+        // Validation has already rejected inconsistent dimensions.
         let Ok(shape) = self.shape() else { return layout };
         let side = self.kernel as usize;
         for (number, block) in (1..).zip(&shape.blocks) {
@@ -108,7 +106,7 @@ impl Family for Cnn {
         TrainedBy::Images(self)
     }
 
-    /// Images are computed one by one, but on a CUDA device, whose memory `CnnShape::check_memory` bounds.
+    /// Images are processed one at a time, except on a CUDA device, whose memory `CnnShape::check_memory` bounds.
     fn memory(&self, _: &DataSpec) -> Memory {
         Memory::of_microbatch(self.shape().map_or(0, |shape| shape.bytes_of_image(self.kernel)))
     }

@@ -1,6 +1,4 @@
-//! The sizes of a convolutional network: what each block sees and gives.
-//!
-//! Bounds and arithmetic of shapes only; must not know tensors, trainers or files.
+//! Shape inference and size limits for convolutional networks. This module is independent of tensors and trainers.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,10 +7,10 @@ use crate::family::bounded;
 use crate::serde_defaults::{is_number, number};
 use crate::spec::{MAX_INPUTS, SpecError, require};
 
-/// Most blocks of a network.
+/// Maximum number of blocks.
 const MAX_BLOCKS: usize = 6;
 
-/// Most values that a microbatch may take at one block: half a gigabyte in f64.
+/// Maximum values per microbatch in one block: half a gigabyte in f64.
 const MAX_MICROBATCH_VALUES: u64 = 1 << 26;
 
 /// Height, width and channels of an image.
@@ -28,7 +26,7 @@ pub struct ImageShape {
     pub channels: u32,
 }
 
-/// A network as it was checked: its blocks, and what they leave for the head.
+/// The validated dimensions of a network's blocks and head.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CnnShape {
     /// The blocks, first to last, at least one.
@@ -37,12 +35,12 @@ pub struct CnnShape {
     pub head_inputs: u64,
 }
 
-/// One block: a convolution of stride 1 without padding, ReLU, and the largest of every square.
+/// One block: a convolution of stride 1 without padding, ReLU, and max-pooling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CnnBlock {
-    /// Channels that it reads.
+    /// Input channels.
     pub inputs: u64,
-    /// Filters, which are the channels that it gives.
+    /// Output channels.
     pub filters: u64,
     /// Height and width after the convolution.
     pub convolved: [u64; 2],
@@ -51,7 +49,7 @@ pub struct CnnBlock {
 }
 
 impl ImageShape {
-    /// Values of an image.
+    /// Returns the number of values in an image.
     pub fn values(self) -> u64 {
         u64::from(self.height)
             .saturating_mul(u64::from(self.width))
@@ -66,15 +64,14 @@ impl ImageShape {
         require(self.values() <= MAX_INPUTS as u64, "model.image", problem)
     }
 
-    /// How messages call it.
+    /// Describes the shape for error messages.
     pub(super) fn words(self) -> String {
         format!("{} x {} pixels of {} channel(s)", self.height, self.width, self.channels)
     }
 }
 
 impl CnnShape {
-    /// The shape of a network over such images with these filters a block, a square kernel and
-    /// square pooling.
+    /// Derives the dimensions from the image shape, the filters per block, and the square kernel and pooling sizes.
     ///
     /// # Errors
     /// The field and the block at which an image becomes too small, or sizes beyond their bounds.
@@ -130,8 +127,8 @@ impl CnnShape {
         Some(total)
     }
 
-    /// Bytes that a thread of the trainer in plain Rust keeps of an image: for each block what its positions read and give,
-    /// and six numbers for each that pooling leaves. Rows of matrices are filled up to a multiple of 16 numbers.
+    /// Returns the bytes per image and thread in the pure Rust trainer: each block's patches and outputs, and six
+    /// values per pooled output. Matrix rows are padded to a multiple of 16 values.
     pub fn bytes_of_image(&self, kernel: u32) -> u64 {
         let filled = |numbers: u64| numbers.next_multiple_of(16);
         let block = |block: &CnnBlock| {
@@ -142,12 +139,12 @@ impl CnnShape {
         4 * self.blocks.iter().map(block).sum::<u64>()
     }
 
-    /// What a microbatch takes of a node's memory is bounded before anything is made.
+    /// Checks a microbatch's size before anything is allocated.
     pub(super) fn check_memory(&self, kernel: u32, microbatch: u32) -> Result<(), SpecError> {
         bounded("model.microbatch", microbatch, 256)?;
         for (number, block) in (1..).zip(&self.blocks) {
             let patch = block.patch(kernel);
-            // What each position of the convolution reads, and an image's gradient by the filters.
+            // The larger of the unfolded patches and the per-image filter gradient.
             let values = patch.saturating_mul(block.positions().max(block.filters));
             if values.saturating_mul(u64::from(microbatch)) > MAX_MICROBATCH_VALUES {
                 let problem = format!(
@@ -162,12 +159,12 @@ impl CnnShape {
 }
 
 impl CnnBlock {
-    /// Positions of the convolution.
+    /// Returns the number of output positions of the convolution.
     pub fn positions(&self) -> u64 {
         self.convolved[0] * self.convolved[1]
     }
 
-    /// Values that one position reads.
+    /// Returns the number of input values per output position.
     pub fn patch(&self, kernel: u32) -> u64 {
         self.inputs * u64::from(kernel) * u64::from(kernel)
     }
@@ -190,7 +187,7 @@ mod tests {
         assert!(shape.check_memory(5, 64).is_ok());
     }
 
-    /// A kernel of one pixel reads next to nothing and may give very much.
+    /// A 1 x 1 kernel has tiny patches but can have a large output.
     #[test]
     fn what_a_convolution_gives_takes_memory() {
         let image = ImageShape { height: 300, width: 300, channels: 1 };

@@ -1,7 +1,5 @@
-//! With which `config.json` Hugging Face's transformers load a released decoder: as a Llama (root-mean-square
-//! normalisation) or a StableLM (layer normalisation), whose tensors have its names and shapes.
-//!
-//! Knows no tensors.
+//! The `config.json` with which transformers loads a released decoder, as Llama (RMS normalisation) or StableLM (layer
+//! normalisation). Tensor names and shapes match those architectures.
 
 use serde_json::{Value, json};
 

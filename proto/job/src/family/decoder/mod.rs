@@ -1,6 +1,4 @@
-//! Decoders: language models that say the next token of a text.
-//!
-//! Must not know what is computed.
+//! The decoder family: causal language models. Trainers implement the computation.
 
 mod config;
 
@@ -14,17 +12,17 @@ use crate::serde_defaults::{is_default, is_number, number};
 use crate::spec::{DataSpec, SpecError, require};
 
 /// A causal language model: pre-norm transformer blocks with rotary positions (Su et al. 2021),
-/// a gated feed-forward part (SwiGLU, Shazeer 2020) and embeddings that are also the output map.
+/// a gated feed-forward part (SwiGLU, Shazeer 2020) and tied input and output embeddings.
 /// Tensors are named as in Hugging Face's Llama (`norm = "rms"`) or StableLM (`"layer"`). Context
-/// and vocabulary stand with the data.
+/// and vocabulary are set in `data.text`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Decoder {
-    /// Blocks.
+    /// Number of transformer blocks.
     pub layers: u32,
     /// Width of the residual stream; a multiple of `heads`.
     pub width: u32,
-    /// Heads of attention, each of even width.
+    /// Number of attention heads, each of even width.
     pub heads: u32,
     /// Inner width of the feed-forward part.
     pub hidden: u32,
@@ -34,7 +32,7 @@ pub struct Decoder {
     /// Base of the rotary positions.
     #[serde(default = "default_rotary_base", skip_serializing_if = "is_default_rotary_base")]
     pub rotary_base: f64,
-    /// Windows that a node computes at a time: bounds its memory, whatever the batch.
+    /// Windows per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
 }
@@ -51,7 +49,7 @@ pub enum NormKind {
 }
 
 impl NormKind {
-    /// Added under the root, for either kind.
+    /// The stabilising constant added to the variance in both kinds.
     pub const EPSILON: f64 = 1e-5;
 
     /// Tensors of `[width]` that one normalisation has.
@@ -85,7 +83,7 @@ impl Family for Decoder {
             ("model.hidden", self.hidden, 65_536),
             ("model.microbatch", self.microbatch, 256),
         ]);
-        // No heads have no width.
+        // Evaluated lazily, to avoid dividing by zero heads.
         let even = || width.is_multiple_of(heads) && (width / heads).is_multiple_of(2);
         if found.is_empty() && !even() {
             let problem = format!(
@@ -100,10 +98,10 @@ impl Family for Decoder {
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         let Some(text) = &data.text else {
-            let problem = "a language model reads text: say which column";
+            let problem = "a language model reads text: specify the column";
             return Err(SpecError::new("data.text", problem));
         };
-        let problem = "a decoder is trained to say the next token; leave the label out";
+        let problem = "a decoder is trained to predict the next token; leave the label out";
         require(!data.has_label(), "data.label", problem)?;
         check_memory(self.microbatch, text.context, text.tokenizer.vocabulary())
     }
@@ -118,11 +116,11 @@ impl Family for Decoder {
         tokens.checked_mul(width)?.checked_add(blocks)?.checked_add(norms)
     }
 
-    /// In the order of a pass, named as in Hugging Face's Llama and StableLM. The output map is the embedding and
-    /// has no tensor of its own.
+    /// Tensors are in forward order, named as in Hugging Face's Llama and StableLM. The output projection is tied to
+    /// the embedding.
     ///
-    /// Maps back into the residual stream start smaller by `sqrt(2 layers)`, so that the stream keeps its
-    /// size over the blocks (Radford et al. 2019, section 2.3).
+    /// Projections into the residual stream are initialised smaller by `sqrt(2 layers)`, so that its scale stays
+    /// constant with depth (Radford et al. 2019, section 2.3).
     fn layout(&self, _: usize, tokens: usize) -> ParameterLayout {
         let (width, hidden, norm) = (self.width as usize, self.hidden as usize, self.norm);
         let mut layout = ParameterLayout::empty();

@@ -1,7 +1,7 @@
-//! Adapters on a frozen base: all that such a job trains and sends, with a head.
+//! The layout and memory use of LoRA adapters and a head on a frozen encoder.
 //!
-//! Tensors are named as PEFT names them around a Hugging Face `BertModel`. The base has no place here: the job
-//! names it by its hash. Knows sizes, names and initial scales; not what is computed.
+//! Tensors have the names that PEFT gives them around a Hugging Face `BertModel`. The base model is not part of the
+//! layout; the job identifies it by hash.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,10 +11,10 @@ use crate::family::{Memory, bounded};
 use crate::model::layout::{Initial, ParameterLayout};
 use crate::spec::{DataSpec, SpecError, require};
 
-/// What stands before the base's own names.
+/// Prefix that PEFT adds to the base model's module names.
 const PREFIX: &str = "base_model.model";
 
-/// Numbers to a whole multiple of which the trainer in plain Rust fills the rows of its matrices up.
+/// The pure Rust trainer pads matrix rows to a multiple of this many values.
 const LANES: u64 = 16;
 
 /// Low-rank adapters (Hu et al. 2022, "LoRA"): `y = W x + (alpha / rank) B A x` with W frozen.
@@ -23,18 +23,18 @@ const LANES: u64 = 16;
 pub struct LoraSpec {
     /// Rank of A and B.
     pub rank: u32,
-    /// Scale of the adapter, over the rank.
+    /// Scaling numerator: the adapter's output is multiplied by `alpha / rank`.
     pub alpha: f64,
-    /// The maps of a block that have an adapter, each once.
+    /// The linear layers of each block that get an adapter, without duplicates.
     pub targets: Vec<LoraTarget>,
-    /// How many of the last blocks have adapters; all of them where this is left out. What the blocks
-    /// below make of a text never changes, so a node computes it once and each step costs the last
-    /// blocks only. With 0 an encoder's head alone is trained, which bears the most noise.
+    /// Number of final blocks that get adapters; all by default. The output of the earlier blocks never changes, so a
+    /// node caches it and each step computes only the final blocks. With 0, only an encoder's head is trained, which
+    /// tolerates the most noise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layers: Option<u32>,
 }
 
-/// A map of a transformer's block.
+/// A linear layer of a transformer block.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -48,18 +48,18 @@ pub enum LoraTarget {
     Value,
     /// Output projection.
     Output,
-    /// First map of the feed-forward part, and its gate where it has one.
+    /// First feed-forward layer, and its gate if it has one.
     Up,
-    /// Second map of the feed-forward part.
+    /// Second feed-forward layer.
     Down,
 }
 
 impl LoraTarget {
-    /// All of them.
+    /// All targets.
     pub const ALL: [Self; 6] =
         [Self::Query, Self::Key, Self::Value, Self::Output, Self::Up, Self::Down];
 
-    /// The map's name within a block, as BERT has it, and its inputs and outputs.
+    /// Returns the layer's BERT name within a block, and its input and output widths.
     pub fn map(self, width: usize, hidden: usize) -> (&'static str, usize, usize) {
         match self {
             Self::Query => ("attention.self.query", width, width),
@@ -73,7 +73,7 @@ impl LoraTarget {
 }
 
 impl LoraSpec {
-    /// The numbers of the blocks with adapters, of a base with so many.
+    /// Returns the indices of the adapted blocks in a base model with `layers` blocks.
     pub fn blocks(&self, layers: u32) -> std::ops::Range<u32> {
         layers.saturating_sub(self.layers.unwrap_or(layers))..layers
     }
@@ -90,13 +90,13 @@ impl LoraSpec {
         )?;
         let distinct: std::collections::BTreeSet<_> = self.targets.iter().collect();
         if distinct.is_empty() || distinct.len() != self.targets.len() {
-            return Err(SpecError::new("model.lora.targets", "at least one, each once"));
+            return Err(SpecError::new("model.lora.targets", "needs at least one entry, without duplicates"));
         }
         Ok(())
     }
 }
 
-/// With a head of so many logits; `None` beyond u64.
+/// Counts the parameters of the adapters and a head with `logits` outputs; `None` on overflow.
 pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option<u64> {
     let sides = lora.targets.iter().map(|target| {
         let (_, inputs, outputs) = target.map(base.width as usize, base.hidden as usize);
@@ -109,8 +109,8 @@ pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option
     logits.checked_mul(read + 1)?.checked_add(adapters)
 }
 
-/// With a head of so many logits. Adapters start as zero maps (Hu et al. 2022, section 4.1), the head too: the
-/// first step is taken from the base as it is.
+/// Lays out the adapters and a head with `logits` outputs. Both start with zero output (Hu et al. 2022, section 4.1),
+/// so training starts from the unchanged base model.
 pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> ParameterLayout {
     let mut layout = ParameterLayout::empty();
     let (width, rank) = (base.width as usize, lora.rank as usize);
@@ -123,7 +123,7 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
     }
     let head = format!("{PREFIX}.classifier");
     let (read, [weight, bias]) = match base.pairs {
-        // Texts are alike from a cosine of 0.4 on, about.
+        // Initially, texts count as similar from a cosine of 0.4.
         true => (1, [Initial::All(10.0), Initial::All(-4.0)]),
         false => (width, [Initial::All(0.0); 2]),
     };
@@ -133,9 +133,9 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
 }
 
 impl Encoder {
-    /// Bytes that a thread of the trainer in plain Rust keeps of a text of so many tokens. For each block with adapters, and
-    /// for one without: eleven vectors of the model's width and three of the inner one for every token, and for every head
-    /// two numbers for each pair of tokens, beside what it reads and gives.
+    /// Returns the bytes per text and thread in the pure Rust trainer. Each adapted block, plus one more, needs eleven
+    /// vectors of model width and three of feed-forward width per token. Each head also needs two values per token
+    /// pair, and its inputs and outputs.
     pub fn bytes_of_text(&self, context: u32) -> u64 {
         let blocks =
             self.lora.as_ref().map_or(self.layers, |lora| lora.blocks(self.layers).len() as u32);
@@ -150,7 +150,7 @@ impl Encoder {
     }
 }
 
-/// With the frozen base, and with what its blocks below the first adapter make of every text.
+/// Estimates memory, including the frozen base model and the cached output of the blocks before the first adapter.
 pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &DataSpec) -> Memory {
     let adapted = lora.targets.iter().map(|target| {
         let (_, inputs, outputs) = target.map(base.width as usize, base.hidden as usize);
@@ -163,8 +163,8 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let block = width.saturating_mul(4 * width + 2 * hidden);
     let tables = width.saturating_mul(vocabulary + positions);
     let context = data.text.as_ref().map_or(0, |text| text.context);
-    // Every map of a block lies there as it is, and transposed. While the file is read there are two copies of
-    // everything. Room for the adapted maps is a margin: no trainer copies them.
+    // Each block's weights are stored both plain and transposed, and loading holds two copies of everything. The
+    // allowance for adapted layers is a margin: no trainer copies them.
     let numbers = block.saturating_mul(2 * layers).saturating_add(tables);
     let numbers = numbers.saturating_add(tables.max(2 * adapted));
     Memory {
@@ -239,7 +239,7 @@ mod tests {
         let (few, many) = (memory(12, &[LoraTarget::Up]), memory(256, &[LoraTarget::Up]));
         let shares = 12 * 244 * 2 * 512 * 512 * 4;
         assert!(many.microbatch.unwrap() - few.microbatch.unwrap() > shares);
-        // As it is and transposed, in four bytes.
+        // Each weight is stored twice (plain and transposed), at four bytes per value.
         let more = memory(12, &[LoraTarget::Up, LoraTarget::Down]).frozen - few.frozen;
         assert_eq!(more, 12 * 768 * 3072 * 2 * 4);
     }

@@ -1,15 +1,13 @@
-//! What goes together in a job's encoder, and with its data.
-//!
-//! Must not know tensors.
+//! Validates an encoder's settings against each other and against the job's data.
 
 use super::Encoder;
 use crate::spec::{DataSpec, SpecError, TextSpec, TokenizerSpec, check_sha256, require};
 
-/// Bounds of the share of tokens that are hidden.
+/// Allowed range of the fraction of masked tokens.
 const MASKING: std::ops::RangeInclusive<f64> = 0.01..=0.5;
 
 impl Encoder {
-    /// Whether the parts of an encoder go together.
+    /// Checks that the encoder's settings are consistent.
     pub(super) fn check_parts(&self) -> Result<(), SpecError> {
         match (&self.base, &self.lora) {
             (Some(base), Some(lora)) => {
@@ -17,12 +15,12 @@ impl Encoder {
                 lora.validate(self.layers)?;
             }
             (None, None) if !self.kind.is_bert() || self.origin.is_some() => {
-                let problem = "is missing: without a base an encoder is of BERT's kind";
+                let problem = "is missing: an encoder without a base model must use the BERT architecture";
                 return Err(SpecError::new("model.base", problem));
             }
             (None, None) => {}
             (Some(_), None) => {
-                let problem = "is missing: of a model with a base only adapters are trained";
+                let problem = "is missing: with a base model, only adapters are trained";
                 return Err(SpecError::new("model.lora", problem));
             }
             (None, Some(_)) => {
@@ -50,11 +48,11 @@ impl Encoder {
         }
     }
 
-    /// Whether the data have what the encoder is to learn.
+    /// Checks that the data suits the encoder's task.
     pub(super) fn check_task(&self, text: &TextSpec, data: &DataSpec) -> Result<(), SpecError> {
         let refuse = |field: &str, problem: &str| Err(SpecError::new(field, problem));
         if self.pairs != text.pair.is_some() {
-            return refuse("model.pairs", "goes with data.text.pair, which names the other text");
+            return refuse("model.pairs", "requires data.text.pair, which names the other text");
         }
         match (data.is_language_model(), self.masking) {
             (true, _) if self.base.is_some() => {
@@ -62,31 +60,31 @@ impl Encoder {
             }
             (true, None) => refuse(
                 "model.masking",
-                "is missing: without a label an encoder learns hidden tokens; say which share of them is \
-                 hidden (0.15 is usual)",
+                "is missing: without a label an encoder predicts masked tokens; set the fraction to mask (0.15 is \
+                 usual)",
             ),
             (true, Some(_)) if !text.masked => {
-                refuse("data.text.masked", "must be true: hidden tokens need a mask token")
+                refuse("data.text.masked", "must be true: masking needs a mask token")
             }
             (false, Some(_)) => refuse(
                 "model.masking",
-                "hidden tokens are learned where there is no label: leave one of the two out",
+                "masked tokens are predicted only without a label: leave one of the two out",
             ),
             _ => Ok(()),
         }
     }
 
-    /// Whether the encoder has vectors for the tokenizer's tokens.
+    /// Checks that the encoder has an embedding for every token of the tokenizer.
     pub(super) fn check_vocabulary(&self, text: &TextSpec) -> Result<(), SpecError> {
         let (vocabulary, tokens) = (self.vocabulary, text.vocabulary());
         if matches!(text.tokenizer, TokenizerSpec::File { .. }) {
             if tokens <= vocabulary {
                 return Ok(());
             }
-            let problem = format!("{tokens} tokens, the model has vectors for {vocabulary}");
+            let problem = format!("{tokens} tokens, the model has embeddings for {vocabulary}");
             return Err(SpecError::new("data.text.tokenizer.vocabulary", problem));
         }
-        // One that has learned hidden tokens has a vector for the mask too.
+        // A base model trained with masking also has an embedding for the mask token.
         if vocabulary == tokens || (!text.masked && vocabulary == tokens.saturating_add(1)) {
             return Ok(());
         }

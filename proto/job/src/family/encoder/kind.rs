@@ -1,11 +1,11 @@
-//! How pretrained encoders differ from BERT: the names of their tensors, and what is added under roots.
+//! Differences between BERT and other pretrained encoders, such as tensor names and normalisation epsilon.
 //!
-//! Everything here uses BERT's names; [`EncoderKind::name`] gives those of another kind. Knows no tensor's values.
+//! The code uses BERT's names throughout; [`EncoderKind::name`] translates them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How a pretrained encoder is built, and how its tensors are called.
+/// The architecture and tensor naming of a pretrained encoder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum EncoderKind {
@@ -14,7 +14,7 @@ pub enum EncoderKind {
     Bert,
     /// As RoBERTa (Liu et al. 2019): positions are counted from the number of the padding token. XLM-RoBERTa is of this kind.
     Roberta,
-    /// As DistilBERT (Sanh et al. 2019): no vectors for kinds of tokens, and names of its own.
+    /// As DistilBERT (Sanh et al. 2019): no token type embeddings, and different tensor names.
     Distilbert,
 }
 
@@ -32,12 +32,12 @@ const DISTILBERT: [(&str, &str); 9] = [
 ];
 
 impl EncoderKind {
-    /// Whether it is BERT's.
+    /// Whether the architecture is BERT.
     pub fn is_bert(&self) -> bool {
         *self == Self::Bert
     }
 
-    /// The tensor's or map's name that BERT calls so.
+    /// Translates a BERT tensor or layer name to this architecture.
     pub fn name(self, bert: &str) -> String {
         match self {
             Self::Bert | Self::Roberta => bert.to_owned(),
@@ -47,7 +47,7 @@ impl EncoderKind {
         }
     }
 
-    /// What stands before all names where the encoder is part of a larger model.
+    /// Returns the name prefix used when the encoder is part of a larger model.
     pub fn inside(self) -> &'static str {
         match self {
             Self::Bert => "bert.",
@@ -56,7 +56,7 @@ impl EncoderKind {
         }
     }
 
-    /// Added under the root of normalisations.
+    /// Returns the layer normalisation epsilon.
     pub fn epsilon(self) -> f64 {
         match self {
             Self::Bert | Self::Distilbert => super::ENCODER_EPSILON,
@@ -64,7 +64,7 @@ impl EncoderKind {
         }
     }
 
-    /// Vectors of positions that stand before that of a text's first token.
+    /// Returns the position index of a text's first token.
     pub fn skipped_positions(self) -> u32 {
         match self {
             Self::Bert | Self::Distilbert => 0,
@@ -72,7 +72,7 @@ impl EncoderKind {
         }
     }
 
-    /// Kinds of tokens that it has vectors for; a text's tokens are of the first.
+    /// Returns the number of token type embeddings. Texts always use the first.
     pub fn token_types(self) -> u32 {
         match self {
             Self::Bert => 2,

@@ -1,7 +1,5 @@
-//! Encoders of texts: adapters on a frozen base or the whole of it, and what is learned, a text's label or
-//! tokens that are hidden.
-//!
-//! Must not know what is computed.
+//! The text encoder family, trained either with adapters on a frozen base model or in full, for classification or
+//! masked language modelling. Trainers implement the computation.
 
 mod adapters;
 mod checks;
@@ -24,40 +22,40 @@ pub use adapters::{LoraSpec, LoraTarget};
 pub use kind::EncoderKind;
 pub use origin::Origin;
 
-/// Added under the root of an encoder's normalisations, as BERT has it.
+/// BERT's layer normalisation epsilon.
 pub const ENCODER_EPSILON: f64 = 1e-12;
 
-/// An encoder (BERT, Devlin et al. 2019) that reads texts. With `base` and `lora` adapters and a
-/// linear head are trained on a frozen base, for texts with a label; only adapters and head travel,
-/// and every node must have the base. Without them all of it is trained, from the job's seed, and
-/// travels; tensors are named as in Hugging Face's BERT. It then learns a label, or, where there is
-/// none, to tell hidden tokens (`masking`). A head for labels reads the mean over a text's tokens.
+/// A text encoder (BERT, Devlin et al. 2019). With `base` and `lora`, adapters and a linear head are trained on a
+/// frozen base model to classify texts. Only adapters and head are exchanged, and every node must have the base model.
+/// Without them, the whole encoder is initialised from the job's seed and trained, with tensors named as in Hugging
+/// Face's BERT. It then predicts a label or, if there is none, masked tokens (`masking`). The classification head uses
+/// mean pooling over tokens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Encoder {
-    /// SHA-256 of the base's `model.safetensors`, hex; with `lora`, or neither.
+    /// Hex SHA-256 of the base model's `model.safetensors`. Set it together with `lora`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<String>,
-    /// How the base is built; BERT's kind if left out.
+    /// The base model's architecture; BERT by default.
     #[serde(default, skip_serializing_if = "EncoderKind::is_bert")]
     pub kind: EncoderKind,
-    /// Where the base can be had.
+    /// Where the base model can be downloaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
-    /// Blocks.
+    /// Number of transformer blocks.
     pub layers: u32,
     /// Width; a multiple of `heads`.
     pub width: u32,
-    /// Heads of attention.
+    /// Number of attention heads.
     pub heads: u32,
     /// Inner width of the feed-forward part.
     pub hidden: u32,
-    /// Tokens that the encoder has vectors for: 256 bytes, or the listed characters and one, and one
-    /// more for the mask; or those of the tokenizer's file.
+    /// Vocabulary size: 256 for bytes, or the number of listed characters plus one, in both cases plus one for a mask
+    /// token; or the size of the tokenizer file's vocabulary.
     pub vocabulary: u32,
-    /// Positions that the encoder has vectors for, at least the context.
+    /// Number of position embeddings, at least the context length.
     pub positions: u32,
-    /// The adapters; with `base`, or neither.
+    /// The adapter settings. Set them together with `base`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lora: Option<LoraSpec>,
     /// Without a label: the share of a window's tokens that are masked and predicted, 0.01 to 0.5
@@ -65,11 +63,11 @@ pub struct Encoder {
     /// stay as they are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub masking: Option<f64>,
-    /// Whether two texts of each record are compared (`data.text.pair`): by the cosine of their means, times one number and
-    /// plus another. What is learned serves to search.
+    /// Whether the model compares two texts per record (`data.text.pair`), by the scaled and shifted cosine similarity
+    /// of their mean-pooled embeddings. The trained model can be used for search.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pairs: bool,
-    /// Texts that a node computes at a time: bounds its memory, whatever the batch.
+    /// Texts per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
 }
@@ -80,7 +78,7 @@ impl Encoder {
         self.lora.as_ref().is_some_and(|lora| lora.layers != Some(0))
     }
 
-    /// Whether of a model with a base nothing is trained but the head.
+    /// Whether only the head is trained on a frozen base model.
     pub(crate) fn trains_head_alone(&self) -> bool {
         self.lora.is_some() && !self.trains_adapters()
     }
@@ -129,7 +127,7 @@ impl Family for Encoder {
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         let Some(text) = &data.text else {
-            return Err(SpecError::new("data.text", "an encoder reads text: say which column"));
+            return Err(SpecError::new("data.text", "an encoder reads text: specify the column"));
         };
         self.check_task(text, data)?;
         self.check_vocabulary(text)?;
@@ -187,14 +185,14 @@ impl Family for Encoder {
             };
             if self.pairs {
                 return format!(
-                    "adapters that tell whether two texts belong together, on {base}, which this agency holds; the base itself \
-                     does not change and does not travel"
+                    "adapters that predict whether two texts belong together, on {base}, which this agency holds; \
+                     the base model is neither changed nor transmitted"
                 );
             }
             let what = if self.trains_adapters() { "adapters and a head" } else { "a head" };
             return format!(
-                "{what} with {outputs} outputs on {base}, which this agency holds; the base itself does not change \
-                 and does not travel"
+                "{what} with {outputs} outputs on {base}, which this agency holds; the base model is neither changed \
+                 nor transmitted"
             );
         }
         match self.masking {
@@ -226,7 +224,7 @@ impl Family for Encoder {
 mod tests {
     use super::*;
 
-    /// A small one, trained as a whole.
+    /// A small, fully trained encoder.
     pub(super) fn encoder(masking: Option<f64>) -> Encoder {
         Encoder {
             base: None,

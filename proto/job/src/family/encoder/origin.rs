@@ -1,6 +1,6 @@
-//! Where a base comes from: for people, for a steward's command that fetches it, and for PEFT, which finds it again by its name.
+//! The origin of a base model, for display, for a steward's download command and for PEFT, which finds it by name.
 //!
-//! What counts is the hash that stands beside it.
+//! The origin is informational; the hash in the job identifies the model.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,15 +12,15 @@ use crate::spec::{SpecError, require};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Origin {
-    /// Its name there.
+    /// The model's name on the hub.
     pub name: String,
-    /// The commit there.
+    /// The commit on the hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// Its licence, as its card has it.
+    /// The licence stated in the model's card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub licence: Option<String>,
-    /// Length of the file with its weights.
+    /// Size of the weights file, in bytes.
     pub bytes: u64,
 }
 
@@ -33,6 +33,6 @@ impl Origin {
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let (name, revision) = self.named();
         check_about("model.origin", name, revision, self.licence.as_deref())?;
-        require(self.bytes <= MAX_BYTES, "model.origin.bytes", "no file is as long")
+        require(self.bytes <= MAX_BYTES, "model.origin.bytes", "exceeds the maximum file size")
     }
 }

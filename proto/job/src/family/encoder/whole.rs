@@ -1,15 +1,15 @@
-//! An encoder of which every parameter is trained: its tensors are named as in Hugging Face's
-//! `BertForMaskedLM` and, but for its pooler, `BertForSequenceClassification`.
+//! The layout of a fully trained encoder. Tensors are named as in Hugging Face's `BertForMaskedLM` and, except for the
+//! pooler, `BertForSequenceClassification`.
 //!
-//! The output map for hidden tokens is the word embedding and has no tensor of its own. Knows names,
-//! shapes and initial values; not what is computed.
+//! The output projection for masked tokens is tied to the word embedding.
 
 use serde_json::{Value, json};
 
 use super::{ENCODER_EPSILON, Encoder};
 use crate::model::layout::{Initial, ParameterLayout};
 
-/// With a head of so many logits, or with the one for hidden tokens; `None` beyond u64.
+/// Counts the parameters with a classification head, or with the masked-token head if `logits` is `None`. Returns
+/// `None` on overflow.
 pub(super) fn parameters(encoder: &Encoder, logits: Option<u64>) -> Option<u64> {
     let Encoder { layers, width, hidden, vocabulary, positions, .. } = *encoder;
     let [layers, width, hidden, vocabulary, positions] =
@@ -23,10 +23,10 @@ pub(super) fn parameters(encoder: &Encoder, logits: Option<u64>) -> Option<u64> 
     u64::try_from(embeddings + layers * block + head).ok()
 }
 
-/// With a head of so many logits, or with the one for hidden tokens.
+/// Lays out the encoder with a classification head, or with the masked-token head if `logits` is `None`.
 ///
-/// Weights are uniform within one over the root of a value's inputs, which of 768 is about BERT's spread
-/// of 0.02; biases begin at zero.
+/// Weights are uniform within `1 / sqrt(fan_in)`, which at width 768 approximates BERT's standard deviation of 0.02.
+/// Biases start at zero.
 pub(super) fn layout(encoder: &Encoder, logits: Option<usize>) -> ParameterLayout {
     let mut layout = ParameterLayout::empty();
     let (width, hidden) = (encoder.width as usize, encoder.hidden as usize);
@@ -71,8 +71,8 @@ fn normalisation(layout: &mut ParameterLayout, name: &str, width: usize) {
     layout.push(format!("{name}.LayerNorm.bias"), vec![width], width, Initial::All(0.0));
 }
 
-/// With which `config.json` Hugging Face's transformers load it. One with a head for labels is a `BertModel`: that
-/// head reads the mean over a text's tokens, which no class of theirs does.
+/// Returns the `config.json` for transformers. A classifier is declared as `BertModel`, because no transformers class
+/// has a mean-pooling head.
 pub(super) fn config(encoder: &Encoder) -> Value {
     let class = if encoder.masking.is_some() { "BertForMaskedLM" } else { "BertModel" };
     json!({
@@ -91,7 +91,7 @@ pub(super) fn config(encoder: &Encoder) -> Value {
         "attention_probs_dropout_prob": 0.0,
         "tie_word_embeddings": true,
         "torch_dtype": "float32",
-        // Text ends where the attention mask says so.
+        // The attention mask marks the end of a text.
         "pad_token_id": null,
     })
 }

@@ -1,7 +1,7 @@
-//! What a network has learned before: tensors from a public file that every agency holds.
+//! Pretrained weights of a custom network, from a public file that every agency holds.
 //!
-//! Some stay as they are, and of others the difference is learned; the file itself never travels. What depends on frozen
-//! tensors alone is the same in every round, so a node computes it once for each record. Must not know what is computed.
+//! Some tensors are frozen, and for others the difference is trained; the file is never transmitted. Values that depend
+//! only on frozen tensors are the same in every round, so a node caches them per record.
 
 use std::collections::BTreeSet;
 
@@ -14,40 +14,40 @@ use super::{Graph, size};
 use crate::family::pretrained::{PublicFile, check_about};
 use crate::spec::{SpecError, require};
 
-/// A pretrained model that a network is part of.
+/// The pretrained model that a custom network builds on.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GraphBase {
-    /// Its name as people call it: on the model hub, or that of a folder.
+    /// The model's name on the hub, or its folder name.
     pub name: String,
     /// The commit on the model hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// Its licence, as its card has it.
+    /// The licence stated in the model's card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub licence: Option<String>,
     /// The file with its weights.
     pub file: PublicFile,
-    /// Tensors that stay as the file has them.
+    /// The frozen tensors.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub frozen: Vec<FrozenTensor>,
 }
 
-/// A tensor that does not change and does not travel.
+/// A tensor that is neither trained nor transmitted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FrozenTensor {
-    /// Its name in the steps.
+    /// The name that steps use.
     pub name: String,
-    /// Its shape.
+    /// The tensor's shape.
     pub shape: Vec<u32>,
-    /// Its name in the file, where that is another.
+    /// The name in the weights file, if different.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
 }
 
 impl FrozenTensor {
-    /// Its name in the file.
+    /// Returns the tensor's name in the weights file.
     pub fn source(&self) -> &str {
         self.from.as_deref().unwrap_or(&self.name)
     }
@@ -57,7 +57,7 @@ impl GraphBase {
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let (revision, licence) = (self.revision.as_deref(), self.licence.as_deref());
         check_about("model.base", &self.name, revision, licence)?;
-        let problem = format!("{:?} is no file of safetensors", self.file.name);
+        let problem = format!("{:?} is not a safetensors file", self.file.name);
         require(self.file.name.ends_with(".safetensors"), "model.base.file", problem)?;
         self.file.check("model.base.file")
     }
@@ -71,7 +71,8 @@ impl Graph {
         trained.chain(frozen.map(|tensor| (&*tensor.name, &*tensor.shape)))
     }
 
-    /// Of every value, whether it is the same in every round: what frozen tensors alone make of a record.
+    /// Returns, for each value, whether it depends only on the record and frozen tensors, and so is constant across
+    /// rounds.
     pub fn fixed(&self) -> Vec<bool> {
         let Some(base) = &self.base else {
             return vec![false; self.inputs.len() + self.steps.len()];
@@ -88,7 +89,7 @@ impl Graph {
         fixed
     }
 
-    /// Whether nothing is trained but a linear map of what frozen tensors make of a record.
+    /// Whether the only trained step is a linear layer on frozen features.
     pub(crate) fn trains_head_alone(&self) -> bool {
         let fixed = self.fixed();
         let trained = self.steps.iter().zip(fixed.iter().skip(self.inputs.len()));
@@ -97,7 +98,7 @@ impl Graph {
         self.base.is_some() && matches!(trained[..], [Step::Linear(_)])
     }
 
-    /// The values among these that others are made of: what is kept of a record.
+    /// Returns the constant values that the trained part reads, which are cached per record.
     pub fn kept(&self, fixed: &[bool]) -> Vec<usize> {
         let is_fixed = |value: usize| fixed.get(value).copied().unwrap_or(false);
         let last = (self.inputs.len() + self.steps.len()).saturating_sub(1);
@@ -108,14 +109,14 @@ impl Graph {
             }
         }
         kept.extend([last]);
-        // Inputs are there without being kept.
+        // Inputs are available without caching.
         kept.retain(|value| *value >= self.inputs.len() && is_fixed(*value));
         kept.sort_unstable();
         kept.dedup();
         kept
     }
 
-    /// Bytes of what is kept of each record.
+    /// Returns the cached bytes per record.
     pub(super) fn bytes_kept(&self) -> u64 {
         let Ok(shapes) = self.shapes() else { return u64::MAX };
         let kept = self.kept(&self.fixed());
@@ -173,7 +174,7 @@ mod tests {
         assert_eq!(network.kept(&network.fixed()), [2]);
         assert!(network.trains_head_alone());
         assert_eq!((network.bytes_kept(), network.bytes_of_base()), (16, 48));
-        // Only the head travels.
+        // Only the head is trained and transmitted.
         assert_eq!((network.parameters(3, 2), network.layout(3, 2).total()), (Some(8), 8));
         let memory = network.memory(&crate::spec::DataSpec::new(
             crate::spec::LabelSpec::binary("y", "1", "0"),
@@ -213,11 +214,11 @@ mod tests {
             own.frozen[0].name = "head".into();
             network.base = Some(own);
         });
-        assert!(twice.contains("\"head\" is there twice"), "{twice}");
+        assert!(twice.contains("\"head\" is listed twice"), "{twice}");
         let foreign = refused(&|network| {
             network.base.as_mut().unwrap().file.name = "../model.safetensors".into();
         });
-        assert!(foreign.contains("is no name of a file"), "{foreign}");
+        assert!(foreign.contains("is not a valid file name"), "{foreign}");
         let idle = refused(&|network| {
             let mut own = base(network);
             own.frozen.clear();

@@ -1,13 +1,11 @@
-//! Whether a job's data are what its network reads, and what it learns what they tell.
-//!
-//! Knows no file and no cell.
+//! Validates a custom network's inputs and output against the job's data section.
 
 use super::shapes::numbers;
 use super::{Graph, InputKind, Target};
 use crate::spec::{DataSpec, FeatureSpec, SpecError};
 
 impl Graph {
-    /// Checks inputs and answer against the data.
+    /// Checks the inputs and output against the data.
     pub(super) fn check_data(&self, data: &DataSpec) -> Result<(), SpecError> {
         self.check_told(data)?;
         self.check_kinds(data)?;
@@ -22,7 +20,7 @@ impl Graph {
         if !fits {
             let read = read.map_or("too many".to_owned(), |read| read.to_string());
             let what = match learns_others {
-                true => "with `target = \"features\"` those behind them are learned, one at least",
+                true => "with `target = \"features\"` the remaining features are the targets, and at least one is needed",
                 false => {
                     "a column is one number, a category one for each value, a text one for each token"
                 }
@@ -39,22 +37,22 @@ impl Graph {
         }
     }
 
-    /// Whether the data tell what it learns.
+    /// Checks that the data provides the network's label or target.
     fn check_told(&self, data: &DataSpec) -> Result<(), SpecError> {
         let (field, problem) = match self.target {
             Some(_) if data.text.is_some() => (
                 "model.target",
-                "is for numbers, and a text has none that another comes close to: \"decoder\" and \"encoder\" learn \
-                 texts without a label",
+                "is for numbers, and tokens cannot be a regression target: \"decoder\" and \"encoder\" learn texts \
+                 without a label",
             ),
             Some(_) if data.has_label() => (
                 "data.label",
-                "has no meaning with `model.target`, by which numbers are learned: leave one of the two out",
+                "cannot be combined with `model.target`, which sets regression targets: leave one of the two out",
             ),
             None if !data.has_label() => (
                 "data.label",
-                "is missing: a network of one's own learns a label; \"decoder\" learns the next token and \"encoder\" \
-                 hidden ones",
+                "is missing: a custom network needs a label; \"decoder\" predicts the next token and \"encoder\" \
+                 masked tokens",
             ),
             None if !self.intervals.is_empty() && data.label.duration.is_none() => (
                 "data.label.duration",
@@ -66,7 +64,7 @@ impl Graph {
         Err(SpecError::new(field, problem))
     }
 
-    /// Whether the answer has a number for each class, or for each interval.
+    /// Checks that the output has one value per class or interval.
     fn check_logits(&self, data: &DataSpec, answer: &[u64]) -> Result<(), SpecError> {
         let outputs = match self.intervals.len() {
             0 => data.output_width(),
@@ -81,11 +79,11 @@ impl Graph {
             _ => "one for each interval",
         };
         let problem =
-            format!("the last step gives {answer:?}, the answer has to be [1, {outputs}]: {what}");
+            format!("the last step gives {answer:?}, but the output must be [1, {outputs}]: {what}");
         Err(SpecError::new("model.steps", problem))
     }
 
-    /// Tokens come from texts, and nothing else does.
+    /// Checks that inputs are tokens exactly if the data is text.
     fn check_kinds(&self, data: &DataSpec) -> Result<(), SpecError> {
         let is_text = data.text.is_some();
         let other =
@@ -100,7 +98,8 @@ impl Graph {
         Err(SpecError::new("model.inputs", problem))
     }
 
-    /// Numbers that stand for rows of a table are columns of a block that goes from 0 to the last row, so that 1 is that row.
+    /// Checks that index inputs read block features bounded by 0 and the last row, so that the scaled value 1 selects
+    /// that row.
     fn check_rows(&self, data: &DataSpec, shapes: &[Vec<u64>]) -> Result<(), SpecError> {
         let mut start = 0u64;
         for ((number, input), shape) in self.inputs.iter().enumerate().zip(shapes) {

@@ -1,4 +1,4 @@
-//! What a network is called: by its hash where exactly this one is meant, and in words for whoever has to approve it.
+//! A custom network's hash, which identifies it, and its description for data stewards.
 
 use serde::Serialize;
 use serde_json::{Value as Json, json};
@@ -8,21 +8,22 @@ use super::{Graph, Target};
 use crate::family::pretrained::shown;
 use tributary_ledger::canonical_json;
 
-/// What a step computes with.
+/// How a step appears in the description.
 enum Part {
-    /// Something that is counted: the words for one, and for several.
+    /// A counted layer, with its singular and plural names.
     Counted(&'static str, &'static str),
-    /// A function without weights, as a job file calls it: named once.
+    /// A function without weights, listed once under its job file name.
     Function(String),
-    /// Nothing: numbers only change their places.
+    /// A step that only rearranges values and is not listed.
     Nothing,
 }
 
 impl Graph {
-    /// SHA-256 of what is computed, in hex: canonical inputs and steps, and of the tensors names, shapes and what they begin
-    /// with. The same in all jobs, whatever their data and seeds. Without noise a network that is harmless otherwise gives
-    /// single records away if its tensors begin with values of somebody's choice (Fowl et al. 2022). So may one that learns
-    /// to give records back, though it tells classes apart elsewhere: what it is held against belongs to it.
+    /// Returns the hex SHA-256 of the inputs, steps, and tensor names, shapes and initialisation. It is independent of
+    /// a job's data and seed.
+    ///
+    /// Initialisation is included because, without noise, maliciously chosen weights can leak single records (Fowl et
+    /// al. 2022). The target is included because the same network can leak records when trained as an autoencoder.
     pub fn hash(&self) -> String {
         let tensors = self.tensors.iter();
         let tensors = tensors.map(|tensor| {
@@ -44,12 +45,12 @@ impl Graph {
         if let Some(base) = &self.base {
             network["base"] = json!({ "sha256": base.file.sha256, "frozen": base.frozen });
         }
-        // What is JSON already has a canonical form.
+        // A JSON value always has a canonical form.
         let text = canonical_json(&network).unwrap_or_else(|error| error.to_string());
         tributary_secagg::hash("tributary/graph/v1", &[text.as_bytes()]).to_string()
     }
 
-    /// All that it computes with, in the order in which it comes first.
+    /// Describes the network's layers and functions, in order of first appearance.
     pub(super) fn words(&self) -> String {
         let (mut counted, mut functions) = (Vec::<(&str, &str, usize)>::new(), Vec::new());
         for step in &self.steps {
@@ -79,9 +80,10 @@ impl Graph {
         };
         let learns = match self.target {
             Some(Target::Inputs) => {
-                "; it learns to give back what it reads, and can repeat records that it was trained on"
+                "; it learns to reconstruct its inputs, and can repeat records that it was trained on"
             }
-            // Of a column that tells records apart, or that is read under another spelling, it learns the records.
+            // If the target column identifies records, or is also an input under another spelling, the network
+            // memorises records.
             Some(Target::Features) => {
                 "; it learns to predict numbers, and can repeat those of records that it was trained on"
             }
@@ -95,7 +97,7 @@ impl Graph {
     }
 }
 
-/// Names every kind of step: whoever approves a network has nothing else to go by.
+/// Classifies a step. The match is exhaustive, because stewards approve a network by this description alone.
 fn part(step: &Step) -> Part {
     match step {
         Step::Conv(_) => Part::Counted("convolution", "convolutions"),
@@ -120,7 +122,7 @@ fn part(step: &Step) -> Part {
     }
 }
 
-/// What a job file calls a function.
+/// Returns a function's name in job files.
 fn word(function: &impl Serialize) -> String {
     match serde_json::to_value(function) {
         Ok(Json::String(word)) => word,

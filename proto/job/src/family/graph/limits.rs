@@ -1,7 +1,7 @@
-//! How large a network may be, and what one record takes of memory and time: so that a job can be refused, or approved, before
-//! anything is computed.
+//! Size limits for custom networks, and per-record memory and compute estimates, so that a job can be judged before it
+//! runs.
 //!
-//! Must not know machines. What is beyond u64 counts as the most.
+//! The estimates are independent of hardware. Overflow saturates at `u64::MAX`.
 
 use std::collections::BTreeMap;
 
@@ -11,37 +11,37 @@ use super::step::{Attention, Conv, Linear, Matmul, Pool, Recurrent, Step, Value}
 use crate::spec::{Mistakes, SpecError, require};
 use tributary_ledger::canonical_json;
 
-/// Most bytes as canonical JSON. ResNet-18 has 8 KiB.
+/// Maximum size as canonical JSON, in bytes. ResNet-18 takes 8 KiB.
 const MAX_BYTES: usize = 256 << 10;
 
-/// Most inputs.
+/// Maximum number of inputs.
 const MAX_INPUTS: usize = 256;
 
-/// Most steps.
+/// Maximum number of steps.
 const MAX_STEPS: usize = 4096;
 
-/// Most tensors.
+/// Maximum number of tensors.
 const MAX_TENSORS: usize = 4096;
 
-/// Most numbers that stand in the job.
+/// Maximum total number of elements in `constant` steps.
 const MAX_CONSTANTS: usize = 65_536;
 
-/// Operations of a tensor library at each time of a recurrent layer, about.
+/// Approximate tensor operations per time step of a recurrent layer.
 const OPERATIONS_A_TIME: u64 = 16;
 
-/// What one record takes.
+/// The memory and compute cost of one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Effort {
-    /// Numbers of all values, and what is kept beside them until the gradient is made.
+    /// Elements of all activations and of the intermediates kept for the gradient.
     pub numbers: u64,
-    /// Products that are added up on the way to the answer, and numbers that windows are made of.
+    /// Multiply-adds of the forward pass, plus the elements read by pooling windows.
     pub multiply_adds: u64,
-    /// Operations of a tensor library, one after the other. Each takes a time of its own, for however many records.
+    /// Sequential tensor operations. Each has a fixed overhead, regardless of the number of records.
     pub operations: u64,
 }
 
 impl Graph {
-    /// Checks how much there is of everything.
+    /// Checks the network's size limits.
     pub(super) fn check_size(&self) -> Result<(), SpecError> {
         let constants = self.steps.iter().map(|step| match step {
             Step::Constant(constant) => constant.values.len(),
@@ -65,7 +65,7 @@ impl Graph {
         require(bytes <= MAX_BYTES, "model", problem)
     }
 
-    /// What one record takes in every round, and what it takes once: that part of the network is frozen.
+    /// Returns the per-record cost of the trained part (every round) and of the frozen part (once).
     pub fn efforts(&self) -> [Effort; 2] {
         let most = Effort { numbers: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };
         let Ok(shapes) = self.shapes() else { return [most; 2] };
@@ -94,14 +94,14 @@ impl Graph {
     }
 }
 
-/// What steps read, whose shapes fit.
+/// Estimates step costs from validated value and tensor shapes.
 struct Read<'a> {
     shapes: &'a [Vec<u64>],
     tensors: BTreeMap<&'a str, Vec<u64>>,
 }
 
 impl Read<'_> {
-    /// What a step takes that gives such a shape; `None` beyond u64.
+    /// Returns the cost of a step with the given output shape; `None` on overflow.
     fn by(&self, step: &Step, given: &[u64]) -> Option<Effort> {
         let (size, mut operations) = (numbers(given)?, 1);
         let (kept, multiply_adds) = match step {
@@ -109,13 +109,14 @@ impl Read<'_> {
                 (0, size.checked_mul(*self.value(*x)?.last()?)?)
             }
             Step::Conv(Conv { x, weight, transposed, groups, .. }) => {
-                // Each number that is given is a sum over a filter; of a transposed one each that is read is spread over one.
+                // Each output element sums over one filter. In a transposed convolution, each input element is spread
+                // over one.
                 let weight = self.tensors.get(weight.as_str())?;
                 let filter = numbers(weight.get(1..)?)?;
                 let filtered = if *transposed { numbers(self.value(*x)?)? } else { size };
                 let multiply_adds = filtered.checked_mul(filter)?;
-                // The gradient is made of all windows, which share numbers; with groups each record has one of its own. Both
-                // take half of what a value does.
+                // The gradient needs all unfolded windows and, with groups, a per-record weight gradient. Both take
+                // half the memory of an activation.
                 let windows = multiply_adds.checked_div(*weight.first()?)?;
                 let windows = windows.checked_mul(u64::from(*groups))?;
                 let own = if *groups > 1 { numbers(weight)? } else { 0 };
@@ -126,7 +127,7 @@ impl Read<'_> {
                 (0, sides.try_fold(size, |all, side| all.checked_mul(side))?)
             }
             Step::Pool(Pool { x, .. }) => {
-                // Along each dimension windows cover what is read, and overlap by two numbers at most.
+                // Adaptive windows cover the input and overlap by at most two elements per dimension.
                 let mut sides = self.value(*x)?.iter().zip(given).skip(2);
                 let images = numbers(given.get(..2)?)?;
                 let read = sides.try_fold(images, |all, (read, given)| {

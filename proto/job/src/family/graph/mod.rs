@@ -1,6 +1,6 @@
-//! A network of the researcher's own, as typed steps over one record.
+//! Custom networks, expressed as a graph of typed steps over one record.
 //!
-//! No code travels: a job can only select steps that are compiled in. Must not know what is computed.
+//! A job carries no code; it can only select built-in steps. Trainers implement the computation.
 
 mod base;
 mod data;
@@ -27,36 +27,36 @@ pub use limits::Effort;
 pub use step::*;
 pub use target::Target;
 
-/// Records computed at a time, if the job does not say.
+/// Default number of records per microbatch.
 const MICROBATCH: u32 = 32;
 
-/// Bytes that a microbatch takes for each number of its records' values until its gradients are made. Six networks took 1.3 to
-/// 3.3 times the 4 of the number itself.
+/// Estimated bytes per activation element until gradients are computed. Six measured networks used 1.3 to 3.3 times the
+/// element's own 4 bytes.
 const BYTES_PER_NUMBER: u64 = 16;
 
-/// A network of the researcher's own: `tributary.export` writes it from a PyTorch module. Its steps say what happens to one
-/// record. Needs libtorch at every node.
+/// A custom network, which `tributary.export` generates from a PyTorch module. Its steps define the computation for one
+/// record. Every node needs libtorch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Graph {
-    /// What it reads: each takes the next numbers of a record's features.
+    /// The network's inputs, which consume a record's feature values in order.
     pub inputs: Vec<GraphInput>,
-    /// What happens to one record; the last step gives the answer: `[1, outputs]`, or as many numbers as the target has.
+    /// The computation for one record. The last step is the output: `[1, outputs]`, or as many values as the target
+    /// has.
     pub steps: Vec<Step>,
-    /// Its tensors that are trained, in the order of the released file.
+    /// The trainable tensors, in the order of the released file.
     pub tensors: Vec<GraphTensor>,
-    /// What it has learned before: a public file that every agency holds.
+    /// Pretrained weights, from a public file that every agency holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<GraphBase>,
-    /// Ends of the intervals in which times to an event are told apart, in the unit of the durations; of jobs that learn
-    /// such times alone. The answer is the logarithm of the hazard in each interval.
+    /// For time-to-event jobs only: end points of the time intervals, in the unit of the durations. The output is the
+    /// log hazard of each interval.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub intervals: Vec<f64>,
-    /// What the answer has to come close to in a regression or an autoencoder, in the place of a label. The loss is the mean
-    /// squared error.
+    /// The target of a regression or autoencoder, used instead of a label. The loss is the mean squared error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
-    /// Records that a node computes at a time: bounds its memory, whatever the batch.
+    /// Records per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(default = "number::<MICROBATCH>", skip_serializing_if = "is_number::<MICROBATCH>")]
     pub microbatch: u32,
 }
@@ -65,26 +65,27 @@ pub struct Graph {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GraphInput {
-    /// Its shape for one record, the leading 1 included.
+    /// The input's shape for one record, including the leading 1.
     pub shape: Vec<u32>,
-    /// What its numbers are; `number` if left out.
+    /// The type of the input's values; `number` by default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kind: InputKind,
-    /// Of `index`: how many rows the table has. The features go from 0 to 1, and 1 is the last row.
+    /// For `index`: the number of rows in the embedding table. Features are scaled to between 0 and 1, and 1 selects
+    /// the last row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
 }
 
-/// What the numbers of an input are.
+/// The type of an input's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum InputKind {
-    /// Numbers to compute with.
+    /// Real numbers.
     #[default]
     Number,
-    /// Tokens of a text, which are rows of a table.
+    /// Token IDs of a text, which index an embedding table.
     Token,
-    /// Features between 0 and 1 that stand for rows of a table: a block of columns from 0 to `count - 1`.
+    /// Embedding indices: a block of columns with values from 0 to `count - 1`, scaled to between 0 and 1.
     Index,
 }
 
@@ -92,14 +93,14 @@ pub enum InputKind {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GraphTensor {
-    /// Its name in PyTorch's `state_dict`.
+    /// The tensor's name in PyTorch's `state_dict`.
     pub name: String,
-    /// Its shape.
+    /// The tensor's shape.
     pub shape: Vec<u32>,
-    /// What it begins with.
+    /// The tensor's initialisation.
     pub initial: GraphInitial,
-    /// Its name in the base's file, of a tensor that is trained on from there: what is learned and travels is the difference
-    /// from the file's.
+    /// For a fine-tuned tensor, its name in the base model's file. Only the difference from those weights is trained
+    /// and exchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<String>,
     /// Other names of the same tensor.
@@ -107,15 +108,15 @@ pub struct GraphTensor {
     pub also: Vec<String>,
 }
 
-/// What a tensor begins with. Random values follow from the job's seed.
+/// A tensor's initialisation. Random values are derived from the job's seed.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GraphInitial {
-    /// Evenly spread between minus and plus this.
+    /// Uniformly distributed between minus and plus this bound.
     Uniform(f64),
     /// Normally distributed around 0 with this standard deviation.
     Normal(f64),
-    /// All the same.
+    /// A constant.
     Fill(f64),
 }
 
@@ -134,7 +135,7 @@ impl Family for Graph {
         self.check_parts()?;
         if !self.intervals.is_empty() {
             check_intervals(&self.intervals)?;
-            let problem = "goes without `intervals`, which are for times to an event";
+            let problem = "cannot be combined with `intervals`, which are for times to an event";
             require(self.target.is_none(), "model.target", problem)?;
         }
         self.shapes().map(drop)
@@ -161,7 +162,7 @@ impl Family for Graph {
         tensors.try_fold(0u64, |all, tensor| all.checked_add(tensor.parameters()?))
     }
 
-    /// Its own tensors, whatever the data: they were held against each other.
+    /// The layout is the declared tensors, which validation has already checked against the data.
     fn layout(&self, _: usize, _: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         for tensor in &self.tensors {
@@ -195,8 +196,8 @@ impl Family for Graph {
     fn memory(&self, _: &DataSpec) -> Memory {
         let [trained, fixed] = self.efforts();
         let numbers = trained.numbers.saturating_mul(self.microbatch.into());
-        // What is frozen is computed for one record after the other, and without a gradient; a microbatch has what is read and
-        // kept of each.
+        // The frozen part runs one record at a time without gradients. A microbatch holds each record's inputs and
+        // cached values.
         let kept = self.bytes_kept();
         let read = match &self.base {
             Some(_) => self.numbers_read().unwrap_or(u64::MAX).saturating_mul(4),
@@ -206,7 +207,7 @@ impl Family for Graph {
         let once = fixed.numbers.saturating_mul(4).saturating_add(entering);
         Memory {
             microbatch: Some(numbers.saturating_mul(BYTES_PER_NUMBER).saturating_add(once)),
-            // While the file is read there are two of each.
+            // Loading the file holds two copies of each tensor.
             frozen: self.bytes_of_base().saturating_mul(2),
             kept_per_record: kept,
         }
@@ -218,13 +219,13 @@ impl Family for Graph {
 }
 
 impl GraphTensor {
-    /// How many numbers it has; `None` beyond u64.
+    /// Returns the number of elements; `None` on overflow.
     fn parameters(&self) -> Option<u64> {
         size(&self.shape)
     }
 }
 
-/// How many numbers a shape has; `None` beyond u64.
+/// Returns the number of elements of a shape; `None` on overflow.
 fn size(shape: &[u32]) -> Option<u64> {
     shape.iter().try_fold(1u64, |all, size| all.checked_mul(u64::from(*size)))
 }

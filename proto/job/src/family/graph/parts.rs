@@ -1,6 +1,5 @@
-//! Inputs and tensors of a network, each by itself: names, and the numbers that they begin with or stand for.
-//!
-//! Shapes are `shapes`' to check.
+//! Validates a custom network's inputs and tensors: names, initialisation and index ranges. `shapes` validates their
+//! shapes.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +7,17 @@ use super::{Graph, GraphInitial, GraphInput, GraphTensor, InputKind};
 use crate::model::layout::MAX_PARAMETERS;
 use crate::spec::{MAX_VOCABULARY, Mistakes, SpecError, check_line};
 
-/// Longest name of a tensor, characters.
+/// Maximum characters in a tensor name.
 const MAX_NAME: usize = 256;
 
-/// What no tensor can be called: its place in a file of safetensors has another meaning.
+/// The key that safetensors reserves, which cannot be a tensor name.
 const RESERVED: &str = "__metadata__";
 
-/// Most numbers that are drawn from a normal distribution: each takes a hash, of which a uniform one needs an eighth. The
+/// Maximum number of normally initialised values. Each costs one hash, eight times as much as a uniform value, and the
 /// aggregator draws them before any agency has seen the job.
 const MAX_NORMAL: u64 = MAX_PARAMETERS / 8;
 
-/// Largest number that a tensor begins with or is drawn by: of a normal distribution, six times that is finite in f32.
+/// Maximum initial value or scale. Six standard deviations of this size are still finite in f32.
 const MAX_INITIAL: f64 = 1e30;
 
 impl Graph {
@@ -37,7 +36,7 @@ impl Graph {
                 continue;
             }
             for name in named.filter(|name| !names.insert(*name)) {
-                found.say("model.tensors", format!("{name:?} is there twice"));
+                found.say("model.tensors", format!("{name:?} is listed twice"));
             }
             if !tensor.begins_with_numbers() {
                 let problem = format!(
@@ -48,7 +47,7 @@ impl Graph {
             }
             if let Some(from) = &tensor.base {
                 found.check(check_name(from));
-                let problem = "is missing: a tensor is trained on from its file";
+                let problem = "is missing: a tensor takes its initial weights from this file";
                 found.unless(self.base.is_some(), "model.base", problem);
             }
         }
@@ -57,7 +56,7 @@ impl Graph {
             if named.into_iter().flatten().all(|name| found.check(check_name(name)))
                 && !names.insert(&tensor.name)
             {
-                found.say("model.base.frozen", format!("{:?} is there twice", tensor.name));
+                found.say("model.base.frozen", format!("{:?} is listed twice", tensor.name));
             }
         }
         let normal = |tensor: &&GraphTensor| matches!(tensor.initial, GraphInitial::Normal(_));
@@ -65,7 +64,8 @@ impl Graph {
         let drawn = drawn.map(|tensor| tensor.parameters().unwrap_or(u64::MAX));
         let drawn = drawn.fold(0, u64::saturating_add);
         let problem = format!(
-            "{drawn} numbers begin as `normal`, at most {MAX_NORMAL}: let the largest begin as `uniform`"
+            "{drawn} values are initialised as `normal`, at most {MAX_NORMAL} are allowed: initialise the largest \
+             tensors as `uniform`"
         );
         found.unless(drawn <= MAX_NORMAL, "model.tensors", &problem);
         found.end()
@@ -77,7 +77,7 @@ impl GraphInput {
         match (self.kind, self.count) {
             (InputKind::Index, Some(2..=MAX_VOCABULARY)) => None,
             (InputKind::Index, _) => {
-                Some(format!("`count` says how many rows its table has, 2 to {MAX_VOCABULARY}"))
+                Some(format!("`count` must be the number of rows in its embedding table, 2 to {MAX_VOCABULARY}"))
             }
             (_, None) => None,
             (_, Some(_)) => Some("`count` is for the kind \"index\": leave it out".to_owned()),
@@ -98,7 +98,7 @@ impl GraphTensor {
 fn check_name(name: &str) -> Result<(), SpecError> {
     check_line("model.tensors", name, MAX_NAME)?;
     if name.is_empty() || name == RESERVED {
-        return Err(SpecError::new("model.tensors", format!("{name:?} is no name of a tensor")));
+        return Err(SpecError::new("model.tensors", format!("{name:?} is not a valid tensor name")));
     }
     Ok(())
 }

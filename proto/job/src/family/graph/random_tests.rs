@@ -1,4 +1,4 @@
-//! Any numbers in the place of those that fit: what is wrong is refused, and nothing panics or overflows.
+//! Property tests: arbitrary numbers in a network are accepted or rejected without a panic or overflow.
 
 use std::collections::BTreeSet;
 

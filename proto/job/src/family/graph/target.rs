@@ -1,6 +1,4 @@
-//! Regressions and autoencoders: networks that learn numbers of the record itself in the place of a label.
-//!
-//! Knows no file and no cell.
+//! Regression and autoencoder targets, for custom networks that predict a record's features instead of a label.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,24 +7,24 @@ use super::shapes::numbers;
 use super::{Graph, InputKind, size};
 use crate::spec::{DataSpec, FeatureSpec, SpecError};
 
-/// What the answer of a network has to come close to.
+/// The values that a network is trained to predict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// What the network has read: an autoencoder.
+    /// The network's own inputs: an autoencoder.
     Inputs,
-    /// The features behind those that the network reads: a regression, over one number or several.
+    /// The features listed after the network's inputs: a regression with one or more outputs.
     Features,
 }
 
 impl Graph {
-    /// How many of a record's numbers it reads; `None` if that overflows.
+    /// Returns the number of feature values that the inputs consume; `None` on overflow.
     pub fn numbers_read(&self) -> Option<u64> {
         let mut inputs = self.inputs.iter();
         inputs.try_fold(0u64, |all, input| all.checked_add(size(&input.shape)?))
     }
 
-    /// Checks that the target can be learned, and that the answer has as many numbers.
+    /// Checks that the target is numeric and that the output has the same number of elements.
     pub(super) fn check_target(
         &self,
         target: Target,
@@ -49,8 +47,7 @@ impl Graph {
             return Ok(());
         }
         let problem = format!(
-            "the last step gives {answer:?}, the answer has to have one number for each that is learned, in any shape: \
-             {wanted}"
+            "the last step gives {answer:?}, but the output must have one number per target, in any shape: {wanted}"
         );
         Err(SpecError::new("model.steps", problem))
     }
@@ -59,14 +56,14 @@ impl Graph {
         let rows = self.inputs.iter().position(|input| input.kind == InputKind::Index);
         let Some(number) = rows else { return Ok(()) };
         let problem = format!(
-            "value {number} stands for rows of a table, and no number comes close to a row: with `target = \"inputs\"` \
+            "value {number} holds embedding indices, which cannot be a regression target: with `target = \"inputs\"` \
              let it read a feature of the kind \"category\""
         );
         Err(SpecError::new("model.inputs", problem))
     }
 }
 
-/// Checks that there is no category behind the first `read` numbers, which are learned.
+/// Checks that the target features, which follow the first `read` values, include no category.
 fn check_no_category(data: &DataSpec, read: u64) -> Result<(), SpecError> {
     let mut end = 0u64;
     for feature in &data.features {
@@ -75,8 +72,8 @@ fn check_no_category(data: &DataSpec, read: u64) -> Result<(), SpecError> {
             && end > read
         {
             let problem = format!(
-                "{column} is a category, and no number comes close to one: let the network read it, or learn it as a label \
-                 in a job of its own"
+                "{column} is a category, which cannot be a regression target: let the network read it, or learn it \
+                 as a label in a job of its own"
             );
             return Err(SpecError::new("data.features", problem));
         }

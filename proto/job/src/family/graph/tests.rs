@@ -1,4 +1,4 @@
-//! Networks that are usual, what does not go with a job's data, and every limit.
+//! Tests of typical networks, mismatches with a job's data, and every limit.
 
 use serde_json::{Value as Json, json};
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::JobSpec;
 use crate::family::ModelSpec;
 
-/// Jobs with a network each.
+/// Sample jobs, each with a custom network.
 pub(crate) const DIGITS: &str = include_str!("samples/digits-cnn.toml");
 pub(crate) const TEXT: &str = include_str!("samples/text-lstm.toml");
 pub(crate) const TABLE: &str = include_str!("samples/table-transformer.toml");
@@ -29,7 +29,7 @@ fn sample(text: &str) -> (JobSpec, Graph) {
     (job, network)
 }
 
-/// A regression: a day and six times of a signal say how it goes on, and what that costs.
+/// A regression that predicts a signal's continuation and cost from a day and six readings.
 const FORECAST: &str = r#"
 name = "forecast"
 description = "Tell how a signal goes on."
@@ -65,7 +65,7 @@ clip_norm = 1.0
 sampling_rate = 0.1
 "#;
 
-/// A job that learns numbers behind those that its network reads, with the network.
+/// Returns a job with `target = "features"` and its network.
 pub(crate) fn forecast() -> (JobSpec, Graph) {
     sample(FORECAST)
 }
@@ -116,7 +116,7 @@ fn a_network_has_to_fit_the_data() {
     };
     let taken = "they take 784 numbers of a record, the data have 783";
     says(DIGITS, "count = 784", "count = 783", taken);
-    let answer = "gives [1, 10], the answer has to be [1, 9]: one for each class";
+    let answer = "gives [1, 10], but the output must be [1, 9]: one for each class";
     says(DIGITS, "\"8\", \"9\"]", "\"8\"]", answer);
     let pixels = |count: u32| {
         format!(
@@ -135,11 +135,11 @@ fn a_network_has_to_fit_the_data() {
     let rows = "step 1 (embedding): its table has 255 rows, 256 are needed";
     says(TEXT, "[256, 8]", "[255, 8]", rows);
     let label = "label = { column = \"complaint\", positive = \"yes\", negative = \"no\" }\n";
-    says(TEXT, label, "", "data.label: is missing: a network of one's own learns a label");
+    says(TEXT, label, "", "data.label: is missing: a custom network needs a label");
     let block = "value 0 stands for 8 rows of a table, and code0 is read there: needs a feature";
     says(TABLE, "max = 7 }", "max = 8 }", block);
     says(TABLE, "count = 8 }", "count = 9 }", "its table has 8 rows, 9 are needed");
-    let count = "value 0: `count` says how many rows its table has, 2 to 1048576";
+    let count = "value 0: `count` must be the number of rows in its embedding table, 2 to 1048576";
     says(TABLE, ", count = 8 }", " }", count);
     let other = "`count` is for the kind \"index\": leave it out";
     says(TABLE, "[1, 5] }", "[1, 5], count = 8 }", other);
@@ -168,29 +168,29 @@ fn numbers_are_learned_where_there_is_no_label() {
         let error = refused(text, from, to);
         assert!(error.contains(wanted), "{wanted}\n{error}");
     };
-    says(FORECAST, cost, category, "data.features: cost is a category, and no number comes close");
+    says(FORECAST, cost, category, "data.features: cost is a category, which cannot be a regression target");
     let missing =
-        "data.label: is missing: say what is to be learned; for numbers there is `model.target`";
+        "data.label: is missing: specify the column to predict; for numbers there is `model.target`";
     says(FORECAST, "target = \"features\"\n", "", missing);
     let label = "[data]\nlabel = { column = \"y\", positive = \"1\", negative = \"0\" }";
-    says(FORECAST, "[data]", label, "data.label: has no meaning with `model.target`");
+    says(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");
     let times = "intervals = [1.0]\ninputs";
-    says(FORECAST, "inputs", times, "model.target: goes without `intervals`");
+    says(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
     let answer =
-        "gives [1, 3], the answer has to have one number for each that is learned, in any shape: 4";
+        "gives [1, 3], but the output must have one number per target, in any shape: 4";
     let narrow = FORECAST.replace("shape = [3, 7]", "shape = [3, 6]");
     says(&narrow, "[1, 7]", "[1, 6]", answer);
     let wide = FORECAST.replace("shape = [3, 7]", "shape = [3, 10]");
-    says(&wide, "[1, 7]", "[1, 10]", "those behind them are learned, one at least");
+    says(&wide, "[1, 7]", "[1, 10]", "the remaining features are the targets, and at least one is needed");
     let evaluation = "[evaluation]\nbins = 4\n\n[training]";
-    says(FORECAST, "[training]", evaluation, "evaluation.bins: how far off numbers are");
+    says(FORECAST, "[training]", evaluation, "evaluation.bins: numeric targets are evaluated");
     let groups = "[[data.groups]]\ncolumn = \"sex\"\nvalues = [\"f\", \"m\"]\n\n[evaluation]\n\n[fairness]\n\
                   gate = [{ metric = \"accuracy\", by = \"sex\", difference = 0.1 }]\n\n[training]";
     says(FORECAST, "[training]", groups, "fairness: needs a label of two values");
     let text = "text = { column = \"t\", context = 10, tokenizer = { kind = \"bytes\" } }\n";
     let features =
         &FORECAST[FORECAST.find("features = [").unwrap()..FORECAST.find("\n[model]").unwrap()];
-    says(FORECAST, features, text, "model.target: is for numbers, and a text has none");
+    says(FORECAST, features, text, "model.target: is for numbers, and tokens cannot");
     let rows = "shape = [1, 10], kind = \"index\", count = 8";
     let looked_up = read_all.replace(
         "op = \"linear\", x = 0, weight = \"w\", bias = \"b\"",
@@ -200,7 +200,7 @@ fn numbers_are_learned_where_there_is_no_label() {
         looked_up.replace("  { name = \"b\", shape = [10], initial = { fill = 0.0 } },\n", "");
     let codes = "features = [{ kind = \"block\", prefix = \"c\", count = 10, min = 0, max = 7 }]\n";
     let looked_up = looked_up.replace(features, codes);
-    says(&looked_up, "shape = [1, 10]", rows, "no number comes close to a row");
+    says(&looked_up, "shape = [1, 10]", rows, "embedding indices, which cannot be a regression target");
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn what_is_learned_belongs_to_a_networks_name() {
                  graph ";
     assert!(forecast.in_words(0).contains(words), "{}", forecast.in_words(0));
     let copy = Graph { target: Some(Target::Inputs), ..forecast };
-    assert!(copy.in_words(0).contains("; it learns to give back what it reads, and can repeat"));
+    assert!(copy.in_words(0).contains("; it learns to reconstruct its inputs, and can repeat"));
     assert!(plain.in_words(1).contains("own: 1 linear map; graph "));
     assert!(!serde_json::to_string(&plain).unwrap().contains("target"));
 }
@@ -224,7 +224,7 @@ fn times_to_an_event_need_their_intervals() {
     assert!(error.contains("\"cox\" do, and \"graph\" with `intervals`"), "{error}");
     let intervals = "family = \"graph\"\nintervals = [4, 8]";
     let error = refused(&timed, "family = \"graph\"", intervals);
-    assert!(error.contains("has to be [1, 2]: one for each interval"), "{error}");
+    assert!(error.contains("must be [1, 2]: one for each interval"), "{error}");
     let two = timed
         .replace("family = \"graph\"", intervals)
         .replace("\"head.weight\", shape = [1, 16]", "\"head.weight\", shape = [2, 16]");
@@ -245,11 +245,11 @@ fn names_and_first_values_of_tensors_are_checked() {
         assert!(error.contains(wanted), "{wanted}\n{error}");
     };
     let first = "name = \"body.0.weight\"";
-    says(first, "name = \"\"", "\"\" is no name of a tensor");
-    says(first, "name = \"__metadata__\"", "is no name of a tensor");
+    says(first, "name = \"\"", "\"\" is not a valid tensor name");
+    says(first, "name = \"__metadata__\"", "is not a valid tensor name");
     says(first, "name = \"a\\u001bb\"", "at most 256 printable characters on one line");
-    says(first, "name = \"body.0.bias\"", "\"body.0.bias\" is there twice");
-    says(first, &format!("{first}, also = [\"body.0.bias\"]"), "\"body.0.bias\" is there twice");
+    says(first, "name = \"body.0.bias\"", "\"body.0.bias\" is listed twice");
+    says(first, &format!("{first}, also = [\"body.0.bias\"]"), "\"body.0.bias\" is listed twice");
     let initial = "\"body.0.weight\": `initial` is between 0 and 1e30, of `fill` also below 0";
     says("{ uniform = 0.3333 }", "{ uniform = -1.0 }", initial);
     says("{ uniform = 0.3333 }", "{ normal = inf }", "normal: must be a finite number");
@@ -274,7 +274,7 @@ fn every_limit_holds() {
     let mut large = digits.clone();
     (large.tensors[0].shape, large.tensors[0].initial) =
         (vec![8192, 4097], GraphInitial::Normal(0.1));
-    assert!(refused(large).contains("33562624 numbers begin as `normal`, at most 33554432"));
+    assert!(refused(large).contains("33562624 values are initialised as `normal`, at most 33554432"));
     let constants = |number: f64, count: usize| {
         let constant = Constant { shape: vec![count as u32], values: vec![number; count] };
         Graph { steps: vec![Step::Constant(constant)], tensors: Vec::new(), ..digits.clone() }
@@ -321,7 +321,7 @@ fn memory_and_time_follow_from_the_steps() {
     assert_eq!(broken.efforts()[0].multiply_adds, u64::MAX);
 }
 
-/// A steward reads what a job takes: no step may hide it.
+/// Stewards rely on the cost estimate, so every step must count.
 #[test]
 fn steps_without_tensors_take_time_too() {
     let pool = |how: Json| {

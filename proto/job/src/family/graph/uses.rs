@@ -1,4 +1,4 @@
-//! What a step is called, which values and tensors it reads, and how many gates a recurrent one has.
+//! Accessors for a step's name, the values and tensors that it reads, and a recurrent cell's gate count.
 
 use super::Graph;
 use super::step::{
@@ -8,7 +8,7 @@ use super::step::{
 };
 
 impl Step {
-    /// Its name, as in a job file.
+    /// Returns the name used in job files.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Map(_) => "map",
@@ -94,7 +94,7 @@ impl Step {
 }
 
 impl Graph {
-    /// Whether it has a step that came later than the others.
+    /// Whether the network uses bicubic resizing, which needs a newer manifest version.
     pub(crate) fn resizes_by_cubes(&self) -> bool {
         let is_new =
             |step: &Step| matches!(step, Step::Resize(step) if step.f == Interpolation::Cubic);
@@ -103,7 +103,7 @@ impl Graph {
 }
 
 impl Cell {
-    /// Its gates, each with rows of its own in the weights.
+    /// Returns the number of gates, each of which has its own rows in the weights.
     pub fn gates(self) -> u64 {
         match self {
             Self::Lstm => 4,

@@ -1,7 +1,5 @@
-//! Where adapters sit on a pretrained decoder: all tensors that such a job trains and sends.
-//!
-//! They are named as PEFT names them around a model of transformers. Knows sizes, names and initial values; not what is
-//! computed.
+//! The adapter tensors of a pretrained decoder, which are all that such a job trains and sends. They have the names
+//! that PEFT gives them around a transformers model.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,29 +7,29 @@ use super::network::{DecoderKind, DecoderNetwork};
 use crate::family::{LoraSpec, LoraTarget};
 use crate::model::layout::ParameterLayout;
 
-/// What stands before the base's own names.
+/// Prefix that PEFT adds to the base model's module names.
 pub const PREFIX: &str = "base_model.model";
 
-/// A linear map of the base that has an adapter.
+/// A linear layer of the base model that has an adapter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdaptedMap {
-    /// Its name in the base.
+    /// The layer's name in the base model.
     pub name: String,
-    /// What it reads.
+    /// Input width.
     pub inputs: usize,
-    /// What it gives.
+    /// Output width.
     pub outputs: usize,
 }
 
 impl DecoderNetwork {
-    /// The maps of a block that these targets name, each once and in the order of a pass.
+    /// Returns the layers of a block that the targets select, without duplicates and in forward order.
     pub fn adapted(&self, block: u32, targets: &[LoraTarget]) -> Vec<AdaptedMap> {
         let [width, hidden, heads, shared, own] =
             [self.width, self.hidden, self.heads, self.key_value_heads, self.head_width]
                 .map(|size| size as usize);
         let (queries, keys) = (heads * own, shared * own);
         let maps = match self.kind {
-            // Query, key and value are one map.
+            // Query, key and value are one fused layer.
             DecoderKind::Gpt2 => vec![
                 (LoraTarget::Query, "attn.c_attn", width, 3 * width),
                 (LoraTarget::Output, "attn.c_proj", width, width),
@@ -66,7 +64,7 @@ impl DecoderNetwork {
         }
     }
 
-    /// Whether the targets are maps that it has.
+    /// Checks that the architecture supports the targets.
     pub(super) fn check_targets(&self, targets: &[LoraTarget]) -> Result<(), String> {
         let fused = [LoraTarget::Query, LoraTarget::Key, LoraTarget::Value];
         let named = fused.iter().filter(|target| targets.contains(target)).count();
@@ -80,7 +78,7 @@ impl DecoderNetwork {
     }
 }
 
-/// `None` beyond u64.
+/// Counts the adapter parameters; `None` on overflow.
 pub(super) fn parameters(network: &DecoderNetwork, lora: &LoraSpec) -> Option<u64> {
     let sides =
         network.adapted(0, &lora.targets).into_iter().map(|map| (map.inputs + map.outputs) as u64);
@@ -88,7 +86,8 @@ pub(super) fn parameters(network: &DecoderNetwork, lora: &LoraSpec) -> Option<u6
     of_block.checked_mul(lora.blocks(network.layers).len() as u64)
 }
 
-/// Adapters start as zero maps (Hu et al. 2022, section 4.1): the first step is taken from the base as it is.
+/// Lays out the adapters. They start with zero output (Hu et al. 2022, section 4.1), so training starts from the
+/// unchanged base model.
 pub(super) fn layout(network: &DecoderNetwork, lora: &LoraSpec) -> ParameterLayout {
     let (mut layout, rank) = (ParameterLayout::empty(), lora.rank as usize);
     for block in lora.blocks(network.layers) {

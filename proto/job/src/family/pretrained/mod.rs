@@ -1,7 +1,5 @@
-//! Adapters on a pretrained language model that every agency holds: the model is named as people name it, and what stands
-//! behind the name is checked by everybody.
-//!
-//! Must not know what is computed.
+//! Adapters on a pretrained language model that every agency holds. The job names the model and pins its files, which
+//! every party verifies. Trainers implement the computation.
 
 mod adapters;
 mod network;
@@ -17,41 +15,43 @@ use crate::spec::{DataSpec, Mistakes, SpecError, check_line, check_sha256, requi
 pub use adapters::{AdaptedMap, PREFIX};
 pub use network::{DecoderKind, DecoderNetwork, RotaryScaling};
 
-/// Largest file of a base: one of a hundred billion parameters in one piece.
+/// Maximum size of one base model file, enough for a hundred billion parameters.
 pub(super) const MAX_BYTES: u64 = 1 << 40;
 
-/// Most files of a base: weights come in parts.
+/// Maximum number of files of a base model, whose weights may be sharded.
 const MAX_FILES: usize = 256;
 
-/// Low-rank adapters (Hu et al. 2022, "LoRA") on a pretrained decoder of GPT-2's or Llama's kind. The base does not change and
-/// does not travel: every agency holds it. Texts are learned as a whole, or answers to a prompt (`data.text.prompt`).
+/// Low-rank adapters (Hu et al. 2022, "LoRA") on a pretrained decoder with the GPT-2 or Llama architecture. Every
+/// agency holds the base model, which is neither changed nor transmitted. Training uses whole texts, or answers to a
+/// prompt (`data.text.prompt`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pretrained {
-    /// The base as people call it: `distilbert/distilgpt2` on the model hub, or the name of a folder.
+    /// The base model: a name on the model hub, such as `distilbert/distilgpt2`, or a folder.
     pub base: String,
-    /// The adapters. `simulate resolve` completes what is left out: rank 8 on every linear map.
+    /// The adapter settings. `simulate resolve` fills in the defaults: rank 8 on every linear layer.
     pub lora: LoraSpec,
-    /// Texts that a node computes at a time on a graphics card; a processor takes one after the other.
+    /// Texts per microbatch on a GPU. A CPU processes one text at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub microbatch: Option<u32>,
-    /// What stands behind the name. `simulate resolve` writes it, and every party checks it.
+    /// The base model's pinned files and architecture. `simulate resolve` writes this section, and every party verifies
+    /// it.
     pub resolved: Resolved,
 }
 
-/// A pretrained model, as all parties of a job know it.
+/// The pinned description of a pretrained model.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Resolved {
     /// The commit on the model hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// Its licence, as its card has it.
+    /// The licence stated in the model's card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub licence: Option<String>,
-    /// Sizes and choices, as its `config.json` has them.
+    /// The architecture, from the model's `config.json`.
     pub network: DecoderNetwork,
-    /// Its files: `config.json` and the weights.
+    /// The model's files: `config.json` and the weights.
     pub files: Vec<PublicFile>,
 }
 
@@ -59,9 +59,9 @@ pub struct Resolved {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublicFile {
-    /// Its name beside the others.
+    /// The file name, without a directory.
     pub name: String,
-    /// Its length.
+    /// The size in bytes.
     pub bytes: u64,
     /// SHA-256, hex.
     pub sha256: String,
@@ -91,19 +91,19 @@ impl PublicFile {
         self.name == "config.json"
     }
 
-    /// Whether its name leads nowhere else, and its length and hash can be some.
+    /// Checks that the name cannot escape its directory and that size and hash are valid.
     pub(super) fn check(&self, field: &str) -> Result<(), SpecError> {
         let is_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let is_plain = !self.name.starts_with('.') && self.name.chars().all(is_name);
         if !(is_plain && (1..=200).contains(&self.name.len())) {
-            return Err(SpecError::new(field, format!("{:?} is no name of a file", self.name)));
+            return Err(SpecError::new(field, format!("{:?} is not a valid file name", self.name)));
         }
-        require(self.bytes <= MAX_BYTES, field, format!("{:?}: no file is as long", self.name))?;
+        require(self.bytes <= MAX_BYTES, field, format!("{:?}: exceeds the maximum file size", self.name))?;
         check_sha256(field, &self.sha256)
     }
 }
 
-/// Checks what a section of a job says about a public model.
+/// Validates the name, revision and licence of a public model.
 pub(super) fn check_about(
     section: &str,
     name: &str,
@@ -118,7 +118,7 @@ pub(super) fn check_about(
     require(revision.is_none_or(is_commit), &format!("{section}.revision"), problem)
 }
 
-/// A public model for somebody who has to approve it: its name is anybody's text, and what counts is the file's hash.
+/// Describes a public model for a steward. The name is untrusted, so the file's hash is shown too.
 pub(super) fn shown(name: &str, sha256: &str) -> String {
     format!("{name:?} (file {})", sha256.get(..12).unwrap_or_default())
 }
@@ -129,7 +129,7 @@ impl Resolved {
         self.files.iter().filter(|file| file.is_weights())
     }
 
-    /// The file that says how it is built.
+    /// Returns the `config.json` entry.
     pub fn config(&self) -> Option<&PublicFile> {
         self.files.iter().find(|file| file.is_config())
     }
@@ -153,7 +153,7 @@ pub(super) fn check_files(
     check_about("model.resolved", "", revision, licence)?;
     for file in files {
         let is_once = files.iter().filter(|other| other.name == file.name).count() == 1;
-        let problem = format!("{:?} is no file of a base, or stands there twice", file.name);
+        let problem = format!("{:?} is neither config.json nor weights, or is listed twice", file.name);
         require((file.is_config() || file.is_weights()) && is_once, "model.resolved", problem)?;
         file.check("model.resolved.files")?;
     }
@@ -161,7 +161,7 @@ pub(super) fn check_files(
 }
 
 impl Pretrained {
-    /// Texts computed at a time.
+    /// Returns the number of texts per microbatch.
     pub fn rows_at_once(&self) -> u32 {
         self.microbatch.unwrap_or(1)
     }
@@ -197,18 +197,18 @@ impl Family for Pretrained {
         let Some(text) = &data.text else {
             return Err(SpecError::new(
                 "data.text",
-                "a language model reads text: say which column",
+                "a language model reads text: specify the column",
             ));
         };
-        let problem = "this base learns to write; a text's label is learned on an encoder, such as \
-                           \"sentence-transformers/all-MiniLM-L6-v2\". Leave the label out, or take such a base";
+        let problem = "this base model generates text; classification needs an encoder, such as \
+         \"sentence-transformers/all-MiniLM-L6-v2\". Leave the label out, or use an encoder";
         require(data.is_language_model(), "data.label", problem)?;
         let network = &self.resolved.network;
         let problem =
             format!("{}: the base reads {} tokens at most", text.context, network.positions);
         require(text.context <= network.positions, "data.text.context", problem)?;
         let tokens = text.tokenizer.vocabulary();
-        let problem = format!("{tokens} tokens, the base has vectors for {}", network.vocabulary);
+        let problem = format!("{tokens} tokens, the base has embeddings for {}", network.vocabulary);
         require(tokens <= network.vocabulary, "data.text.tokenizer.vocabulary", problem)?;
         // Whether one text fits depends on device and precision, so each node decides that for itself.
         if self.rows_at_once() == 1 {
@@ -235,7 +235,7 @@ impl Family for Pretrained {
         Memory {
             microbatch: Some(microbatch_bytes(sizes, 1.0, data)),
             frozen: network.numbers().saturating_mul(4),
-            // What the blocks below the first adapter make of a text.
+            // The cached output of the blocks before the first adapter.
             kept_per_record: match (self.lora.blocks(network.layers).start, &data.text) {
                 (1.., Some(text)) => 4 * u64::from(text.context) * u64::from(network.width),
                 _ => 0,
@@ -245,8 +245,8 @@ impl Family for Pretrained {
 
     fn in_words(&self, _: usize) -> String {
         format!(
-            "adapters of rank {} on the pretrained language model {}, which this agency holds; the base itself does not \
-             change and does not travel. It can repeat texts that it was trained on",
+            "adapters of rank {} on the pretrained language model {}, which this agency holds; the base model is \
+             neither changed nor transmitted. It can repeat texts that it was trained on",
             self.lora.rank,
             shown(&self.base, self.resolved.weights().next().map_or("", |file| &file.sha256))
         )

@@ -1,7 +1,7 @@
-//! What a pretrained decoder is made of, by its `config.json`: one description for GPT-2's and Llama's kind.
+//! The architecture of a GPT-2 or Llama style decoder, parsed from its `config.json`.
 //!
-//! Everything that the tensors do not show is here (heads, positions, what is added under roots): with another number another
-//! model would be computed, without a word. What this does not know is refused by its name. Knows no tensors.
+//! It includes everything that tensor shapes do not reveal (heads, positions, normalisation epsilon), because a wrong
+//! value would silently compute a different model. Unsupported settings are rejected by name.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::serde_defaults::is_default;
 
-/// How blocks are built, and how their tensors are called.
+/// The block architecture and tensor naming.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DecoderKind {
@@ -21,53 +21,53 @@ pub enum DecoderKind {
     Llama,
 }
 
-/// How rotary positions are stretched for longer texts.
+/// The scaling of rotary positions for longer contexts.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum RotaryScaling {
-    /// All alike.
+    /// All frequencies are scaled equally.
     Linear {
         /// Positions are divided by this.
         factor: f64,
     },
-    /// By wavelength, as Llama 3 has it.
+    /// Wavelength-dependent scaling, as in Llama 3.
     Llama3 {
         /// Frequencies of long waves are divided by this.
         factor: f64,
-        /// Waves longer than `original_positions` over this are long.
+        /// Wavelengths above `original_positions` divided by this are fully scaled.
         low_frequency_factor: f64,
-        /// Waves shorter than `original_positions` over this stay.
+        /// Wavelengths below `original_positions` divided by this are not scaled.
         high_frequency_factor: f64,
         /// Positions that the model was first trained with.
         original_positions: u32,
     },
 }
 
-/// Sizes and choices of a pretrained decoder.
+/// The architecture of a pretrained decoder.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DecoderNetwork {
-    /// How blocks are built.
+    /// The block architecture.
     pub kind: DecoderKind,
-    /// Blocks.
+    /// Number of transformer blocks.
     pub layers: u32,
     /// Width of the residual stream.
     pub width: u32,
-    /// Heads of attention.
+    /// Number of attention heads.
     pub heads: u32,
-    /// Heads of keys and values, each of which serves several of the others.
+    /// Number of key and value heads, each shared by a group of query heads.
     pub key_value_heads: u32,
     /// Width of a head.
     pub head_width: u32,
     /// Inner width of the feed-forward part.
     pub hidden: u32,
-    /// Tokens that it has vectors for.
+    /// Vocabulary size.
     pub vocabulary: u32,
-    /// Most tokens that it reads.
+    /// Maximum context length in tokens.
     pub positions: u32,
-    /// Added under the root of normalisations.
+    /// The normalisation epsilon.
     pub epsilon: f64,
-    /// Whether the output map is the embedding.
+    /// Whether the output projection is tied to the embedding.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tied: bool,
     /// Whether query, key and value have a bias.
@@ -85,7 +85,7 @@ pub struct DecoderNetwork {
     /// Base of the rotary positions; none where positions are learned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotary_base: Option<f64>,
-    /// How these are stretched.
+    /// The scaling of the rotary positions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotary_scaling: Option<RotaryScaling>,
 }
@@ -94,7 +94,7 @@ impl DecoderNetwork {
     /// Reads the `config.json` of a model for transformers.
     ///
     /// # Errors
-    /// What it has that is not known here, or lacks.
+    /// If a setting is unsupported or missing.
     pub fn describe(config: &Value) -> Result<Self, String> {
         let config = Config(config);
         let kind = config.0.get("model_type").and_then(Value::as_str).unwrap_or_default();
@@ -103,14 +103,14 @@ impl DecoderNetwork {
             "llama" | "mistral" | "qwen2" | "qwen3" => llama(&config, kind)?,
             other => {
                 return Err(format!(
-                    "model_type is {other:?}; adapters learn to write on gpt2, llama, mistral, qwen2 and qwen3"
+                    "model_type is {other:?}; adapters for text generation support gpt2, llama, mistral, qwen2 and qwen3"
                 ));
             }
         };
         network.check().map(|()| network)
     }
 
-    /// Whether the sizes fit together.
+    /// Checks that the dimensions are in range and consistent.
     pub(super) fn check(&self) -> Result<(), String> {
         let Self { width, heads, key_value_heads, head_width, .. } = *self;
         for (name, value, most) in [
@@ -136,7 +136,7 @@ impl DecoderNetwork {
             return Err(format!("{heads} heads of {head_width} over a width of {width}"));
         }
         if self.rotary_base.is_some() && !head_width.is_multiple_of(2) {
-            return Err(format!("heads of an odd width, {head_width}, cannot be turned"));
+            return Err(format!("rotary positions need an even head width, not {head_width}"));
         }
         match self.epsilon > 0.0 && self.epsilon < 1.0 {
             true => Ok(()),
@@ -154,7 +154,7 @@ impl DecoderNetwork {
         }
     }
 
-    /// Numbers that it has.
+    /// Returns the approximate number of parameters.
     pub fn numbers(&self) -> u64 {
         let Self { layers, width, heads, key_value_heads, head_width, hidden, .. } = *self;
         let [layers, width, heads, shared, own, hidden, vocabulary, positions] = [
@@ -175,7 +175,7 @@ impl DecoderNetwork {
                 DecoderKind::Llama => 3,
             },
         );
-        // Biases and normalisations are a thousandth of it.
+        // Biases and normalisation weights are about a thousandth of the total.
         let block = attention + maps * width * hidden + 8 * width + 2 * hidden;
         let learned = if self.rotary_base.is_none() { positions } else { 0 };
         let tables = if self.tied { 1 } else { 2 };
@@ -183,7 +183,7 @@ impl DecoderNetwork {
     }
 }
 
-/// A file of settings, read field by field.
+/// Typed access to the fields of a `config.json`.
 struct Config<'a>(&'a Value);
 
 impl Config<'_> {
@@ -194,7 +194,7 @@ impl Config<'_> {
     fn size(&self, field: &str) -> Result<u32, String> {
         let value = self.there(field).ok_or_else(|| format!("{field} is missing"))?;
         let size = value.as_u64().and_then(|size| u32::try_from(size).ok());
-        size.ok_or_else(|| format!("{field} is {value}, and no size"))
+        size.ok_or_else(|| format!("{field} is {value}, which is not a valid size"))
     }
 
     fn size_or(&self, field: &str, usual: u32) -> Result<u32, String> {
@@ -209,11 +209,11 @@ impl Config<'_> {
         self.there(field).and_then(Value::as_bool).unwrap_or(usual)
     }
 
-    /// Refuses any other value of a field than these; left out it is the first.
+    /// Rejects any value of `field` that is not in `known`. The first one is the default.
     fn only(&self, field: &str, known: &[&str]) -> Result<(), String> {
         match self.there(field).map(|value| value.as_str().unwrap_or_default()) {
             Some(found) if !known.contains(&found) => {
-                Err(format!("{field} is {found:?}; known is {}", known.join(", ")))
+                Err(format!("{field} is {found:?}; supported: {}", known.join(", ")))
             }
             _ => Ok(()),
         }
@@ -228,7 +228,7 @@ fn gpt2(config: &Config<'_>) -> Result<DecoderNetwork, String> {
         ("add_cross_attention", false),
     ] {
         if config.flag(field, usual) != usual {
-            return Err(format!("{field} is {}, which is not computed here", !usual));
+            return Err(format!("{field} is {}, which is not supported", !usual));
         }
     }
     let (width, heads) = (config.size("n_embd")?, config.size("n_head")?);
@@ -258,7 +258,7 @@ fn llama(config: &Config<'_>, kind: &str) -> Result<DecoderNetwork, String> {
     // Qwen's files name a window that they do not use.
     let slides = !kind.starts_with("qwen") || config.flag("use_sliding_window", false);
     let window = if slides { config.size_or("sliding_window", positions)? } else { positions };
-    // Newer files keep all about rotary positions in a section of its own.
+    // Newer files keep all rotary position settings in a separate section.
     let section = config.there("rope_parameters").or_else(|| config.there("rope_scaling"));
     let base = section.and_then(|section| section.get("rope_theta")).and_then(Value::as_f64);
     let bias = config.flag("attention_bias", false);
@@ -301,7 +301,7 @@ fn scaling(section: &Value) -> Result<Option<RotaryScaling>, String> {
         }),
         other => {
             return Err(format!(
-                "rotary positions are stretched by {other:?}; known are linear and llama3"
+                "the rotary position scaling is {other:?}; only linear and llama3 are supported"
             ));
         }
     })

@@ -12,7 +12,7 @@ use crate::family::{LoraSpec, LoraTarget, bounded};
 use crate::serde_defaults::is_default;
 use crate::spec::{MAX_VOCABULARY, SpecError, require};
 
-/// Linear maps of one base. Their names must fit into one header of the trainer protocol.
+/// Maximum number of linear layers in a base model. Their names must fit into one header of the trainer protocol.
 const MAX_MAPS: usize = 4096;
 
 /// Largest side of a linear map, and largest inner width of a block.
@@ -23,7 +23,7 @@ const BLOCK: &str = "{}";
 
 const FIELD: &str = "model.resolved.architecture";
 
-/// What a base is loaded for.
+/// The task for which a base model is loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Task {
@@ -43,13 +43,13 @@ pub enum Task {
 pub struct Architecture {
     /// `model_type` of its `config.json`, which a node's policy must list.
     pub model_type: String,
-    /// What it is loaded for.
+    /// The task for which the model is loaded.
     pub task: Task,
-    /// All its parameters.
+    /// Total number of parameters.
     pub parameters: u64,
     /// The parameters of the linear maps in its blocks, which a 4-bit base stores in half a byte each.
     pub linear_parameters: u64,
-    /// Blocks; of an encoder-decoder those of the longer part.
+    /// Number of blocks; for an encoder-decoder, those of the deeper part.
     pub layers: u32,
     /// Width of a block's output.
     pub width: u32,
@@ -60,9 +60,9 @@ pub struct Architecture {
     /// Whether its attention keeps a score for every pair of positions, because it has no fused kernel.
     #[serde(default, skip_serializing_if = "is_default")]
     pub dense_attention: bool,
-    /// Tokens that it has embeddings for; 0 for a model of images.
+    /// Vocabulary size; 0 for an image model.
     pub vocabulary: u32,
-    /// Most tokens that it reads; for a model of images, the patches of one image.
+    /// Maximum context length in tokens; for an image model, the patches of one image.
     pub positions: u32,
     /// The linear maps that can have adapters.
     pub maps: Vec<MapGroup>,
@@ -77,9 +77,9 @@ pub struct MapGroup {
     /// The `model.lora.targets` that select it. A map without any is selected only if all targets are named.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<LoraTarget>,
-    /// Its inputs.
+    /// Input width.
     pub inputs: u32,
-    /// Its outputs.
+    /// Output width.
     pub outputs: u32,
     /// The numbers of the blocks that have it.
     pub blocks: Vec<u32>,
@@ -98,7 +98,7 @@ impl MapGroup {
     }
 }
 
-/// Whether a name consists of what the names of Python modules and model types consist of.
+/// Whether a name contains only the characters of Python module names and model types.
 fn is_plain(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
     (1..=160).contains(&name.len()) && name.chars().all(is_allowed)

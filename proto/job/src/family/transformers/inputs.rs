@@ -1,4 +1,4 @@
-//! What a base reads besides the tokens of a tokenizer file, and whether a job's data fit its task.
+//! Character and image inputs of a base model, and validation of a job's data against its task.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -31,9 +31,9 @@ pub struct Pixels {
     pub height: u32,
     /// Pixels in a row.
     pub width: u32,
-    /// For each channel, what is subtracted from values between 0 and 1.
+    /// The per-channel mean, subtracted from values between 0 and 1.
     pub mean: Vec<f64>,
-    /// For each channel, what they are then divided by.
+    /// The per-channel standard deviation, by which values are then divided.
     pub std: Vec<f64>,
 }
 
@@ -42,14 +42,14 @@ pub(super) fn check(model: &Transformers, data: &DataSpec) -> Result<(), SpecErr
     let problem = "this base was pinned to learn a label: name one in data.label, or pin the original job again";
     require(!model.task().has_head() || data.has_label(), "data.label", problem)?;
     let problem =
-        "this base was pinned to write texts: leave the label out, or pin the original job again";
+        "this base was pinned to generate text: leave the label out, or pin the original job again";
     require(model.task().has_head() || !data.has_label(), "data.label", problem)?;
     if model.task() == Task::ImageClassification {
         return check_images(model, data);
     }
     require(model.image.is_none(), "model.image", "this base reads texts, not images")?;
     let Some(text) = &data.text else {
-        return Err(SpecError::new("data.text", "this base reads text: say which column"));
+        return Err(SpecError::new("data.text", "this base reads text: specify the column"));
     };
     let has_prompt = text.prompt.is_some() && text.conversation.is_none();
     let problem = "an encoder-decoder learns the answer to a prompt: set `prompt` and `answer`. For whole texts or \

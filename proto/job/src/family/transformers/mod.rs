@@ -24,9 +24,9 @@ pub use inputs::{Alphabet, Pixels};
 /// The family's name, which is also the word by which a policy allows the transformers trainer.
 pub const NAME: &str = "transformers";
 
-/// Low-rank adapters (Hu et al. 2022, "LoRA") on a pretrained model of any type that the transformers library knows: a decoder,
-/// an encoder-decoder such as T5, or an encoder of texts, proteins or images with a classification head. The base does not
-/// change and does not travel. Nodes train it with the transformers trainer.
+/// Low-rank adapters (Hu et al. 2022, "LoRA") on a pretrained model of any type that the transformers library knows: a
+/// decoder, an encoder-decoder such as T5, or an encoder of texts, proteins or images with a classification head. The
+/// base model is neither changed nor transmitted. Nodes train it with the transformers trainer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Transformers {
@@ -42,7 +42,7 @@ pub struct Transformers {
     pub resolved: PinnedBase,
 }
 
-/// A pretrained model as all parties of a job know it.
+/// The pinned description of a pretrained model.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PinnedBase {
@@ -65,7 +65,7 @@ pub struct PinnedBase {
 }
 
 impl Transformers {
-    /// What the base is loaded for.
+    /// Returns the task for which the base model is loaded.
     pub fn task(&self) -> Task {
         self.resolved.architecture.task
     }
@@ -159,8 +159,8 @@ impl Family for Transformers {
         };
         let weights = self.resolved.files.iter().find(|file| file.is_weights());
         format!(
-            "{trained} on the pretrained {} model {}, which this agency holds and runs with the transformers trainer; the \
-             base itself does not change and does not travel{risk}",
+            "{trained} on the pretrained {} model {}, which this agency holds and runs with the transformers \
+             trainer; the base model is neither changed nor transmitted{risk}",
             self.resolved.architecture.model_type,
             shown(&self.base, weights.map_or("", |file| &file.sha256))
         )

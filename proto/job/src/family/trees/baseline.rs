@@ -1,21 +1,21 @@
-//! The baseline of times to an event: how many are to be expected in each interval, whoever a record is of.
+//! The baseline hazard of time-to-event trees.
 //!
-//! The hazard is constant within an interval (Holford 1980, "The analysis of rates and of survivorship using log-linear
-//! models"), so that events over the time for which records were followed say it. Trees learn one score beside it: on public
-//! tables it orders records as well as a hazard of their own for each interval, for which noise would be shared by as many
-//! outputs. Only `+ - * /` on f64 in a fixed order.
+//! The hazard is constant within each interval (Holford 1980, "The analysis of rates and of survivorship using
+//! log-linear models"), so it is estimated as events divided by exposure. The trees learn a single score on top. On
+//! public tables that ranks records as well as one hazard per interval, which would spread the noise over many outputs.
+//! Only `+ - * /` on f64 are used, in a fixed order.
 
 use super::learn::{LEAST_SHARE, PRIOR};
 
-/// Events to be expected in an interval of which nothing is known.
+/// The cumulative hazard per interval before any data is seen.
 pub(super) const UNKNOWN: f32 = 0.1;
 
-/// Writes the events that are to be expected in each interval of a record that is followed through it. `sums` has, at each
-/// end from the beginning on, how many records were last seen there, and then the events in each interval; `noise` is the
-/// standard deviation in each. Returns the share of records that had the event.
+/// Estimates each interval's cumulative hazard and returns the fraction of records with an event. `sums` holds the
+/// number of records last observed at each end point, starting at time 0, followed by the events per interval. `noise`
+/// is the standard deviation of each value.
 pub(super) fn learn(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
     let (seen, events) = sums.split_at(baseline.len() + 1);
-    // Who was last seen at this end or later was followed through the interval before.
+    // A record last observed at or after an end point was at risk throughout the preceding interval.
     let mut followed: Vec<f64> = seen.iter().skip(1).rev().fold(Vec::new(), |mut sums, seen| {
         sums.push(sums.last().copied().unwrap_or(0.0) + seen);
         sums
@@ -24,7 +24,7 @@ pub(super) fn learn(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
     let [records, all, time] = [seen, events, &followed[..]].map(|sums| sums.iter().sum::<f64>());
     let least = LEAST_SHARE * records.max(1.0);
     let rate = all.max(least) / time.max(records.max(1.0));
-    // Few records, and much noise, say little of a single interval.
+    // Shrink towards the overall rate if records are few or the noise is large.
     let usual = PRIOR.0 + PRIOR.1 * noise;
     for (expected, (events, followed)) in baseline.iter_mut().zip(events.iter().zip(&followed)) {
         *expected = ((events.max(0.0) + rate * usual) / (followed.max(0.0) + usual)) as f32;

@@ -1,14 +1,15 @@
-//! The public bins of a column, in which records are counted before training, and between which splits go.
+//! The public bins of a column. Records are counted per bin before training, and splits lie between bins.
 
 use std::sync::OnceLock;
 
-/// Evenly spread bins over the bounds of a column of numbers.
+/// Number of equal-width bins between a numeric column's bounds.
 const EVEN: usize = 128;
 
-/// How often the first and the last of them are halved, since amounts and counts gather near a bound. Each half has two bins.
+/// How often the first and last bins are halved, because amounts and counts cluster near a bound. Each halving adds two
+/// bins.
 const HALVED: (usize, usize) = (10, 4);
 
-/// Where the bins of a column of numbers part, rising, in the unit in which its bounds are -1 and 1.
+/// Returns the increasing bin edges of a numeric column whose bounds are scaled to -1 and 1.
 #[must_use]
 pub fn edges() -> &'static [f64] {
     static EDGES: OnceLock<Vec<f64>> = OnceLock::new();
@@ -27,14 +28,14 @@ pub fn edges() -> &'static [f64] {
     })
 }
 
-/// Bins of a column that can have so many values, 0 for numbers. The last one is for missing cells, and for values that are
-/// not listed.
+/// Returns the number of bins for a column with `values` categories (0 if numeric). The last bin holds missing and
+/// unlisted values.
 #[must_use]
 pub fn bins(values: u32) -> usize {
     if values == 0 { edges().len() + 2 } else { values as usize + 1 }
 }
 
-/// The bin of a cell, of a column that can have so many values: a number, the place of a value, or not a number.
+/// Returns the bin of a cell, which is a scaled number, a category index or NaN.
 #[inline]
 #[must_use]
 pub fn bin(values: u32, cell: f32) -> usize {

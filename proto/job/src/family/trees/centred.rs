@@ -1,11 +1,12 @@
-//! What a round of centred trees sums: each record's gradient times the features of the leaves that it falls in.
+//! The training vector of centred trees: each record's gradient times the features of the leaves that it falls in.
 //!
-//! A level's feature is `2 (right - share)`, where `right` is 1 or 0 and `share` is the estimated share of records on the
-//! right. Pairs of levels have the product. Without centring, most of a lopsided split's sum would repeat the mean gradient
-//! and use up the clip norm; here one intercept per output carries the mean. Features are scaled so that their expected
-//! squared norm over all trees is 1.
+//! A level's feature is `2 (right - share)`, where `right` is 1 or 0 and `share` is the estimated share of records on
+//! the right. Pairs of levels have the product. Without centring, most of a lopsided split's sum would repeat the mean
+//! gradient and use up the clip norm; here one intercept per output carries the mean. Features are scaled so that their
+//! expected squared norm over all trees is 1.
 //!
-//! The sum is `[tree][feature][output]`, followed by the intercepts `[output]`. Only `+ - * / sqrt` on f64 in a fixed order.
+//! The sum is `[tree][feature][output]`, followed by the intercepts `[output]`. Only `+ - * / sqrt` on f64 in a fixed
+//! order.
 
 use super::contrasts::Contrast;
 use super::forest::{Forest, Split};
@@ -16,7 +17,7 @@ const INTERCEPT_SHARE: f64 = 0.03;
 /// Estimated shares are noisy, so they are pulled towards one half. This also bounds a feature by 1.9.
 const CENTRING: f64 = 0.9;
 
-/// The features of the trees that the next round is about.
+/// The features of the next round's candidate trees.
 #[derive(Debug, Clone)]
 pub struct CentredContrasts {
     /// The splits of each tree.

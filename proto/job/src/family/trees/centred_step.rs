@@ -11,7 +11,7 @@ use super::forest::{FOUND, Forest, MOMENTUM, SPLIT};
 use super::grow::{Growth, Step};
 use super::learn::Outcomes;
 
-/// Mean number of splits per column from which on evidence decides how often a column is drawn.
+/// Minimum mean number of splits per column before the evidence affects how often a column is drawn.
 const MIN_LOOKS: f32 = 2.0;
 
 /// Signal-to-noise ratio below which a single output learns little from pairs of columns.
@@ -55,7 +55,7 @@ impl Growth {
             .copy_from_slice(&[self.tuning().gradient_scale, pair_weight]);
     }
 
-    /// The leaf values of all candidates, by candidate. Also records what the sums say about the columns.
+    /// Returns the leaf values of each candidate, and updates the per-feature statistics.
     pub(super) fn step_centred(
         &self,
         parameters: &mut [f32],

@@ -1,12 +1,12 @@
-//! What trees ask of the other sections of a job.
+//! Validates the other sections of a job against its tree settings.
 
 use super::{MAX_DEPTH, Method, Shape, Trees, Way};
 use crate::spec::{JobSpec, Mistakes, OptimiserKind, PrivacyMode, SpecError};
 
-/// Most leaves that a round is about, times the outputs of each: what a node keeps for every person whose records it adds up.
+/// Maximum leaves times outputs per round. A node holds this many values for each person whose records it sums.
 const MAX_LEAVES: u64 = 1 << 18;
 
-/// Whether the rest of a job goes with its trees.
+/// Checks that the rest of a job is compatible with its trees.
 ///
 /// # Errors
 /// All mistakes.
@@ -51,7 +51,7 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         }
     }
     let few = !is_private || trees.way() == Way::Histograms || drawn_are_added;
-    let chosen = "all trees that are drawn are added where noise is shared by them: leave it out, or use mode \"none\"";
+    let chosen = "private modes add every drawn tree, because all share the noise: leave it out, or use mode \"none\"";
     found.unless(few, "model.candidates", chosen);
     let plain = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
     let no_steps = "has no meaning with trees, whose leaves follow from the sums: leave it out";
@@ -65,8 +65,8 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     ] {
         found.unless(fine, field, no_steps);
     }
-    let agencies = "\"silo\" protects what an agency's own training changes, and trees have none: use \"record\" or \
-                    \"person\", or another family";
+    let agencies = "\"silo\" protects updates from local training, which trees do not use: use \"record\" or \"person\", or another \
+     family";
     found.unless(privacy.mode != PrivacyMode::Silo, "privacy.mode", agencies);
     found.end()
 }

@@ -1,21 +1,20 @@
-//! A step without noise: those of the drawn trees that explain most, with the leaves of Newton's method.
+//! The noiseless step of method `random`: keeps the candidate trees with the highest gain, with Newton leaf values.
 //!
 //! Only `+ - * /` on f64 in a fixed order, so that every party has the same bits.
 
 use super::grow::{Growth, Step};
 
-/// Steps of whole leaves, by the information in all records below which they hold: levels, the rate of all trees that a round
-/// adds together, and what is added to a leaf's second derivatives.
+/// Settings by table size: upper limit of the total curvature, tree depth, combined learning rate of a round's trees,
+/// and L2 penalty.
 const LEAVES: [(f64, usize, f64, f64); 3] =
     [(5000.0, 4, 0.1, 20.0), (20_000.0, 5, 0.24, 20.0), (f64::INFINITY, 6, 0.4, 5.0)];
 
-/// Largest value of a leaf, before the rate.
+/// Maximum leaf value before the learning rate is applied.
 const MOST: f64 = 2.0;
 
 impl Growth {
-    /// The candidates that explain most, with the values of their leaves by Newton's method. The sum is by tree, then by leaf:
-    /// gradients by output, then second derivatives. Small tables have trees of fewer levels: leaves that differ below them
-    /// are one.
+    /// Returns the candidates with the highest gain and their Newton leaf values. The sum is
+    /// `[tree][leaf][gradients, second derivatives]`. For small tables the deepest levels are merged.
     pub(super) fn best(
         &self,
         sums: &[f64],

@@ -1,14 +1,13 @@
-//! What a round with noise sums: not the gradients of each leaf but their contrasts between the sides of one level, and of
-//! two.
+//! Contrasts of gradients, which a noisy round sums instead of per-leaf gradients.
 //!
-//! A tree of d levels has `2^d` leaves, and as many contrasts (Yates 1937, "The design and analysis of factorial
-//! experiments"): one for each set of levels, the sum of all gradients with a minus where a record goes right an odd number
-//! of times. Those of up to two levels tell nearly all that there is to learn, and without the others a record weighs less
-//! against the same noise.
+//! A tree of depth d has `2^d` leaves and as many contrasts (Yates 1937, "The design and analysis of factorial
+//! experiments"). Each belongs to a set of levels and sums all gradients, negated if the record goes right at an odd
+//! number of those levels. Contrasts of one or two levels carry nearly all the signal, and omitting the rest lowers the
+//! sensitivity.
 
 use super::MAX_DEPTH;
 
-/// Weight of a contrast between two levels: they tell less than those of one.
+/// Weight of two-level contrasts, which carry less signal than single-level ones.
 const OF_PAIRS: f64 = std::f64::consts::FRAC_1_SQRT_2;
 
 /// A contrast that is summed.
@@ -16,15 +15,15 @@ const OF_PAIRS: f64 = std::f64::consts::FRAC_1_SQRT_2;
 pub struct Contrast {
     /// The levels, as bits of a leaf's number.
     levels: usize,
-    /// What every gradient in it is multiplied by.
+    /// The factor applied to every gradient.
     pub weight: f64,
 }
 
 impl Contrast {
-    /// Those of a tree of so many levels.
+    /// Returns the summed contrasts for a tree of the given depth.
     #[must_use]
     pub fn of(depth: usize) -> Vec<Self> {
-        // Also of a job that nobody has checked yet.
+        // The job may not have been validated yet.
         let depth = depth.min(MAX_DEPTH as usize);
         let contrast = |levels: usize| match levels.count_ones() {
             1 => Some(Self { levels, weight: 1.0 }),
@@ -34,7 +33,7 @@ impl Contrast {
         (1..1usize << depth).filter_map(contrast).collect()
     }
 
-    /// 1, or -1 for records in this leaf that count with a minus.
+    /// Returns the sign, 1 or -1, with which this leaf's records enter the contrast.
     #[must_use]
     pub fn sign(self, leaf: usize) -> f64 {
         if (self.levels & leaf).count_ones() % 2 == 1 { -1.0 } else { 1.0 }
@@ -45,7 +44,7 @@ impl Contrast {
         (0..MAX_DEPTH as usize).filter(move |bit| self.levels >> bit & 1 == 1)
     }
 
-    /// The level, counted from the last one, of a contrast that is about one alone.
+    /// For a single-level contrast, returns its level counted from the deepest.
     pub(super) fn level(self) -> Option<usize> {
         self.levels.is_power_of_two().then(|| self.levels.trailing_zeros() as usize)
     }

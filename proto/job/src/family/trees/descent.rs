@@ -1,4 +1,5 @@
-//! A step with noise: gradient descent on all contrasts of all trees that were drawn, and what they say of the columns.
+//! The noisy step of method `random`: gradient descent on the contrasts of all candidate trees, and the per-feature
+//! statistics.
 //!
 //! Only `+ - * / sqrt` on f64 in a fixed order, so that every party has the same bits.
 
@@ -6,16 +7,16 @@ use super::contrasts::Contrast;
 use super::forest::{FOUND, MOMENTUM};
 use super::grow::{Growth, Step};
 
-/// How far all rounds together go, by S: the information in all records, in standard deviations of the noise. `0.4 S` where it
-/// is large, `S^2 / 1000` where it is small. Measured on eighteen public tables of 3,000 to 260,000 records.
+/// Total step length over all rounds as a function of the signal-to-noise ratio S: `0.4 S` for large S, `S^2 / 1000`
+/// for small S. Tuned on eighteen public tables of 3,000 to 260,000 records.
 const REACH: (f64, f64) = (0.4, 1000.0);
 
-/// Furthest that a round may go: the curvature is 1 at most, and steps with this momentum bear 18.
+/// Maximum step per round. The curvature is at most 1, and descent with this momentum is stable up to 18.
 const FURTHEST: f64 = 15.0;
 
 impl Growth {
-    /// A step of gradient descent on all contrasts at once: by candidate, the values of its leaves. The sum is by tree, then by
-    /// contrast, then by output.
+    /// Takes one gradient step on all contrasts and returns each candidate's leaf values. The sum is
+    /// `[tree][contrast][output]`.
     pub(super) fn all(
         &self,
         sums: &[f64],
@@ -52,7 +53,7 @@ impl Growth {
         sums.chunks_exact(contrasts.len() * outputs).map(tree).enumerate().collect()
     }
 
-    /// Notes how far the contrasts of single levels stand out of the noise, for the columns that they are of.
+    /// Records, for each split's column, how far its single-level contrast exceeds the noise.
     pub(super) fn note(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         if noise <= 0.0 {
             return;

@@ -1,20 +1,20 @@
-//! Which splits come next: drawn from the job's seed and what is known of the columns, by every party alike.
+//! Draws the next splits deterministically from the job's seed and the per-feature statistics.
 //!
-//! Whole numbers, and `+ - * / sqrt` on floats in a fixed order.
+//! Only integers and `+ - * / sqrt` in a fixed order are used, so all parties draw the same splits.
 
 use super::Trees;
 use super::forest::{CUTS, FOUND};
 
-/// Looks at a column until what they found says how often it is drawn.
+/// Mean evaluations per column before the statistics influence sampling.
 const LOOKS: f32 = 5.0;
 
-/// The share of splits that goes to columns by what they have told; the others go to all alike.
+/// Fraction of splits allocated by evidence; the rest are uniform over columns.
 const BY_FINDS: f64 = 0.6;
 
 /// Numbers below this are exact in f32.
 const EXACT: u32 = 1 << 24;
 
-/// Random words that follow from a seed and a count.
+/// A deterministic random number generator, keyed by a seed and a tree count.
 pub(super) struct Draws {
     key: [[u8; 8]; 2],
     block: [u8; 32],
@@ -22,7 +22,7 @@ pub(super) struct Draws {
 }
 
 impl Draws {
-    /// Those for the trees that follow so many.
+    /// Creates the generator for the trees after the first `grown`.
     pub(super) fn new(seed: u64, grown: usize) -> Self {
         let key = [seed.to_le_bytes(), (grown as u64).to_le_bytes()];
         Self { key, block: [0; 32], taken: 0 }
@@ -50,7 +50,7 @@ impl Draws {
         f64::from(self.word()) / 4_294_967_296.0
     }
 
-    /// A split as a forest's parameters have it. A column comes with its chance.
+    /// Draws a split in its stored form, choosing the column with the probabilities in `chances`.
     pub(super) fn split(&mut self, chances: &[f64], trees: &Trees, cuts: &[f32]) -> [f32; 3] {
         let columns = &trees.columns;
         let mut left = self.unit();
@@ -68,22 +68,22 @@ impl Draws {
     }
 }
 
-/// The chance of each column. `found` has for each the number of looks at it, and the sum of what they found in squared
-/// standard deviations of the noise, less the one that noise alone gives.
+/// Returns each column's sampling probability. The input holds, per column, the times evaluated and the total squared
+/// signal in noise variances, less the 1 per evaluation expected from noise.
 pub(super) fn chances(found: &[f32]) -> Vec<f64> {
     let (columns, looks) = (found.chunks_exact(FOUND), found.iter().step_by(FOUND).sum::<f32>());
     let is_known = looks >= LOOKS * columns.len() as f32;
     chances_by_evidence(columns.map(|column| excess_per_look(column, 1)), is_known)
 }
 
-/// The mean of what the looks at a column found, less two standard deviations of that mean under noise alone, where each
-/// look is the mean of so many squares.
+/// Returns a column's mean excess signal per evaluation, less two standard errors under pure noise. Each evaluation
+/// averages `squares` squared values.
 pub(super) fn excess_per_look(column: &[f32], squares: usize) -> f64 {
     let (looks, sum) = (f64::from(column[0]), f64::from(column[1]));
     if looks > 0.0 { sum / looks - 2.0 * (2.0 / (looks * squares as f64)).sqrt() } else { 0.0 }
 }
 
-/// Chances that grow with the root of each column's evidence; even ones until enough `is_known`.
+/// Returns probabilities that grow with the square root of each column's evidence, or uniform ones unless `is_known`.
 pub(super) fn chances_by_evidence(evidence: impl Iterator<Item = f64>, is_known: bool) -> Vec<f64> {
     let roots: Vec<f64> = evidence.map(|excess| excess.max(0.0).sqrt()).collect();
     let (all, even) = (roots.iter().sum::<f64>(), 1.0 / roots.len().max(1) as f64);
@@ -94,7 +94,8 @@ pub(super) fn chances_by_evidence(evidence: impl Iterator<Item = f64>, is_known:
     }
 }
 
-/// Which values of a category go right by the draw of this number: each with an even chance, but never all or none.
+/// Derives a random subset of a category's values from `number`. Each goes right with probability one half, but never
+/// all or none.
 pub(super) fn by_chance(number: f32, values: u32) -> Vec<bool> {
     let number = number as u32;
     let mut sides = Vec::with_capacity(values as usize);

@@ -1,17 +1,23 @@
-//! A forest as one flat vector of parameters: what has been grown, what the next round is about, and what is known of the
-//! columns.
+//! A forest stored as one flat parameter vector: the trees so far, the next round's candidates and per-feature
+//! statistics.
 //!
-//! Parts in order: `grown`, the number of trees so far; `start`, the outputs that all records begin with; `spread`, the mean
-//! second derivative of the loss there; `found`, how much each column has told; `baseline`, of times to an event how many are to
-//! be expected in each interval; `cuts`, from which splits are drawn, for each column; `ranks`, the place of each
-//! value of each category in the order of its outcome; `candidates`, the splits of the trees that the next round sums over;
-//! `trees`, a row for each with its splits and then the values of its leaves. The last part alone is longer in a job that
-//! goes on from another's model.
+//! The tensors, in order:
 //!
-//! Centred and greedy trees have more parts before `candidates`. Both have `marginals`, the share of records in each bin of each
-//! column. Centred trees add `trends`, for each column its threshold splits so far and their total by output, and `tuning`, the
-//! gradient scale and the weight of pairs. Greedy trees add `queries`, the columns and quantile offsets that each stage
-//! examines next.
+//! - `grown`: the number of trees so far.
+//! - `start`: the intercept of each output.
+//! - `spread`: the mean second derivative of the loss at the intercept.
+//! - `found`: per-feature statistics.
+//! - `baseline`: for time to event, the cumulative hazard of each interval.
+//! - `cuts`: each column's quantiles, from which splits are drawn.
+//! - `ranks`: each category value's rank by outcome.
+//! - `marginals` (centred and greedy): the fraction of records in each bin of each column.
+//! - `trends` (centred): each column's threshold splits so far, and their total by output.
+//! - `tuning` (centred): the gradient scale and the weight of pairs.
+//! - `queries` (greedy): the columns and quantile offsets that each stage examines next.
+//! - `candidates`: the splits of the trees that the next round sums over.
+//! - `trees`: one row per tree, with its splits and then its leaf values.
+//!
+//! Only `trees` is longer in a job that continues another job's model.
 
 use std::ops::Range;
 
@@ -20,29 +26,29 @@ use super::bins::{bins, edges};
 use super::draw::by_chance;
 use super::way::Method;
 
-/// Cuts that are kept of each column.
+/// Number of quantile cuts per column.
 pub const CUTS: usize = 127;
 
-/// Numbers that say what a split is: column; the edge of a number's bins, or the rank from which on values go right, or below
-/// 0 the draw that says which do; the side of missing cells.
+/// Values per stored split: the column, the cut and the side of missing values. The cut is a bin edge, the first rank
+/// that goes right or, if negative, the seed of a random subset.
 pub(super) const SPLIT: usize = 3;
 
 /// In place of the side of missing cells, in greedy trees: only the value whose rank is the cut goes right.
 pub(super) const ONE_VALUE: f32 = 2.0;
 
-/// Numbers of a query of greedy trees: the column, and the offset of its quantiles.
+/// Values per query of greedy trees: the column, and the offset of its quantiles.
 pub(super) const QUERY: usize = 2;
 
-/// Numbers of the part `tuning`.
+/// Length of the `tuning` tensor.
 const TUNING: usize = 2;
 
-/// Numbers that say how much a column has told: looks at it, and what they found.
+/// Per-feature statistics: times evaluated, and total gain.
 pub(super) const FOUND: usize = 2;
 
-/// The share of a step with noise that is left in the next one.
+/// Momentum of noisy steps.
 pub(super) const MOMENTUM: f32 = 0.8;
 
-/// The sizes of a forest.
+/// The dimensions of a forest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     columns: usize,
@@ -60,16 +66,16 @@ pub struct Shape {
     queried: usize,
 }
 
-/// What a level of a tree asks of a record.
+/// The split condition of one tree level.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Split {
-    /// Place of the column.
+    /// Index of the column.
     pub column: usize,
     /// Whether a cell in a [bin](super::bin) of the column goes right, by bin.
     pub right: Vec<bool>,
 }
 
-/// A forest to read.
+/// A read-only view of a forest's parameters.
 #[derive(Debug, Clone, Copy)]
 pub struct Forest<'a> {
     trees: &'a Trees,
@@ -78,7 +84,7 @@ pub struct Forest<'a> {
 }
 
 impl Shape {
-    /// Of a model with so many outputs.
+    /// Computes the dimensions for the given number of outputs.
     #[must_use]
     pub fn of(trees: &Trees, outputs: usize) -> Self {
         let is_greedy = trees.method == Method::Greedy;
@@ -115,13 +121,13 @@ impl Shape {
         self.outputs
     }
 
-    /// Trees that a round adds.
+    /// Returns the number of trees that a round adds.
     #[must_use]
     pub fn each(&self) -> usize {
         self.each
     }
 
-    /// Trees that a round's sum is over.
+    /// Returns the number of candidate trees in a round's sum.
     #[must_use]
     pub fn drawn(&self) -> usize {
         self.drawn
@@ -170,7 +176,7 @@ impl Shape {
         self.tree(self.trees).0.start
     }
 
-    /// Numbers that a tree takes.
+    /// Returns the number of parameters per tree.
     #[must_use]
     pub fn tree_len(&self) -> usize {
         self.depth * SPLIT + self.leaves() * self.outputs
@@ -233,7 +239,7 @@ impl Shape {
         (0..self.trees).map(|number| self.tree(number).1)
     }
 
-    /// The splits of a tree that the next round is about.
+    /// Returns the range of a candidate tree's splits.
     pub(super) fn candidate(&self, number: usize) -> Range<usize> {
         let (start, length) = (self.queries(self.depth).start, self.depth * SPLIT);
         start + number * length..start + (number + 1) * length
@@ -248,7 +254,7 @@ impl Shape {
 }
 
 impl<'a> Forest<'a> {
-    /// Reads parameters; `None` if they are not as many as such a forest has, or impossible.
+    /// Wraps a parameter vector; `None` if its length or tree count is invalid.
     #[must_use]
     pub fn new(trees: &'a Trees, outputs: usize, parameters: &'a [f32]) -> Option<Self> {
         let shape = Shape::of(trees, outputs);
@@ -257,7 +263,7 @@ impl<'a> Forest<'a> {
         (fits && forest.grown() <= shape.trees).then_some(forest)
     }
 
-    /// Its sizes.
+    /// Returns the forest's dimensions.
     #[must_use]
     pub fn shape(&self) -> Shape {
         self.shape
@@ -269,19 +275,19 @@ impl<'a> Forest<'a> {
         self.parameters.first().map_or(0, |grown| *grown as usize)
     }
 
-    /// Rounds whose trees it has.
+    /// Returns the number of boosting rounds so far.
     #[must_use]
     pub fn rounds(&self) -> usize {
         self.grown().div_ceil(self.shape.each.max(1))
     }
 
-    /// The outputs that all records begin with.
+    /// Returns the intercept of each output.
     #[must_use]
     pub fn start(&self) -> &'a [f32] {
         &self.parameters[self.shape.start()]
     }
 
-    /// Of times to an event how many are to be expected in each interval of a record whose output is 0; empty of others.
+    /// Returns the cumulative hazard per interval for a score of 0; empty unless the model predicts time to event.
     #[must_use]
     pub fn baseline(&self) -> &'a [f32] {
         &self.parameters[self.shape.baseline()]
@@ -299,14 +305,14 @@ impl<'a> Forest<'a> {
         &self.parameters[self.shape.tree(0).0.start..self.shape.tree(self.grown()).0.start]
     }
 
-    /// The share of a round's step that is left in the next one.
+    /// Returns the momentum.
     #[must_use]
     pub fn momentum(&self) -> f32 {
         self.trees.way().momentum()
     }
 
-    /// How much a tree's leaves count. A step goes on in all later rounds, so that older trees count for more:
-    /// `(1 - m^a) / (1 - m)`, m the momentum and a the rounds since, its own included.
+    /// Returns a tree's weight. Momentum repeats a step in later rounds, so the weight is `(1 - m^a) / (1 - m)` for
+    /// momentum m and an age of a rounds, including the tree's own.
     #[must_use]
     pub fn weight(&self, number: usize) -> f32 {
         let rounds = self.rounds().saturating_sub(number / self.shape.each.max(1));
@@ -330,7 +336,7 @@ impl<'a> Forest<'a> {
         (self.splits(splits), &self.parameters[leaves])
     }
 
-    /// The splits of a tree that the next round is about.
+    /// Returns the splits of one of the next round's candidate trees.
     #[must_use]
     pub fn candidate(&self, number: usize) -> Vec<Split> {
         self.splits(self.shape.candidate(number))
@@ -352,7 +358,7 @@ impl<'a> Forest<'a> {
             _ if cut < 0.0 => by_chance(-cut, values),
             _ => self.ranks(column).iter().map(|rank| *rank >= cut).collect(),
         };
-        // Of a category with one value the missing ones are the other.
+        // For a category with one value, missing values take the other side.
         let missing = if values == 1 { !right[0] } else { numbers[2] > 0.0 };
         right.push(missing);
         Split { column, right }

@@ -1,4 +1,4 @@
-//! The deterministic steps of a forest: what everybody makes of a published sum.
+//! The deterministic update that every party applies to a forest from a published sum.
 //!
 //! Only `+ - * / sqrt` on f64 in a fixed order, so that every party has the same bits.
 
@@ -12,7 +12,7 @@ use super::marginals;
 use super::way::Way;
 use crate::spec::{DataSpec, TrainingSpec};
 
-/// A forest that grows: the job's settings for it.
+/// Grows a forest according to the job's settings.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Growth {
     pub(super) trees: Trees,
@@ -25,10 +25,10 @@ pub(crate) struct Growth {
     pub(super) is_recalibrated: bool,
 }
 
-/// What is public of a round.
+/// The public parameters of a round.
 pub(crate) struct Step {
     pub(crate) learning_rate: f32,
-    /// Records that the job's agencies have declared, as far as a round is about them.
+    /// The agencies' declared records, scaled to the fraction that the round uses.
     pub(crate) records: f64,
     /// Standard deviation of the noise in each value.
     pub(crate) noise: f64,
@@ -37,7 +37,7 @@ pub(crate) struct Step {
 }
 
 impl Growth {
-    /// Of a job with such data.
+    /// Collects the settings from a job's sections.
     pub(crate) fn new(trees: &Trees, data: &DataSpec, training: &TrainingSpec) -> Self {
         let shape = Shape::of(trees, data.output_width());
         let outcomes = Outcomes::of(trees, data);
@@ -50,7 +50,7 @@ impl Growth {
         self.trees.way() == Way::Histograms
     }
 
-    /// What is known before anything is asked: bounds alone, and nothing of any category.
+    /// Initialises the parameters from the public bounds alone.
     pub(crate) fn begin(&self, parameters: &mut [f32]) {
         let known = parameters[self.shape.cuts()].chunks_exact_mut(CUTS);
         for (cuts, values) in known.zip(&self.trees.columns) {
@@ -67,7 +67,7 @@ impl Growth {
         self.draw(parameters);
     }
 
-    /// Takes over another job's forest, and draws what comes next.
+    /// Copies another job's forest and draws the next candidates.
     ///
     /// # Errors
     /// If there is no room for the trees of both.
@@ -83,9 +83,9 @@ impl Growth {
         if !grown.is_multiple_of(self.trees.trees_per_round) {
             return Err("its last round has added only a part of its trees".to_owned());
         }
-        // What is beyond them, in either, is empty.
+        // The remaining tree slots are empty in both models.
         let used = self.shape.tree(grown as usize).0.start;
-        let trees = from.get(..used).ok_or_else(|| "its model has another shape".to_owned())?;
+        let trees = from.get(..used).ok_or_else(|| "its model has a different shape".to_owned())?;
         parameters[..used].copy_from_slice(trees);
         if self.trees.way() == Way::Centred {
             self.write_tuning(parameters, 0.0);
@@ -94,7 +94,7 @@ impl Growth {
         Ok(())
     }
 
-    /// Numbers of the first round's sum, and the square of the most that a record adds to it in L2.
+    /// Returns the length and squared L2 sensitivity of the statistics round's vector.
     pub(crate) fn counts(&self) -> (usize, f64) {
         let moments = self.outcomes.moments();
         // A record is in one bin of each column, and has one outcome.
@@ -104,7 +104,7 @@ impl Growth {
         (self.trees.counted(self.outcomes) + moments, norm)
     }
 
-    /// Learns what the first round says of the columns. Returns the moments of a label that is a number.
+    /// Applies the statistics round's sum. Returns the moments of a numeric label.
     pub(crate) fn learn<'a>(
         &self,
         parameters: &mut [f32],
@@ -127,12 +127,12 @@ impl Growth {
         &[]
     }
 
-    /// Numbers of the sum of a round of training.
+    /// Returns the length of a training round's vector.
     pub(crate) fn sum_len(&self) -> usize {
         self.trees.sum_len(self.shape.outputs())
     }
 
-    /// Adds the trees that a round's sum speaks for.
+    /// Adds the trees fitted to a training round's sum.
     pub(crate) fn add(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
         let spread = f64::from(parameters[self.shape.spread()]);
         let information = (step.records * spread).max(1.0);
@@ -148,7 +148,7 @@ impl Growth {
         };
         for (number, (candidate, values)) in (grown..).zip(&trees) {
             let (splits, leaves) = self.shape.tree(number);
-            // A job has room for all that its rounds add.
+            // The parameter vector has space for every tree that the job's rounds add.
             let Some(leaves) = parameters.get_mut(leaves) else { return };
             leaves.copy_from_slice(values);
             parameters.copy_within(self.shape.candidate(*candidate), splits.start);

@@ -1,9 +1,9 @@
-//! What a round of greedy trees sums: histograms of gradients for the trees that are growing, and the leaves of one that is
-//! complete.
+//! The training vector of greedy trees: histograms of gradients for the trees that are growing, and the leaves of one
+//! that is complete.
 //!
-//! A split can be chosen only when the split above it is known, which takes a round. So `depth + 1` trees are in a pipeline:
-//! the tree at stage `s` has `s` levels, and the round chooses its next level. The tree at stage `depth` gets its leaf
-//! values and joins the forest. Every round thus adds one tree.
+//! A split can be chosen only when the split above it is known, which takes a round. So `depth + 1` trees are in a
+//! pipeline: the tree at stage `s` has `s` levels, and the round chooses its next level. The tree at stage `depth` gets
+//! its leaf values and joins the forest. Every round thus adds one tree.
 //!
 //! The sum is `[stage][column][leaf][bucket][sketch, curvature]`, followed by `[leaf][gradients, curvatures]`.
 
@@ -18,8 +18,9 @@ use super::forest::{CUTS, Forest, QUERY};
 /// every cut of a column.
 pub const BUCKETS: usize = 16;
 
-/// With more classes than this, splits are chosen by so many random projections of the gradient (Iosipoi and Vakhrushev
-/// 2022, "SketchBoost"). Histograms then do not grow with the classes; leaves still get a value for each class.
+/// With more classes than this, splits are chosen by this many random projections of the gradient (Iosipoi and
+/// Vakhrushev 2022, "SketchBoost"). Histograms then do not grow with the classes; leaves still get a value for each
+/// class.
 const MAX_SKETCH: usize = 3;
 
 /// The layout of a round's sum.
@@ -40,7 +41,7 @@ pub struct Query {
 }
 
 impl Histograms {
-    /// The layout for greedy trees with so many outputs.
+    /// The layout for greedy trees with the given number of outputs.
     #[must_use]
     pub fn new(trees: &Trees, outputs: usize) -> Self {
         let depth = trees.depth.min(super::MAX_DEPTH) as usize;

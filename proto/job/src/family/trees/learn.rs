@@ -1,5 +1,4 @@
-//! What the first round says of the columns: where their numbers lie, which categories are good or bad, and how often each
-//! outcome comes.
+//! Derives quantiles, category ranks and outcome frequencies from the statistics round.
 //!
 //! Only `+ - * /` on f64 in a fixed order.
 
@@ -10,29 +9,29 @@ use super::way::Method;
 use crate::arithmetic::ln;
 use crate::spec::{DataSpec, LabelValues};
 
-/// Shares are at least this and at most one minus this: what lies beyond is for the trees to find.
+/// Outcome frequencies are clamped to at least this distance from 0 and 1. The trees can learn more extreme rates.
 pub(super) const LEAST_SHARE: f64 = 0.005;
 
-/// Records that a category's outcome counts as average by, and how many standard deviations of the noise besides.
+/// Strength of the shrinkage towards the mean outcome: pseudo-records, plus a multiple of the noise standard deviation.
 pub(super) const PRIOR: (f64, f64) = (20.0, 2.0);
 
-/// What records are counted by besides their cells. A number counts as both outcomes, in the shares in which it is between
-/// its bounds.
+/// The outcomes by which records are counted. A numeric label is split between two outcomes by its position between its
+/// bounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcomes {
-    /// So many classes.
+    /// The number of classes.
     Classes(usize),
     /// A number.
     Number,
     /// A count, with or without an exposure.
     Count(usize),
-    /// A time to an event, told apart by so many intervals. It counts as the second outcome the more, the earlier the event
-    /// came, and without one as the first for the time that it was followed.
+    /// A time to event, with the number of intervals. An earlier event counts more towards the second outcome; a
+    /// censored record counts towards the first by its follow-up time.
     Times(usize),
 }
 
 impl Outcomes {
-    /// Those of a job's label.
+    /// Derives the outcomes from a job's label.
     #[must_use]
     pub fn of(trees: &Trees, data: &DataSpec) -> Self {
         match data.label.values {
@@ -43,15 +42,15 @@ impl Outcomes {
         }
     }
 
-    /// How many there are.
+    /// Returns the number of outcomes.
     #[must_use]
     pub fn number(self) -> usize {
         if let Self::Classes(classes) = self { classes } else { 2 }
     }
 
-    /// Numbers that say how large the label is: count, sum and sum of squares of each of its cells. Of times to an event how
-    /// many records were followed until each end, the beginning included, and how many events came in each interval; a
-    /// record that was last seen between two ends is shared by them.
+    /// Returns the number of label statistics: count, sum and sum of squares for each label cell. For time to event
+    /// they are the records last observed at each end point (including time 0) and the events per interval; a record
+    /// between two end points is split between them.
     #[must_use]
     pub fn moments(self) -> usize {
         match self {
@@ -62,17 +61,17 @@ impl Outcomes {
         }
     }
 
-    /// The square of the most that a record adds to these, in L2.
+    /// Returns the squared L2 sensitivity of the label statistics.
     #[must_use]
     pub fn most_of_moments(self) -> usize {
-        // It was last seen once, and had one event.
+        // A record has one last observation and at most one event.
         if let Self::Times(_) = self { 2 } else { self.moments() }
     }
 }
 
 impl Trees {
-    /// Numbers that the first round counts: by outcome; of each column of numbers by bin, and of each category by bin and
-    /// outcome.
+    /// Returns the number of counts in the statistics round: per outcome, per bin of each numeric column, and per bin
+    /// and outcome of each category.
     #[must_use]
     pub fn counted(&self, outcomes: Outcomes) -> usize {
         let own = |values: &u32| match values {
@@ -83,7 +82,7 @@ impl Trees {
     }
 }
 
-/// Writes what noisy counts say into a forest's parameters. `noise` is the standard deviation in each.
+/// Writes the estimates from noisy counts into a forest's parameters. `noise` is each count's standard deviation.
 pub(super) fn learn(
     trees: &Trees,
     shape: Shape,
@@ -97,7 +96,7 @@ pub(super) fn learn(
     let shares = shares(totals);
     let starts = &mut parameters[shape.start()];
     match starts {
-        // Numbers are learned as what they are off their mean.
+        // Numeric labels are centred, so their intercept stays 0.
         _ if kind.moments() > 0 => {}
         [start] => *start = ln(shares[1] / shares[0]) as f32,
         starts => starts.iter_mut().zip(&shares).for_each(|(start, p)| *start = ln(*p) as f32),
@@ -127,7 +126,7 @@ pub(super) fn learn(
             let count = |value: &usize| listed[value * each..(value + 1) * each].iter().sum();
             let all: f64 = totals.iter().sum();
             let least = 0.001 * all.max(0.0) / order.len() as f64;
-            // From the next rank on values go right.
+            // Values from the next rank onwards go right.
             between(order.iter().map(count).map(|count: f64| (count - noise).max(0.0) + least))
                 .map(|cut| cut + 1.0)
         };
@@ -153,7 +152,7 @@ fn write_rounded_shares(sizes: impl Iterator<Item = f64> + Clone, shares: &mut [
     }
 }
 
-/// How often each outcome comes.
+/// Returns the clamped frequency of each outcome.
 fn shares(totals: &[f64]) -> Vec<f64> {
     let all: f64 = totals.iter().map(|total| total.max(0.0)).sum();
     let even = 1.0 / totals.len() as f64;
@@ -162,7 +161,7 @@ fn shares(totals: &[f64]) -> Vec<f64> {
     totals.iter().map(|total| share(total).clamp(least, 1.0 - least)).collect()
 }
 
-/// The values of a category from the one with the rarest last outcome to that with the most frequent one.
+/// Sorts a category's values by the increasing rate of the last outcome.
 fn order(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> {
     let (records, deviations) = PRIOR;
     let excess = |bin: &[f64]| {
@@ -208,8 +207,7 @@ pub(super) fn order_by_main_direction(counts: &[f64], shares: &[f64], noise: f64
     order
 }
 
-/// The bins after which to part records so that the shares on the left are as even as may be, never after the last; as many
-/// of them as there are cuts.
+/// Returns the bin after which each evenly spaced quantile lies; never the last bin.
 pub(super) fn between(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
     let mut below: Vec<f64> = counts
         .scan(0.0, |sum, count| {
@@ -233,7 +231,7 @@ pub(super) fn between(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
     })
 }
 
-/// Cuts between so many bins of which nothing is known.
+/// Returns evenly spaced cuts, for use without counts.
 pub(super) fn evenly(bins: usize) -> [f32; CUTS] {
     std::array::from_fn(|at| ((at + 1) * bins / (CUTS + 1)).min(bins.saturating_sub(2)) as f32)
 }
@@ -267,7 +265,7 @@ mod tests {
     fn cuts_part_records_evenly() {
         let cuts = between([1000.0; 4].into_iter());
         assert_eq!((cuts[0], cuts[CUTS / 2], cuts[CUTS - 1]), (0.0, 1.0, 2.0));
-        // All but a few are in one bin: every cut is beside it.
+        // Almost all records are in one bin, so every cut is adjacent to it.
         let cuts = between([3.0, 1e6, 2.0, 1.0].into_iter());
         assert!(cuts.iter().all(|cut| *cut <= 1.0), "{cuts:?}");
         assert_eq!(between([5.0].into_iter()), [0.0; CUTS]);

@@ -1,7 +1,9 @@
-//! What centred trees learn from the first round: the share of records in every bin, and from it cuts and category ranks.
+//! The estimates that centred trees take from the statistics round: the share of records in every bin, and from it cuts
+//! and category ranks.
 //!
-//! On a small table the noise of one count exceeds the records of a fine bin. So numbers are counted in fewer, wider bins
-//! (`model.histogram_bins`), and category counts are shrunk towards their mean. Only `+ - * /` on f64 in a fixed order.
+//! On a small table the noise of one count exceeds the records of a fine bin. So numbers are counted in fewer, wider
+//! bins (`model.histogram_bins`), and category counts are shrunk towards their mean. Only `+ - * /` on f64 in a fixed
+//! order.
 
 use super::Trees;
 use super::bins::bins;
@@ -30,7 +32,7 @@ impl Trees {
         (bins(0) - 1).div_ceil(self.bins_per_count()) + 1
     }
 
-    /// What a record adds to a column's count in the first round, where it adds 1 to the label's total.
+    /// Returns a record's weight in a column's counts, relative to its weight of 1 in the label's total.
     #[must_use]
     pub fn column_weight(&self, outcomes: Outcomes) -> f64 {
         if self.method != Method::Centred {
@@ -42,7 +44,7 @@ impl Trees {
     }
 }
 
-/// Writes what the first round's counts say into the parameters. `noise` is the standard deviation in each count.
+/// Writes the estimates from the statistics round into the parameters. `noise` is the standard deviation in each count.
 pub(super) fn learn(
     (trees, shape): (&Trees, Shape),
     kind: Outcomes,

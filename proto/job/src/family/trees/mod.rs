@@ -1,7 +1,7 @@
 //! Boosted trees for tables.
 //!
-//! Splits are drawn from the job's seed or chosen from published sums, so a round of training needs nothing but sums over
-//! records. Must not know records.
+//! Splits are drawn from the job's seed or chosen from published sums, so a round of training needs nothing but sums
+//! over records. This module does not access records.
 
 mod baseline;
 mod bins;
@@ -44,68 +44,70 @@ pub(crate) use settings::{fill, noise_of_counts};
 pub use shares::bin_shares;
 pub use way::{Method, Way};
 
-/// Most levels of a tree.
+/// Maximum tree depth.
 const MAX_DEPTH: u32 = 8;
 
-/// Most trees of a model.
+/// Maximum number of trees in a model.
 const MAX_TREES: u32 = 100_000;
 
-/// Most trees that a round is about.
+/// Maximum number of candidates per round.
 const MAX_EACH: u32 = 256;
 
-/// Splits by which a model's gap between groups is explained: as many as stand out of the noise of their products.
+/// Number of splits used for fairness attribution. With more, noise would dominate their outer products.
 const EXPLAINED: usize = 80;
 
-/// Largest gradient of a record that greedy trees take unclipped: of a number, an error of 16 standard deviations.
+/// Largest gradient that greedy trees leave unclipped. For a numeric label it is an error of 16 standard deviations.
 const MAX_GREEDY_GRADIENT: f64 = 4.0;
 
-/// Gradient-boosted trees for tables (Friedman 2001, "Greedy function approximation"). Each level of a tree has one split.
-/// A first round counts records by column, value and outcome, which gives quantiles and an order of each category's
-/// values. Needs no scaling; a missing cell goes its own way. Everything may be left out: it follows from the job.
+/// Gradient-boosted trees for tables (Friedman 2001, "Greedy function approximation"). Each level of a tree has one
+/// split. A first round counts records by column, value and outcome, which gives quantiles and an order of each
+/// category's values. Features need no scaling, and each split has a direction for missing values. All settings have
+/// defaults derived from the job.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Trees {
-    /// How splits and leaves are found. Left out, it is `greedy` in mode `none` and `centred` in private modes. It is `random`
-    /// if the job sets `trees_per_round`, `candidates` or `privacy.clip_norm`, or if an agency's software is too old for
-    /// the others.
+    /// How splits and leaves are found. The default is `greedy` in mode `none` and `centred` in private modes. It is
+    /// `random` if the job sets `trees_per_round`, `candidates` or `privacy.clip_norm`, or if an agency's software is
+    /// too old for the others.
     #[serde(default, skip_serializing_if = "is_default")]
     pub method: Method,
-    /// Levels of a tree, 1 to 8.
+    /// Tree depth, 1 to 8.
     #[serde(default)]
     pub depth: u32,
-    /// Trees that are added in each round of training. All of them answer the same gradients. With method `greedy` it is 1.
+    /// Trees that are added in each round of training. All are fitted to the same gradients. With method `greedy` it
+    /// is 1.
     #[serde(default)]
     pub trees_per_round: u32,
     /// With method `greedy`, the columns that are examined for each split. Otherwise the trees that are drawn in each round:
     /// in mode `none` those that explain most are added, and in private modes all are, since they share the noise.
     #[serde(default)]
     pub candidates: u32,
-    /// With method `centred`, the most bins in which the first round counts a numeric column, 2 to 156. Left out, it follows
-    /// from the records and the noise.
+    /// With method `centred`, the maximum number of histogram bins per numeric column in the first round, 2 to 156. The
+    /// default depends on the number of records and the noise.
     #[serde(default, skip_serializing_if = "is_default")]
     pub histogram_bins: u32,
-    /// Trees that the model has room for: as many as its rounds add. A job that goes on from another's model needs room for
-    /// both.
+    /// The model's capacity in trees; by default, as many as its rounds add. A job that continues another job's model
+    /// needs capacity for the trees of both.
     #[serde(default)]
     pub trees: u32,
-    /// Ends of the intervals in which times to an event are told apart, rising, in the unit of the durations; of jobs that learn
-    /// such times alone. The first interval begins at 0, and a record is followed up to the last end at most. Trees say how far
-    /// a record's hazard is above or below a baseline that is constant within each interval.
+    /// For time-to-event jobs only: increasing end points of the time intervals, in the unit of the durations. The
+    /// first interval starts at 0, and records are censored at the last end point. The trees predict a record's hazard
+    /// relative to a baseline that is constant within each interval.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub intervals: Vec<f64>,
-    /// For each column the number of values that it can have, 0 for numbers: as `data.features` says.
+    /// The number of categories of each column, or 0 for a numeric column. It must match `data.features`.
     #[serde(default)]
     pub columns: Vec<u32>,
 }
 
 impl Trees {
-    /// Number of parameters of a model with so many outputs.
+    /// Returns the number of parameters for the given number of outputs.
     #[must_use]
     pub fn total(&self, outputs: usize) -> usize {
         Shape::of(self, outputs).total()
     }
 
-    /// Numbers of the sum of a round of training, of a model with so many outputs.
+    /// Returns the length of a training round's vector.
     #[must_use]
     pub fn sum_len(&self, outputs: usize) -> usize {
         let (drawn, outputs) = (self.candidates as usize, outputs.max(1));
@@ -118,7 +120,8 @@ impl Trees {
         }
     }
 
-    /// What the square of a record's gradient is multiplied by in such a sum; of centred trees on average.
+    /// Returns the factor from a record's squared gradient to the squared norm of its contribution; an average for
+    /// centred trees.
     #[must_use]
     pub fn weight(&self) -> f64 {
         let each: f64 = match self.way() {
@@ -132,8 +135,8 @@ impl Trees {
         f64::from(self.candidates) * each
     }
 
-    /// The default clip norm. With method `random` no record exceeds it: the gradient of its loss is within 1 of one output,
-    /// and within the root of 2 over all classes; second derivatives are within 1.
+    /// Returns the default clip norm. With method `random` no record exceeds it: the gradient's norm is at most 1 for
+    /// one output and `sqrt(2)` for several classes, and second derivatives are at most 1.
     #[must_use]
     pub fn norm(&self, outputs: usize) -> f64 {
         let gradient = match self.method {
@@ -145,15 +148,15 @@ impl Trees {
         ((gradient + curvature) * self.weight()).sqrt()
     }
 
-    /// How many of the last splits say what a prediction is made of: a forest is nearly a weighted sum over sides of splits,
-    /// and those that are drawn at random stand for all (Rahimi and Recht 2007, "Random features for large-scale kernel
-    /// machines").
+    /// Returns the number of final splits that serve as features for attribution. A forest is nearly a weighted sum of
+    /// split indicators, and random splits are representative of all (Rahimi and Recht 2007, "Random features for
+    /// large-scale kernel machines").
     #[must_use]
     pub fn explained(&self) -> usize {
         EXPLAINED.min(self.trees as usize * self.depth as usize)
     }
 
-    /// What [`Self::columns`] has to be.
+    /// Derives [`Self::columns`] from the data section.
     #[must_use]
     pub fn columns_of(data: &DataSpec) -> Vec<u32> {
         let width = |feature: &FeatureSpec| match feature {
@@ -197,12 +200,12 @@ impl Family for Trees {
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         super::check_no_text(data, self.name(), "columns")?;
-        let problem = "is not what data.features says; leave it out";
+        let problem = "does not match data.features; leave it out";
         require(self.columns == Self::columns_of(data), "model.columns", problem)?;
         match (&data.label.duration, self.intervals.is_empty()) {
             (Some(_), true) => {
-                let problem = "is missing: the ends of the intervals in which times are told apart, in the unit of the durations, \
-                               such as [7, 14, 30, 90]. They are public: choose them without records";
+                let problem = "is missing: the ends of the intervals into which time is divided, in the unit of the durations, \
+                 such as [7, 14, 30, 90]. They are public: choose them without records";
                 Err(SpecError::new("model.intervals", problem))
             }
             (None, false) => {
@@ -234,7 +237,7 @@ impl Family for Trees {
         Shape::parameters(self, outputs)
     }
 
-    /// What [`Forest`] reads.
+    /// The layout that [`Forest`] reads.
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         for (name, shape) in Shape::of(self, outputs).tensors() {

@@ -1,14 +1,15 @@
-//! What a job with trees may leave out.
+//! Default settings for jobs with trees.
 
 use super::bins::bins;
 use super::{Method, Trees};
 use crate::spec::{JobSpec, ModelSpec, PrivacySpec};
 
-/// Fewest bins in which the first round counts a number.
+/// Minimum default number of histogram bins for a numeric column.
 const MIN_HISTOGRAM_BINS: f64 = 6.0;
 
-/// The first round's noise multiplier. With all three attempts the round takes about a tenth of what the job may reveal, and
-/// a thirtieth with method `random`. A Gaussian mechanism reveals about `epsilon / sqrt(2 ln(1 / delta))` standard deviations.
+/// The first round's noise multiplier. With all three attempts the round takes about a tenth of the job's privacy
+/// budget, and a thirtieth with method `random`. A Gaussian mechanism reveals about `epsilon / sqrt(2 ln(1 / delta))`
+/// standard deviations.
 pub(crate) fn noise_of_counts(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
     let all = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
@@ -16,7 +17,7 @@ pub(crate) fn noise_of_counts(privacy: &PrivacySpec, method: Method) -> f64 {
     if all.is_finite() && all > 0.0 { (squared.sqrt() / all).clamp(1.0, 1000.0) } else { 20.0 }
 }
 
-/// Fills in the settings of the model's section that are 0, for a job over so many records.
+/// Fills in the model settings that are 0 with defaults for the given number of records.
 pub(crate) fn fill(spec: &mut JobSpec, records: u64) {
     let ModelSpec::Trees(trees) = &mut spec.model else { return };
     if trees.columns.is_empty() {
@@ -50,7 +51,7 @@ pub(crate) fn fill(spec: &mut JobSpec, records: u64) {
     or(&mut trees.candidates, candidates);
     or(&mut trees.trees, spec.training.rounds.saturating_mul(trees.trees_per_round));
     if trees.method == Method::Centred {
-        // As many bins as leave an average bin as many records as its count has noise.
+        // Choose the number of bins so that an average bin's count equals its noise.
         let noise = 1.5 * spec.privacy.statistics_noise_multiplier * f64::from(columns).sqrt();
         let wanted = (records as f64 / noise).clamp(MIN_HISTOGRAM_BINS, (bins(0) - 1) as f64);
         or(&mut trees.histogram_bins, wanted as u32);

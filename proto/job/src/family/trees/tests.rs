@@ -1,4 +1,4 @@
-//! Jobs with trees: what they may ask, what they leave held-out records out of, and states that somebody has made up.
+//! Tests of tree jobs: validation, exclusion of held-out records, and forged states.
 
 use super::*;
 use crate::plan::Plan;
@@ -35,7 +35,7 @@ fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
     assert_eq!(held(JOB), [0.0, 0.25]);
 }
 
-/// Parameters may come from another job's state, which its own agencies alone have signed.
+/// Parameters may come from another job's state, which only that job's agencies have signed.
 #[test]
 fn no_parameter_makes_reading_a_forest_panic() {
     let spec = JobSpec::from_toml(&text()).unwrap().settled(&[1000; 5]);

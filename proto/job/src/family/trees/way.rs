@@ -1,4 +1,4 @@
-//! How a forest grows: the method that a job names, and what a round sums because of it.
+//! The tree growing method that a job names, and the kind of sum that it implies.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -20,10 +20,10 @@ pub enum Method {
     Greedy,
 }
 
-/// What a round sums.
+/// The kind of sum that a training round computes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// Contrasts of gradients, and all trees are added: a record tells the least there is, so that little noise hides it.
+    /// Contrasts of gradients, which have low sensitivity and so need little noise. All candidate trees are added.
     Contrasts,
     /// Gradients and second derivatives of each leaf. More trees are drawn than added, and sums choose among them.
     Leaves,
@@ -34,7 +34,7 @@ pub enum Way {
 }
 
 impl Trees {
-    /// That of this model.
+    /// Returns the kind of sum for this model.
     #[must_use]
     pub fn way(&self) -> Way {
         match self.method {
@@ -53,18 +53,18 @@ impl Way {
         matches!(self, Self::Leaves | Self::Histograms)
     }
 
-    /// The share of a step that is left in the next one.
+    /// Returns the momentum.
     pub(super) fn momentum(self) -> f32 {
         if self.is_newton() { 0.0 } else { MOMENTUM }
     }
 
-    /// Of ten splits of a category, how many go between good and bad values; the others throw a coin for each.
+    /// Returns how many of ten categorical splits use the outcome ranking; the others use a random subset.
     pub(super) fn ordered(self) -> usize {
         if self.is_newton() { 7 } else { 5 }
     }
 
-    /// The curvature of the loss of a record that is one unit off, where the label is a number or an event. Gradients are as
-    /// large as their bound allows where noise has to be outdone.
+    /// Returns the loss curvature for a numeric or event label at an error of one unit. With noise, gradients are
+    /// scaled up to their bound.
     pub(super) fn steepest(self) -> f32 {
         if self.is_newton() { 0.25 } else { 1.0 }
     }

@@ -1,4 +1,4 @@
-//! What the published sum of a question says.
+//! Decodes a query's answer from its published sum.
 
 use super::Job;
 use crate::plan::attempt::Summands;
@@ -6,21 +6,21 @@ use crate::query::{Accuracy, Answer};
 use crate::spec::SpecError;
 
 impl Job {
-    /// The answer to this job's question, from the published sum of its round (packed lanes).
+    /// Computes the query's answer from the published sum (packed lanes).
     ///
     /// # Errors
-    /// If the job asks nothing, or this is not a sum of its round.
+    /// If the job is not a query, or the sum has the wrong size.
     pub fn answer(&self, sum: &[u8], summands: impl Into<Summands>) -> Result<Answer, SpecError> {
         let Summands { kind, survivors } = summands.into();
         let operation = self.plan.main().for_attempt(kind, survivors);
         let asked = self.spec().query.as_ref().zip(operation.release());
         let (query, release) = asked
-            .ok_or_else(|| SpecError::new("query", "this job trains a model and asks nothing"))?;
+            .ok_or_else(|| SpecError::new("query", "this job trains a model and is not a query"))?;
         let lanes = operation.unpack(sum).ok_or_else(|| {
             let (bytes, sums) = (sum.len(), operation.vector_len);
             SpecError::new(
                 "answer",
-                format!("{bytes} bytes are not the {sums} sums of the question"),
+                format!("{bytes} bytes are not the {sums} sums of the query"),
             )
         })?;
         query.answer(&operation.from_lanes(&lanes), Accuracy::of(release, survivors))

@@ -1,4 +1,4 @@
-//! A question from its manifest to its answer, with the plan that follows from it.
+//! Tests a query from manifest and plan to answer.
 
 use crate::Job;
 use crate::manifest::Manifest;
@@ -52,5 +52,5 @@ fn its_state_is_empty_and_its_sum_says_the_answer() {
     let error = job.answer(&packed[1..], 5).unwrap_err().to_string();
     assert!(error.contains("are not the 3 sums"), "{error}");
     let error = training(JOB).answer(&packed, 5).unwrap_err().to_string();
-    assert!(error.contains("asks nothing"), "{error}");
+    assert!(error.contains("is not a query"), "{error}");
 }

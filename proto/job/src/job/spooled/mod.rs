@@ -1,5 +1,6 @@
-//! A state whose long vectors lie in scratch space, and the server's step on it piece by piece: for an aggregator, which
-//! trains nothing and so needs no model in memory. Bytes and hashes are those of [`ModelState`] and [`Job::apply`].
+//! A state whose model-sized vectors are kept in scratch storage, with a chunked server step. The aggregator uses it
+//! because it trains nothing and needs no model in memory. Bytes and hashes equal those of [`ModelState`] and
+//! [`Job::apply`].
 
 use std::io;
 use std::ops::Range;
@@ -26,24 +27,24 @@ pub struct SpooledState {
     parameters: usize,
     /// The bytes of [`ModelState::vectors_mut`].
     vectors: Vec<Blob>,
-    /// The bytes of the best evaluation's parameters; none without one.
+    /// The bytes of the best evaluation's parameters; empty if there is none.
     best: Blob,
     hash: Digest,
 }
 
-/// Why no next state was made.
+/// The next state could not be computed.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
-    /// The sum is none of this state.
+    /// The sum does not match the state.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// What was written to scratch space does not come back.
+    /// Scratch storage could not be read.
     #[error(transparent)]
     Scratch(#[from] io::Error),
 }
 
 impl SpooledState {
-    /// The state with every vector empty that is as long as the model: enough to ask the plan what comes next.
+    /// Returns the state with its model-sized vectors empty, which suffices to determine the next round.
     #[must_use]
     pub fn outline(&self) -> &ModelState {
         &self.outline
@@ -66,7 +67,7 @@ impl SpooledState {
         blob
     }
 
-    /// All of it in memory.
+    /// Loads the complete state into memory.
     ///
     /// # Errors
     /// From the scratch space.

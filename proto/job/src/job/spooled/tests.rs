@@ -1,4 +1,4 @@
-//! The step piece by piece against the step on a whole state, bit for bit.
+//! Tests that the chunked step is bit-identical to the step on a whole state.
 
 use std::io::Cursor;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::plan::Operation;
 use crate::plan::tests::{JOB, job};
 
-/// Goes through a job both ways with made-up sums; its last state, and the kinds of its rounds.
+/// Runs a job both ways with synthetic sums; returns its final state and operations.
 fn both_ways(text: &str) -> (ModelState, Vec<Operation>) {
     let (job, scratch) = (job(text), Scratch::new(0, || Ok(Cursor::new(Vec::new()))));
     let (mut whole, mut kinds) = (job.initial_state(), Vec::new());

@@ -1,9 +1,8 @@
-//! Going on from another job's model: what the new job names, what everybody checks, and what it takes over.
+//! Continuing training from another job's model (a warm start).
 //!
-//! The manifest names the other job and the hash of its certified state. Whoever takes part gets that job's
-//! manifest, the certificate and the state, and checks all three. What the other job would release is taken over,
-//! parameters and normalisation; the optimiser's memory, the rounds and the evaluations begin afresh. Knows no
-//! files, no records and no rounds of the protocol.
+//! The manifest names the predecessor job and the hash of its certified state. Every party receives and verifies that
+//! job's manifest, certificate and state. The new job takes over the released parameters and the normalisation;
+//! optimiser state, round count and evaluations start afresh. This module does no I/O.
 
 use serde_json::Value;
 use tributary_secagg::{Digest, ResultQc};
@@ -14,12 +13,12 @@ use crate::model::state::{ModelState, Normalisation};
 use crate::spec::{JobSpec, ModelSpec};
 use crate::version::Version;
 
-/// Why a job cannot go on from another: what does not fit.
+/// A job cannot continue from its predecessor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the job to go on from: {0}")]
+#[error("the job to continue from: {0}")]
 pub struct StartError(pub String);
 
-/// The job that another one goes on from, checked.
+/// A verified predecessor job.
 #[derive(Debug, Clone)]
 pub struct Origin {
     job: Job,
@@ -27,17 +26,17 @@ pub struct Origin {
     state: Digest,
 }
 
-/// What a job takes over from the one that it goes on from.
+/// The model that a job takes over from its predecessor.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StartModel {
-    /// The parameters that the other job would release.
+    /// The parameters that the earlier job would release.
     pub parameters: Vec<f32>,
     /// Standardisation of the numeric features.
     pub normalisation: Normalisation,
 }
 
 impl Start {
-    /// Names the state of a job that this certificate is for.
+    /// Creates a reference to the job state that this certificate certifies.
     ///
     /// # Errors
     /// If no quorum of the job's roster has signed the certificate.
@@ -48,8 +47,7 @@ impl Start {
 }
 
 impl Origin {
-    /// Checks what came with the job `new` about the one that it goes on from: the canonical bytes of that one's
-    /// manifest, and the certificate of its state.
+    /// Verifies the canonical manifest and state certificate of the predecessor of job `new`.
     ///
     /// # Errors
     /// If it is another job than the named one, no quorum of its roster has signed the named state, or parameters
@@ -65,7 +63,7 @@ impl Origin {
         fits(job.manifest(), &new.spec)?;
         let certificate = certificate_of(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {
-            return Err(said(&"its certificate is for another state than the named one"));
+            return Err(said(&"its certificate is for a state other than the named one"));
         }
         Ok(Self { state: certificate.state_hash, job })
     }
@@ -76,10 +74,10 @@ impl Origin {
         &self.job
     }
 
-    /// What a new job takes over of the state, whose canonical bytes these are.
+    /// Extracts the starting model from the predecessor's encoded state.
     ///
     /// # Errors
-    /// If it is not the certified state, or no model to go on from.
+    /// If the state is not the certified one, or its values are invalid.
     pub fn model(&self, state: &[u8]) -> Result<StartModel, StartError> {
         let state = self.job.plan().read_state(state).map_err(|e| StartError(e.to_string()))?;
         if state.hash(&self.job.hash()) != self.state {
@@ -90,16 +88,16 @@ impl Origin {
             return Err(StartError("its model has values that are not finite".to_owned()));
         }
         if !state.normalisation.is_possible() {
-            let text = "it standardises its inputs as no statistics can say";
+            let text = "its feature standardisation is out of range";
             return Err(StartError(text.to_owned()));
         }
         Ok(StartModel { parameters, normalisation: state.normalisation })
     }
 }
 
-/// Whether a new job can go on from the one with this manifest. A parameter must mean the same in both: the same model
-/// over the same inputs, of which the same tensors travel. And no record may measure the new one that the old one
-/// trained on. Agencies, rounds, learning rates and noise may differ. The model of a project does not leave it so.
+/// Checks that a new job can continue the job with this manifest. Both need the same model, inputs and shared tensors,
+/// so that parameters keep their meaning. The new job may not evaluate on records that the old one trained on, and a
+/// project's model must stay in its project. Agencies, rounds, learning rates and noise may differ.
 ///
 /// # Errors
 /// Names the sections that do not fit.
@@ -138,14 +136,14 @@ pub fn fits(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
         )));
     }
     Err(StartError(format!(
-        "{} must be as in job {}, or its parameters would mean something else; take that over, or submit this job as a \
-         new one",
+        "{} must be as in job {}, or its parameters would mean something else; copy that setting, or submit this job \
+         as a new one",
         other.join(" and "),
         old.name
     )))
 }
 
-/// Whether the new job's model has room for all trees that the old one may have, and for those that it adds.
+/// Checks that the new model has capacity for the old job's trees and its own.
 fn has_room(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
     let (Some(was), Some(is)) = (old.model.family().forest(), new.model.family().forest()) else {
         return Ok(());
@@ -161,9 +159,9 @@ fn has_room(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
     )))
 }
 
-/// Whether the new job holds out only what the old one did. The records of a smaller share are among those of a larger
-/// one, as long as both are chosen alike: by their persons, or by their content as from version 2 on, which a record's
-/// groups are part of.
+/// Checks that the new job holds out only records that the old one held out. A smaller holdout is a subset of a larger
+/// one if both are selected the same way: by person or, from version 2, by record content, which includes the record's
+/// groups.
 fn measures_apart(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let share = |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
     let (was, is) = (&old.spec.data, &new.data);
@@ -177,7 +175,7 @@ fn measures_apart(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     }
     let instead = match (held > 0.0, same_groups) {
         (true, true) => format!("set evaluation.holdout to {held} at most"),
-        (true, false) => "take over its data.groups, or leave out [evaluation]".to_owned(),
+        (true, false) => "copy its data.groups, or leave out [evaluation]".to_owned(),
         (false, _) => "leave out [evaluation]".to_owned(),
     };
     Err(StartError(format!(
@@ -187,11 +185,11 @@ fn measures_apart(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     )))
 }
 
-/// A model's section without what says only how much a node computes at a time.
+/// Returns the model section without the settings that may differ between the two jobs.
 fn shape(model: &ModelSpec) -> Option<Value> {
     let mut section = serde_json::to_value(model).ok()?;
     let fields = section.as_object_mut()?;
-    // How much a node computes at a time, how many trees there is room for, and the bins of a first round that is not repeated.
+    // The microbatch size, the tree capacity, and the bins of the statistics round, which is not repeated.
     for field in ["microbatch", "trees", "histogram_bins"] {
         fields.remove(field);
     }
@@ -203,8 +201,8 @@ fn certificate_of(job: &Job, bytes: &[u8]) -> Result<ResultQc, StartError> {
 }
 
 impl Job {
-    /// The state every party begins with: what the job's seed gives, or the model of the job that this one goes on
-    /// from, with a fresh memory of the optimiser.
+    /// Returns the job's first state: initialised from the seed, or the predecessor's model with a fresh optimiser
+    /// state.
     ///
     /// # Errors
     /// If the manifest names such a job and no model is given, or the other way round.
@@ -214,7 +212,7 @@ impl Job {
             (None, None) => return Ok(fresh),
             (Some(model), Some(_)) => model,
             (None, Some(start)) => {
-                return Err(StartError(format!("the state of job {} is not here", start.job)));
+                return Err(StartError(format!("the state of job {} is not available", start.job)));
             }
             (Some(_), None) => return Err(StartError("the manifest names none".to_owned())),
         };
@@ -222,7 +220,7 @@ impl Job {
         if !is_forest && parameters.len() != fresh.parameters.len()
             || normalisation.mean.len() != fresh.normalisation.mean.len()
         {
-            return Err(StartError("its model has another shape".to_owned()));
+            return Err(StartError("its model has a different shape".to_owned()));
         }
         let mut state = ModelState { normalisation, ..fresh };
         match &self.plan().growth {

@@ -1,4 +1,4 @@
-//! What a job goes on from: each thing that does not fit is refused with its name, and what fits is taken over.
+//! Tests of continuing a job: each incompatibility is named, and a compatible model is taken over.
 
 use super::*;
 use crate::model::history::{Best, Evaluations};
@@ -37,7 +37,7 @@ fn old(job: &str) -> Old {
     Old { job, state, certificate }
 }
 
-/// Signed by as many as make a quorum.
+/// Returns a certificate signed by a quorum.
 fn certified(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
     let said = ResultAck {
         context: Digest::ZERO,
@@ -61,7 +61,7 @@ fn certified(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
 }
 
 impl Old {
-    /// A job that goes on from this one.
+    /// Builds the manifest of a job that continues this one.
     fn next(&self, job: &str) -> Manifest {
         let start = Some(Start::of(&self.job, &self.certificate).unwrap());
         Manifest { start, nonce: "01".into(), ..manifest(job) }
@@ -148,7 +148,7 @@ fn what_would_give_parameters_another_meaning_is_refused_by_its_section() {
     personal.spec.training.personal = vec!["layers.1".into()];
     let error = fits(old.job.manifest(), &personal.spec).unwrap_err();
     assert!(error.0.contains("training.personal"));
-    // How much is computed at a time changes nothing.
+    // The microbatch size does not affect compatibility.
     let text = include_str!("../../../../../simulations/scenarios/babble-job.toml");
     let specs = [text.to_owned(), text.replace("microbatch = 16", "microbatch = 4")];
     let [one, other] = specs.map(|text| JobSpec::from_toml(&text).unwrap());
@@ -167,7 +167,7 @@ fn no_record_measures_the_new_job_that_the_old_one_trained_on() {
     assert!(error.contains("evaluation.holdout to 0.2 at most"), "{error}");
     let next = some.next(&holding("0.2")).spec;
     assert_eq!(fits(some.job.manifest(), &next), Ok(()));
-    // Others are held out where equal records go together, and where whole persons do.
+    // The held-out set differs when identical records, or a person's records, are kept together.
     let first = Manifest { version: 1, ..some.job.manifest().clone() };
     assert!(fits(&first, &next).is_err());
     let mut persons = next.clone();
@@ -175,20 +175,20 @@ fn no_record_measures_the_new_job_that_the_old_one_trained_on() {
     assert!(fits(some.job.manifest(), &persons).is_err());
     let first = Manifest { spec: persons.clone(), ..first };
     assert_eq!(fits(&first, &persons), Ok(()), "persons are chosen alike in every version");
-    // A record's group is a part of its content, and none of its person.
+    // A record's group is part of its content, but not of its person identifier.
     let values = vec!["f".into(), "m".into()];
     let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
     let mut fair = next.clone();
     fair.data.groups.clone_from(&groups);
     let error = fits(some.job.manifest(), &fair).unwrap_err().to_string();
-    assert!(error.contains("take over its data.groups"), "{error}");
+    assert!(error.contains("copy its data.groups"), "{error}");
     let compares = Manifest { spec: fair.clone(), ..some.job.manifest().clone() };
     assert_eq!(fits(&compares, &fair), Ok(()));
     persons.data.groups = groups;
     assert_eq!(fits(&first, &persons), Ok(()));
 }
 
-/// Of equal records a group decides with the rest which one is held out.
+/// A record's groups are part of the content that determines whether it is held out.
 #[test]
 fn other_groups_of_people_are_other_records_held_out() {
     let some = old(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n"));
@@ -205,7 +205,7 @@ fn other_groups_of_people_are_other_records_held_out() {
     };
     for (was, is) in [(some.job.spec(), &one), (&one, &other), (&one, some.job.spec())] {
         let error = said(was, is).unwrap_err();
-        assert!(error.contains("take over its data.groups, or leave out [evaluation]"), "{error}");
+        assert!(error.contains("copy its data.groups, or leave out [evaluation]"), "{error}");
     }
     assert_eq!(said(&one, &one), Ok(()));
     assert_eq!(said(&one, &JobSpec { evaluation: None, ..other.clone() }), Ok(()));
@@ -225,13 +225,13 @@ fn another_job_state_or_quorum_is_refused() {
     let other = self::old(&JOB.replace("rounds = 10", "rounds = 11"));
     let error = Origin::of(&next, other.bytes(), &other.certificate).unwrap_err().to_string();
     assert!(error.contains("not the manifest of job"), "{error}");
-    // Another state of the same job, as well signed.
+    // A different state of the same job, also validly signed.
     let mut later = old.state.clone();
     later.completed += 1;
     let certificate = certified(&old.job, &later, &identities(1));
     let error = Origin::of(&next, old.bytes(), &certificate).unwrap_err().to_string();
-    assert!(error.contains("another state"), "{error}");
-    // The named state, signed by others.
+    assert!(error.contains("a state other than"), "{error}");
+    // The correct state, signed with the wrong keys.
     let certificate = certified(&old.job, &old.state, &identities(21));
     let error = Origin::of(&next, old.bytes(), &certificate).unwrap_err().to_string();
     assert!(error.contains("forged"), "{error}");
@@ -277,7 +277,7 @@ fn a_certified_model_that_no_rounds_can_lead_to_is_refused() {
     ];
     for change in changes {
         let error = refused(change);
-        assert!(error.contains("no statistics"), "{error}");
+        assert!(error.contains("standardisation is out of range"), "{error}");
     }
 }
 
@@ -291,7 +291,7 @@ fn a_manifest_names_its_start_in_one_form_and_from_version_four_on() {
     assert_eq!((next.version, FRESH_VERSION), (MANIFEST_VERSION, 3));
     let older = Manifest { version: FRESH_VERSION, ..next.clone() };
     let error = older.validate().unwrap_err().to_string();
-    assert!(error.contains("version 3 knows no jobs that go on from another"), "{error}");
+    assert!(error.contains("version 3 does not support continuing another job"), "{error}");
     let mut loud = next;
     let start = loud.start.as_mut().unwrap();
     start.job = start.job.to_uppercase();

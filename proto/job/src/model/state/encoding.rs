@@ -10,7 +10,7 @@ use tributary_secagg::{Digest, Hasher};
 use super::{MAGIC, MAGIC_ADAM, MAGIC_SCAFFOLD, ModelState, group_sums};
 use crate::manifest::JobHash;
 
-/// Floats that become bytes at a time: they stay in the cache.
+/// Floats converted per chunk, few enough to stay in the cache.
 const PIECE: usize = 64 * 1024;
 
 impl ModelState {
@@ -31,7 +31,7 @@ impl ModelState {
         out
     }
 
-    /// What stands before the vectors, if each has so many `parameters`.
+    /// Encodes the header, for vectors of length `parameters`.
     pub(crate) fn header(&self, parameters: usize) -> Vec<u8> {
         let magic = match (&self.second_moment, &self.control) {
             (Some(_), _) => MAGIC_ADAM,
@@ -48,7 +48,7 @@ impl ModelState {
         [&mut self.parameters, &mut self.momentum].into_iter().chain(third)
     }
 
-    /// What stands behind those vectors.
+    /// Encodes the small values that follow the model-sized vectors.
     pub(crate) fn short_values(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for values in [&self.normalisation.mean, &self.normalisation.inverse_sd] {
@@ -88,14 +88,14 @@ impl ModelState {
     }
 }
 
-/// The hash of a state of this job, but for its last part: the canonical bytes.
+/// Returns a state hasher for this job, ready for the state's canonical bytes.
 pub(crate) fn hasher(job: &JobHash) -> Hasher {
     let mut hasher = Hasher::new("tributary/state/v1");
     hasher.part(&job.0);
     hasher
 }
 
-/// Gives out the bytes of floats, piece by piece.
+/// Passes the little-endian bytes of `values` to the callback in chunks.
 pub(crate) fn write_floats(values: &[f32], take: &mut dyn FnMut(&[u8])) {
     let mut bytes = vec![[0; 4]; values.len().min(PIECE)];
     for values in values.chunks(PIECE) {

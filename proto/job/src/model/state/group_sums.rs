@@ -1,8 +1,8 @@
 //! The encoding of the sums that a state keeps: those of a fairness check, or of a statistical analysis.
 //!
-//! Part of the state, so that its hash is what a quorum signs. Knows bytes; no plan and no verdict.
+//! The sums are part of the state, so the quorum's signature covers them.
 
-/// What the bytes begin with. As a number it is far below any clip norm, which may be in its place.
+/// The section tag. Read as a float it is far below any clip factor, which may occupy the same position.
 pub(crate) const TAG: &[u8; 8] = b"TRBFAIR1";
 
 /// Canonical bytes, little endian: tag, number of sums, the sums. How long each is follows from the plan.
@@ -14,8 +14,8 @@ pub(crate) fn encode_into(sums: &[Vec<i64>], out: &mut Vec<u8>) {
     }
 }
 
-/// Reads canonical bytes of the first of sums with so many values each, and what comes behind them; `None` for anything
-/// else, and where none are planned.
+/// Decodes sums whose lengths are a prefix of `planned`, and returns them with the remaining bytes. `None` if the bytes
+/// do not match or no sums are planned.
 pub(crate) fn decode<'a>(bytes: &'a [u8], planned: &[usize]) -> Option<(Vec<Vec<i64>>, &'a [u8])> {
     let (count, mut rest) = bytes.strip_prefix(TAG)?.split_first_chunk()?;
     let count = usize::try_from(u32::from_le_bytes(*count)).ok()?;
@@ -29,7 +29,7 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], planned: &[usize]) -> Option<(Vec<Vec<
     Some((sums, rest))
 }
 
-/// Most bytes that sums of these lengths take.
+/// Returns the maximum encoded size of sums with these lengths.
 pub(crate) fn most_bytes(planned: &[usize]) -> usize {
     TAG.len() + 4 + planned.iter().sum::<usize>() * 8
 }

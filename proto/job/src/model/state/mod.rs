@@ -28,9 +28,9 @@ pub struct ModelState {
     pub control: Option<Vec<f32>>,
     /// Means and scales of the numeric features; identity before the statistics round.
     pub normalisation: Normalisation,
-    /// The next round's clip norm over the job's, once adaptive clipping has moved it.
+    /// The ratio of the next round's clip norm to the job's, once adaptive clipping has moved it.
     pub clip_factor: Option<f64>,
-    /// The evaluations so far; absent unless the job evaluates on the way.
+    /// The evaluations so far; absent unless the job evaluates periodically.
     pub evaluations: Option<Evaluations>,
     /// Certified sums that later rounds depend on, in order and in integer units: those that compare groups, or those of an
     /// analysis. Absent unless the job has such rounds.
@@ -52,38 +52,38 @@ pub struct Normalisation {
 pub struct StateError(pub String);
 
 const MAGIC: &[u8; 8] = b"TRBSTAT1";
-/// With a second moment.
+/// Magic bytes of a state with a second moment.
 const MAGIC_ADAM: &[u8; 8] = b"TRBSTAT2";
-/// With a control variate. No job has both.
+/// Magic bytes of a state with a control variate. No job has both.
 const MAGIC_SCAFFOLD: &[u8; 8] = b"TRBSTAT3";
 
-/// Adam's decay of the second moment and what is added under it: those of Reddi et al. 2021, section
-/// 5, but for an epsilon that leaves small gradients of large models alone.
+/// Adam's beta2 and epsilon. They follow Reddi et al. 2021, section 5, except for a smaller epsilon that does not damp
+/// the small gradients of large models.
 const ADAM: (f32, f32) = (0.99, 1e-8);
 
-/// What is known of the noise in a statistics round's sums.
+/// The noise model for a statistics round's sums.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Noise {
-    /// Its standard deviation in each value; 0 without.
+    /// The standard deviation per value; 0 without noise.
     InSums(f64),
-    /// Nothing is asked: no variance is below 1e-4.
+    /// Version 1 ignores the noise and floors every variance at 1e-4.
     AsInVersion1,
 }
 
-/// Mean and variance of one feature as sums have them.
+/// Mean and variance of one feature, estimated from sums.
 struct Moments {
     mean: f64,
     variance: f64,
-    /// What is less than this is no spread.
+    /// The smallest variance that is distinguishable from zero.
     least: f64,
 }
 
-/// Least variance without noise: cells are f32, whose last bit next to 1 is 6e-8.
+/// Minimum variance without noise: cells are f32, whose last bit next to 1 is 6e-8.
 const LEAST_VARIANCE: f64 = 1e-13;
 
 impl Moments {
-    /// Noise s in each sum goes into the variance `q / n - (t / n)^2` by its first order, as
-    /// `s / n sqrt(1 + 4 m^2 + (v - m^2)^2)`; two deviations of it are no spread.
+    /// Estimates the moments. To first order, noise s per sum gives the variance `q / n - (t / n)^2` a standard error
+    /// of `s / n sqrt(1 + 4 m^2 + (v - m^2)^2)`. The variance floor is twice that.
     fn of(moments: &[f64], noise: Noise) -> Self {
         let count = moments[0].max(1.0);
         let mean = (moments[1] / count).clamp(-1.0, 1.0);
@@ -108,7 +108,7 @@ impl Normalisation {
     }
 
     /// From sums `[count, sum u, sum u^2]` per feature. Noise may make the raw moments impossible, so means are
-    /// clamped to `[-1, 1]` and variances to what can be told from the noise, up to 1.
+    /// clamped to `[-1, 1]` and variances to between the noise floor and 1.
     pub fn from_sums(sums: &[f64], noise: Noise) -> Self {
         let (mut mean, mut inverse_sd) = (Vec::new(), Vec::new());
         for moments in sums.chunks_exact(3) {
@@ -119,15 +119,16 @@ impl Normalisation {
         Self { mean, inverse_sd }
     }
 
-    /// Whether sums can have given it, in any version: see [`Normalisation::from_sums`]. The identity is possible, too.
+    /// Whether the values are in the range that [`Normalisation::from_sums`] can produce in any version, which includes
+    /// the identity.
     pub(crate) fn is_possible(&self) -> bool {
         let steepest = (1.0 / LEAST_VARIANCE.sqrt()) as f32;
         self.mean.iter().all(|mean| (-1.0..=1.0).contains(mean))
             && self.inverse_sd.iter().all(|scale| (1.0..=steepest).contains(scale))
     }
 
-    /// Features, by number, whose spread cannot be told from the noise, or from zero. Each has the least variance that
-    /// could be, which [`Normalisation::from_sums`] takes for its own.
+    /// Returns the indices of features whose variance is indistinguishable from zero, each with the floor that
+    /// [`Normalisation::from_sums`] uses instead.
     pub(crate) fn hidden(sums: &[f64], noise: Noise) -> Vec<(usize, f64)> {
         let moments = sums.chunks_exact(3).map(|moments| Moments::of(moments, noise));
         let hidden = moments.enumerate().filter(|(_, m)| m.variance <= m.least);
@@ -151,7 +152,7 @@ impl ModelState {
         }
     }
 
-    /// The same state with the memory that the server's rule needs.
+    /// Adds the buffers that the optimiser needs.
     #[must_use]
     pub fn with_optimiser(self, kind: OptimiserKind) -> Self {
         let second_moment = match kind {
@@ -169,7 +170,7 @@ impl ModelState {
         best.map_or(&self.parameters, |best| &best.parameters)
     }
 
-    /// The same state with a control variate of zeros if the job trains with SCAFFOLD.
+    /// Adds a zero control variate if the job uses SCAFFOLD.
     #[must_use]
     pub fn with_control(self, training: &TrainingSpec) -> Self {
         let scaffold = training.local.is_some_and(|local| local.scaffold);
@@ -183,7 +184,7 @@ impl ModelState {
         finite(&self.parameters) && self.control.as_deref().is_none_or(finite)
     }
 
-    /// The next training round's clip norm over the job's.
+    /// Returns the ratio of the next training round's clip norm to the job's.
     pub fn clip_factor(&self) -> f64 {
         self.clip_factor.unwrap_or(1.0)
     }
@@ -207,7 +208,7 @@ impl ModelState {
 
     /// Applies one training round: heavy-ball SGD on `sum / (scale * batch)`, Adam, or the adaptive rule
     /// that the job names, the latter where the state has a second moment; `sums` one value per parameter,
-    /// integers unless they were turned back.
+    /// integers unless a rotation was inverted.
     ///
     /// `batch` is the public constant B = sum of q N_i; `training_round` counts from 0.
     pub fn apply_training(
@@ -345,7 +346,7 @@ mod tests {
         let rule = AdaptiveClip { quantile: 0.5, learning_rate: 0.2, count_noise: None };
         let mut s = state();
         let plain = s.encode();
-        // All of 100 within: too wide. None within: too narrow. Half: as it should be.
+        // If all 100 units are within the norm it shrinks, if none are it grows, and at half it is unchanged.
         s.adapt_clip(&rule, 50.0, 100.0);
         assert_eq!(s.clip_factor(), 0.9);
         s.adapt_clip(&rule, -50.0, 100.0);

@@ -11,7 +11,7 @@ use crate::plan::{OperationPlan, Plan, PlanError};
 use crate::spec::{JobSpec, SecureAggregationSpec};
 use crate::version::Version;
 
-/// Fewest training rounds of a job whose spare attempts come out of its rounds.
+/// Minimum training rounds of a job whose spare attempts come out of its rounds.
 const MIN_ROUNDS: u32 = 4;
 
 /// How an attempt is carried out. Up to manifest version 12 all attempts are tolerant.
@@ -21,13 +21,14 @@ pub enum AttemptKind {
     /// The noise is calibrated for `u_min` survivors, so agencies may drop out.
     #[default]
     Tolerant,
-    /// The noise is calibrated for the whole cohort, and the sum is opened only if nobody drops out.
+    /// The noise is calibrated for the whole cohort, and the sum is unmasked only if no agency drops out.
     WholeCohort,
-    /// Closes a training round whose one paid attempt was lost. Nodes send zeros, pay nothing, and the model stays as it is.
+    /// Closes a training round whose only charged attempt failed. Nodes send zeros and are not charged, and the model
+    /// is unchanged.
     Empty,
 }
 
-/// What the sum of a round consists of.
+/// The attempt kind and survivor count behind a round's sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summands {
     /// The kind of the attempt that opened the sum.
@@ -36,7 +37,7 @@ pub struct Summands {
     pub survivors: usize,
 }
 
-/// So many vectors from an attempt in which nobody dropped out.
+/// A sum of this many vectors from an attempt without dropouts.
 impl From<usize> for Summands {
     fn from(survivors: usize) -> Self {
         Self { kind: AttemptKind::WholeCohort, survivors }
@@ -55,7 +56,8 @@ impl OperationPlan {
         Self { mechanism: Mechanism::Private(release.for_survivors(survivors)), ..self.clone() }
     }
 
-    /// The fewest vectors whose noise shares add up to what the accountant assumes; 0 without noise.
+    /// Returns the minimum number of vectors whose noise shares add up to the noise that the accountant assumes; 0
+    /// without noise.
     #[must_use]
     pub fn min_survivors(&self) -> u16 {
         self.release().map_or(0, |release| release.parameters.min_survivors)
@@ -65,7 +67,7 @@ impl OperationPlan {
 /// One attempt as all parties derive it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AttemptPlan {
-    /// Its kind.
+    /// The attempt's kind.
     pub kind: AttemptKind,
     /// The round's plan, with the noise of this attempt.
     pub operation: OperationPlan,
@@ -74,7 +76,7 @@ pub struct AttemptPlan {
 }
 
 impl Plan {
-    /// Whether the agencies pay for one attempt of this round at most, and a lost one leaves the round empty.
+    /// Whether at most one attempt of this round is charged, so that its failure leaves the round empty.
     #[must_use]
     pub fn pays_once(&self, operation: &OperationPlan) -> bool {
         operation.operation.trains() && self.max_empty_rounds > 0

@@ -128,5 +128,5 @@ fn a_job_with_noise_gets_version_13_only_if_it_gains_from_it_and_every_agency_kn
     let both = with(10, "always_allow_dropouts = true\nreserve_spare_attempts = true");
     assert_eq!(version(&both, 13), 11);
     let error = Job::new(Manifest { version: 11, ..manifest(&both) }).unwrap_err().to_string();
-    assert!(error.contains("version 11 of the manifest knows neither"), "{error}");
+    assert!(error.contains("version 11 of the manifest supports neither"), "{error}");
 }

@@ -1,9 +1,8 @@
-//! The answer: a table that follows from the question, the total of all sums, and how exact that is.
+//! Builds a query's answer from the total of the sums and its noise level.
 //!
-//! Small groups are put together, which is for readers: a figure that is mostly noise says nothing. Privacy does not rest
-//! on it. Intervals are about the noise (and about the rounding of values), so about the records that were asked and not
-//! about a population that these are a sample of. They come from fresh draws of noise whose law is known: the same way
-//! for every formula.
+//! Small groups are merged because their figures would be mostly noise; privacy does not depend on this. Intervals
+//! cover noise and rounding, not sampling error, so they refer to the queried records and not to a population. They are
+//! computed by simulating the known noise distribution, in the same way for every formula.
 
 use std::cmp::Ordering;
 
@@ -18,31 +17,31 @@ use super::key::Label;
 use super::tally::{Layout, Measure};
 use crate::spec::SpecError;
 
-/// Rows below which a group is not shown by itself.
+/// Minimum number of rows for a group to be shown separately.
 const LEAST_ROWS: f64 = 10.0;
 
-/// Standard deviations of its noise below which a count is not shown.
+/// Minimum size of a shown count, in standard deviations of its noise.
 const LEAST_DEVIATIONS: f64 = 3.0;
 
-/// How many more a count that is not shown may have in truth, but for one case in forty.
+/// Standard deviations by which a suppressed count may exceed the threshold, with 97.5 % confidence.
 const HIDDEN_DEVIATIONS: f64 = 2.0;
 
-/// What is shown of the sums.
+/// The output of a query: columns, `HAVING`, `ORDER BY`, `LIMIT` and `OFFSET`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Selection {
     /// The columns.
     pub columns: Vec<Output>,
-    /// Which groups are shown; all without it.
+    /// The condition on groups; all groups if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub having: Option<Having>,
-    /// What the groups are sorted by, the first before the others.
+    /// Sort keys, most significant first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub order: Vec<Order>,
-    /// Most groups that are shown; all without it.
+    /// Maximum number of groups shown; all if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
-    /// Groups that are left out at the beginning.
+    /// Number of leading groups to skip (SQL's `OFFSET`).
     #[serde(default)]
     pub offset: u64,
 }
@@ -51,9 +50,9 @@ pub struct Selection {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Output {
-    /// Its name.
+    /// The column's name.
     pub name: String,
-    /// What it is.
+    /// The column's formula.
     pub formula: Formula,
 }
 
@@ -61,30 +60,30 @@ pub struct Output {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Having {
-    /// Every one of these holds.
+    /// Conjunction.
     All(Vec<Having>),
-    /// One of these holds at least.
+    /// Disjunction.
     Any(Vec<Having>),
-    /// This does not hold.
+    /// Negation.
     Not(Box<Having>),
     /// Two formulas compared.
     Compare {
-        /// The first.
+        /// The left operand.
         left: Formula,
         /// The comparison.
         is: Comparison,
-        /// The second.
+        /// The right operand.
         right: Formula,
     },
-    /// A formula that comes to nothing.
+    /// A formula is NULL.
     Missing(Formula),
 }
 
-/// A sorting of groups.
+/// A sort key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Order {
-    /// By what.
+    /// The value to sort by.
     pub formula: Formula,
     /// Whether the largest comes first.
     #[serde(default)]
@@ -94,10 +93,10 @@ pub struct Order {
     pub missing_first: bool,
 }
 
-/// How exact the sums are.
+/// The scale and noise level of a query's sums.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Accuracy {
-    /// What a count adds to a sum.
+    /// Integer units per counted row.
     steps: f64,
     /// Standard deviation of the noise in a sum, in rows; 0 without noise.
     deviation: f64,
@@ -108,7 +107,7 @@ pub struct Accuracy {
 pub struct Answer {
     /// Names of the columns.
     pub columns: Vec<String>,
-    /// The groups, each with a value for every column. The last may be what is put together ([`Label::Others`]).
+    /// The groups, each with a value for every column. The last may be the merged small groups ([`Label::Others`]).
     pub rows: Vec<Vec<AnswerValue>>,
 }
 
@@ -116,7 +115,7 @@ pub struct Answer {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerValue {
-    /// What a group is called.
+    /// A group's label.
     Group(Label),
     /// A number.
     Figure(Figure),
@@ -125,21 +124,20 @@ pub enum AnswerValue {
 /// A number of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize)]
 pub struct Figure {
-    /// The estimate. Missing where there is nothing to compute from, or too little.
+    /// The estimate; missing if there are too few rows.
     pub value: Option<f64>,
-    /// Ends between which the figure without noise lies in 95 of 100 cases; absent without noise. Of a count that is too
-    /// small to be shown they say below what it lies.
+    /// The 95 % interval for the noiseless value; absent without noise. For a suppressed count it gives an upper bound.
     pub within: Option<(f64, f64)>,
 }
 
 impl Accuracy {
-    /// Of a release's sum over so many agencies.
+    /// Returns the accuracy of a release summed over `survivors` agencies.
     pub fn of(release: &Release, survivors: usize) -> Self {
         let deviation = release.sigma_local * (survivors as f64).sqrt() / release.scale;
         Self { steps: release.scale, deviation }
     }
 
-    /// Of sums without noise.
+    /// Returns the accuracy of sums without noise.
     pub fn exact(grid: Grid) -> Self {
         Self { steps: grid.steps() as f64, deviation: 0.0 }
     }
@@ -149,59 +147,59 @@ impl Accuracy {
         self.deviation
     }
 
-    /// Standard deviation of the noise in a number of rows, where so many groups are added up.
+    /// Returns the noise standard deviation of a row count over `groups` merged groups.
     fn noise(&self, count: &Count, groups: usize) -> f64 {
         self.deviation * count.spread() * (groups as f64).sqrt()
     }
 }
 
-/// Below what a number of rows with this noise is not shown.
+/// Returns the smallest row count that is shown at this noise level.
 fn least(noise: f64) -> f64 {
     if noise > 0.0 { (LEAST_DEVIATIONS * noise).max(LEAST_ROWS) } else { 0.0 }
 }
 
-/// Standard deviations that the largest noise of so many groups hardly reaches: `sqrt(2 ln n)`, the logarithm bounded by
-/// the bit length. With a limit below it empty groups would be shown.
+/// Bounds the likely maximum noise over n groups, in standard deviations: `sqrt(2 ln n)`, with the logarithm bounded by
+/// the bit length. A lower threshold would show empty groups.
 fn largest_noise(groups: usize) -> f64 {
     let bits = usize::BITS - groups.leading_zeros();
     (2.0 * std::f64::consts::LN_2 * f64::from(bits)).sqrt()
 }
 
-/// A group, or what is put together.
+/// One group, or several merged groups.
 struct Group {
     labels: Vec<Label>,
-    /// Sums in rows.
+    /// The sums, in units of rows.
     sums: Vec<f64>,
-    /// Groups that are in it.
+    /// Number of groups merged into this one.
     merged: usize,
 }
 
-/// A question with what is known of its sums.
+/// A query with the layout and accuracy of its sums.
 struct AnswerRows<'a> {
     spec: &'a QuerySpec,
     layout: Layout,
     accuracy: Accuracy,
-    /// For each sum of rounded values, where the number of these stands.
+    /// For each sum of rounded values, the index of the count of those values.
     rounded: Vec<Option<usize>>,
 }
 
 impl QuerySpec {
-    /// The answer that follows from the total over agencies, in whole steps.
+    /// Computes the answer from the integer total over agencies.
     ///
     /// # Errors
-    /// If these are not the sums of this question, or it is none.
+    /// If the query is invalid or the total has the wrong length.
     pub fn answer(&self, total: &[i64], accuracy: Accuracy) -> Result<Answer, SpecError> {
         let sheet = AnswerRows::new(self, accuracy)?;
         let expected = sheet.layout.len();
         if total.len() != expected {
-            let problem = format!("{} sums, the question has {expected}", total.len());
+            let problem = format!("{} sums, the query has {expected}", total.len());
             return Err(SpecError::new("answer", problem));
         }
         sheet.answer(total)
     }
 
-    /// How wide the intervals of the answer's columns will be, about, for a group of so many rows: half of each, in the
-    /// order of the columns. Values are taken to be spread evenly over their bounds.
+    /// Estimates each output column's margin of error for a group of `rows` rows, assuming values uniform within their
+    /// bounds.
     ///
     /// # Errors
     /// As [`QuerySpec::answer`].
@@ -214,7 +212,7 @@ impl QuerySpec {
             for band in 0..place.bands {
                 for (at, measure) in tally.measures().enumerate() {
                     let value = match measure {
-                        // The last band is for what is missing.
+                        // The last band holds missing values.
                         Measure::Rows if place.bands > 1 && band + 1 == place.bands => 0.0,
                         Measure::Rows | Measure::Product(_, [0, 0]) => share,
                         Measure::Product(_, [2, 0] | [0, 2]) => share / 3.0,
@@ -281,7 +279,7 @@ impl<'a> AnswerRows<'a> {
         Ok(Answer { columns, rows })
     }
 
-    /// The groups that are shown, and the others in one.
+    /// Returns the groups that are shown, and the rest merged into one.
     fn groups(&self, total: &[i64]) -> Result<(Vec<Group>, Option<Group>), SpecError> {
         let size = self.size()?;
         let noise = self.accuracy.noise(&size, 1);
@@ -306,7 +304,7 @@ impl<'a> AnswerRows<'a> {
         Ok((shown, any.then_some(others)))
     }
 
-    /// How many rows a group has: by the table that knows best, of those about all of its rows.
+    /// Returns the least noisy row count among the tables without a filter.
     fn size(&self) -> Result<Count, SpecError> {
         let rows_of = |table: u32| Sums::of(self.spec, &self.layout, table)?.rows();
         let all = (0..).zip(&self.spec.tables).filter(|(_, tally)| tally.filter.is_none());
@@ -340,8 +338,8 @@ impl<'a> AnswerRows<'a> {
         compiled.value(&group.sums, &group.labels).filter(|_| !few)
     }
 
-    /// Below what a number of rows lies that the formula rests on, if one is too small to be shown. The bound does not
-    /// depend on the number.
+    /// If a count that the formula depends on is suppressed, returns an upper bound for it. The bound is independent of
+    /// the count.
     fn few(&self, compiled: &Compiled<'_>, group: &Group) -> Option<f64> {
         let counts = compiled.counts().into_iter();
         let small = counts.filter_map(|count| {
@@ -367,7 +365,7 @@ impl<'a> AnswerRows<'a> {
         }
     }
 
-    /// What a group is sorted by.
+    /// Returns a group's sort key for a formula.
     fn label(&self, formula: &Formula, group: &Group) -> Label {
         match formula {
             Formula::Group(key) => {
@@ -419,18 +417,18 @@ impl<'a> AnswerRows<'a> {
         let value = compiled.value(&group.sums, &group.labels);
         let others = drawn.iter().filter_map(|sums| compiled.value(sums, &group.labels));
         let within = value.and_then(|_| ends(others.collect()));
-        // What noise alone decides about has no interval, and is not shown as a figure.
+        // A value dominated by noise has no interval and is suppressed.
         let value = value.filter(|_| within.is_some() || drawn.is_empty());
         if !is_count {
             return Ok(AnswerValue::Figure(Figure { value, within }));
         }
-        // Rows are whole.
+        // Counts are integers.
         let within = within.map(|(low, high)| (low.floor(), high.ceil()));
         Ok(AnswerValue::Figure(Figure { value: value.map(f64::round), within }))
     }
 
-    /// What the group's sums could as well have been. Behind them stands for each table an end of a band, since nobody
-    /// knows where in its band a quantile lies: values are often round, and many are 0.
+    /// Returns simulated replicates of the group's sums. Each is followed by a random band end per table, because a
+    /// quantile's position within its band is unknown: values are often round numbers or 0.
     fn drawn(&self, group: &Group, draws: &mut Draws) -> Vec<Vec<f64>> {
         let Accuracy { steps, deviation } = self.accuracy;
         let noise = deviation * deviation * group.merged as f64;
@@ -465,7 +463,7 @@ fn compare(a: &Label, b: &Label) -> Ordering {
 }
 
 impl Having {
-    /// Every formula in it.
+    /// Returns all formulas in the condition.
     pub(super) fn formulas(&self) -> Vec<&Formula> {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().flat_map(Self::formulas).collect(),
@@ -475,7 +473,7 @@ impl Having {
         }
     }
 
-    /// Levels of conditions within conditions.
+    /// Returns the nesting depth of the condition.
     pub(super) fn depth(&self) -> usize {
         match self {
             Self::All(parts) | Self::Any(parts) => {

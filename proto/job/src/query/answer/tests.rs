@@ -1,4 +1,4 @@
-//! What is shown and what is not, in which order, and how often intervals hold.
+//! Tests of suppression, ordering and interval coverage.
 
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_secagg::Thresholds;
@@ -45,7 +45,7 @@ fn small_groups_are_put_together_where_there_is_noise() {
     let exact = spec.answer(&total, noisy(0.0)).unwrap();
     assert_eq!(names(&exact), ["EWR", "JFK", "LGA", MISSING, OTHERS]);
     assert_eq!(figure(&exact.rows[0][2]), Figure { value: Some(6.0), within: None });
-    // Three deviations are 30 rows: JFK and what is missing join what is not listed.
+    // Three standard deviations are 30 rows, so JFK and the missing values merge into the group of unlisted values.
     let shown = spec.answer(&total, noisy(10.0)).unwrap();
     assert_eq!(names(&shown), ["EWR", "LGA", OTHERS]);
     let Figure { value, within } = figure(&shown.rows[2][1]);
@@ -53,7 +53,7 @@ fn small_groups_are_put_together_where_there_is_noise() {
     assert_eq!(value, Some(223.0));
     let width = 2.0 * 1.96 * 10.0 * 3.0_f64.sqrt();
     assert!((high - low - width).abs() < 2.0, "the noise of three groups: {low} {high}");
-    // With little noise ten rows are the least.
+    // With little noise, the minimum group size is ten rows.
     let shown = spec.answer(&total, noisy(0.1)).unwrap();
     assert_eq!(names(&shown), ["EWR", "JFK", "LGA", OTHERS]);
 }
@@ -66,7 +66,7 @@ fn what_is_too_small_even_together_is_below_a_bound() {
     let few = Figure { value: None, within: Some((0.0, 5.0 * 20.0 * 2.0)) };
     assert_eq!(figure(&answer.rows[1][1]), few);
     assert_eq!(figure(&answer.rows[1][2]), Figure::default(), "a mean of so few says nothing");
-    // Without groups there is one row, whatever is in it.
+    // A query without groups always returns one row.
     let whole = spec();
     let sums = [30.0, 0.0, 9.0].map(|sum| (sum * STEPS) as i64);
     let answer = whole.answer(&sums, noisy(20.0)).unwrap();
@@ -77,7 +77,7 @@ fn what_is_too_small_even_together_is_below_a_bound() {
     assert_eq!(figure(&answer.rows[0][1]).value, None, "the mean of nothing is NULL");
 }
 
-/// Of a thousand empty groups noise lifts one or two above three deviations.
+/// Among a thousand empty groups, noise lifts one or two above three standard deviations.
 #[test]
 fn among_many_groups_a_larger_one_is_needed() {
     let mut spec = by_port();
@@ -88,7 +88,7 @@ fn among_many_groups_a_larger_one_is_needed() {
     assert_eq!(names(&spec.answer(&total, noisy(10.0)).unwrap()), ["Group(Number(2.0))", OTHERS]);
 }
 
-/// How often a count is hidden, or has an interval that holds, whatever it is.
+/// Measures how often a count of any size is either suppressed or covered by its interval.
 #[test]
 fn a_bound_holds_for_counts_around_the_limit() {
     let spec = spec();
@@ -125,7 +125,7 @@ fn what_noise_decides_about_is_no_figure() {
     assert_eq!(shown(10.0), Figure::default(), "most draws have no such root");
 }
 
-/// Most rows have the number at which a band begins, as zeros do.
+/// Most rows lie exactly at the start of a band, as zeros often do.
 #[test]
 fn the_interval_of_a_quantile_has_all_of_its_band() {
     let mut spec = spec();
@@ -188,14 +188,14 @@ fn the_expected_width_is_that_of_the_noise() {
     assert!((mean / (5.0 * 1.96 * 20.0 / 10_000.0) - 1.0).abs() < 0.05, "{mean}");
     let few = spec().expected(10.0, noisy(20.0)).unwrap();
     assert!(few.iter().all(Option::is_none), "{few:?}");
-    // Where values are rounded coarsely that counts, too.
+    // Coarse rounding also widens the interval.
     let coarse = Accuracy { steps: 1.0, deviation: 20.0 };
     let rounded = spec().expected(1e6, coarse).unwrap()[1].unwrap();
     let both = (400.0_f64 + 1e6 / 4.0).sqrt();
     assert!((rounded / (5.0 * 1.96 * both / 1e6) - 1.0).abs() < 0.05, "{rounded}");
 }
 
-/// The real noise of ten agencies on the same sums, over and over: each interval holds in 95 of 100 cases, about.
+/// Repeatedly adds the real noise of ten agencies to the same sums. Each interval has about 95 % coverage.
 #[test]
 fn intervals_hold_as_often_as_they_say() {
     let x = || "x".to_owned();
@@ -244,6 +244,6 @@ fn intervals_hold_as_often_as_they_say() {
         }
     }
     assert!(held.iter().all(|held| *held >= 920), "of {trials}: {held:?}");
-    // No wider than they need to be; a quantile's interval has a band on top.
+    // Intervals are no wider than necessary, except that a quantile's is widened by a band.
     assert!(held[..5].iter().all(|held| *held <= 985), "of {trials}: {held:?}");
 }

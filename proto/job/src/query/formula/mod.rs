@@ -1,4 +1,4 @@
-//! What the columns of an answer are: functions of one group's sums.
+//! The formulas of an answer's columns, which are functions of one group's sums.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,70 +6,69 @@ use super::QuerySpec;
 use super::key::{Key, Label};
 use super::tally::{Layout, Measure, Moments, TableLayout, Tally};
 
-/// A column of the answer, or a part of one. `table` is the place of a [`Tally`] in the question; each needs the sums
-/// that its definition has, and a question that lacks them is refused. Where there is nothing to compute from, the
-/// result is missing, as SQL's NULL is.
+/// An output expression. `table` is the index of a [`Tally`] in the query, which must contain the sums that the formula
+/// needs. Without input rows the result is missing, like SQL's NULL.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Formula {
     /// A constant.
     Number(f64),
-    /// What the group is called by this key.
+    /// The group's label for the key with this index.
     Group(u32),
     /// Number of rows (or of persons).
     Rows {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
     },
-    /// Number of rows in which a column is there.
+    /// Number of rows in which a column is not missing.
     Present {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
         /// The column.
         column: String,
     },
     /// Sum of a column.
     Sum {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
         /// The column.
         column: String,
     },
     /// Mean of a column.
     Mean {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
         /// The column.
         column: String,
     },
     /// Variance of a column.
     Variance {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
         /// The column.
         column: String,
         /// Whether the divisor is n - 1.
         sample: bool,
     },
-    /// Correlation of two columns (Pearson), over rows in which both are there.
+    /// Correlation of two columns (Pearson), over rows in which both are present.
     Correlation {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
         /// The columns.
         columns: [String; 2],
     },
-    /// Slope of the line by which least squares explain y from x, over rows in which both are there.
+    /// Least-squares slope of y on x, over rows in which both are present.
     Slope {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
-        /// The column that is explained.
+        /// The dependent column.
         y: String,
-        /// The column that explains.
+        /// The independent column.
         x: String,
     },
     /// Sum of a column times a weight, over rows in which both are present. Needs manifest version 13.
     WeightedSum {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
         /// The column.
         column: String,
@@ -78,7 +77,7 @@ pub enum Formula {
     },
     /// A weighted sum divided by the sum of the weights of the same rows. Needs manifest version 13.
     WeightedMean {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
         /// The column.
         column: String,
@@ -87,7 +86,7 @@ pub enum Formula {
     },
     /// The value below which a share of the rows lies, from a table with bands.
     Quantile {
-        /// The table.
+        /// Index of the table of sums.
         table: u32,
         /// The share, 0 to 1.
         at: f64,
@@ -96,16 +95,16 @@ pub enum Formula {
     Root(Box<Formula>),
     /// Two formulas and an operator between them.
     Combined {
-        /// The first.
+        /// The left operand.
         left: Box<Formula>,
         /// The operator.
         by: Operator,
-        /// The second.
+        /// The right operand.
         right: Box<Formula>,
     },
 }
 
-/// Arithmetic.
+/// An arithmetic operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Operator {
@@ -119,7 +118,7 @@ pub enum Operator {
     Over,
 }
 
-/// A formula with the places of the sums that it reads.
+/// A formula with its sums resolved to vector indices.
 #[derive(Debug)]
 pub(super) enum Compiled<'a> {
     Number(f64),
@@ -136,22 +135,22 @@ pub(super) enum Compiled<'a> {
     Combined(Box<Compiled<'a>>, Operator, Box<Compiled<'a>>),
 }
 
-/// A number of rows: the sums from `from` on, one more, and less another.
+/// A row count: the `cells` sums starting at `from`, optionally plus one sum and minus another.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Count {
     from: usize,
     cells: usize,
     plus: Option<usize>,
     minus: Option<usize>,
-    /// What one of them adds.
+    /// The weight of one row or person.
     weight: f64,
 }
 
-/// Sums of a column that was scaled to [-1, 1], and what 0 and 1 were.
+/// The sums of a column scaled to `[-1, 1]`, with the midpoint and half-width of its bounds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Axis {
     sum: usize,
-    /// Where it is needed; otherwise the sum once more.
+    /// Index of the sum of squares; equal to `sum` if not needed.
     squares: usize,
     middle: f64,
     half: f64,
@@ -164,7 +163,7 @@ impl Count {
         (cells.iter().sum::<f64>() + at(self.plus) - at(self.minus)) / self.weight
     }
 
-    /// Standard deviation of its noise over that of one sum.
+    /// Returns the count's noise standard deviation relative to that of one sum.
     pub(super) fn spread(&self) -> f64 {
         let others = usize::from(self.plus.is_some()) + usize::from(self.minus.is_some());
         ((self.cells + others) as f64).sqrt() / self.weight
@@ -188,8 +187,8 @@ fn get(sums: &[f64], at: usize) -> f64 {
 }
 
 impl Compiled<'_> {
-    /// The value for a group; `None` is missing. Behind the group's sums may stand, table after table, to which end of
-    /// its band a quantile is to be moved: -1 or 1.
+    /// Evaluates the formula for a group; `None` is NULL. The sums may be followed by -1 or 1 per table, which moves a
+    /// quantile to that end of its band.
     pub(super) fn value(&self, sums: &[f64], labels: &[Label]) -> Option<f64> {
         match self {
             Self::Number(number) => Some(*number),
@@ -253,7 +252,7 @@ impl Compiled<'_> {
         }
     }
 
-    /// The numbers of rows that it rests on.
+    /// Returns the row counts that the formula depends on.
     pub(super) fn counts(&self) -> Vec<Count> {
         match self {
             Self::Number(_) | Self::Group(_) => Vec::new(),
@@ -275,12 +274,12 @@ fn positive(value: f64) -> Option<f64> {
     (value > 0.0).then_some(value)
 }
 
-/// A variance that is more than what rounding leaves of none.
+/// Returns the variance if it exceeds rounding error.
 fn varying(variance: f64) -> Option<f64> {
     (variance > 1e-12).then_some(variance)
 }
 
-/// Where the cumulative counts pass a share of their sum. Cells that noise has made negative cannot be the place.
+/// Finds where the cumulative counts reach the fraction `at`, skipping cells that noise made negative.
 fn quantile(counts: &[f64], of: &Key, at: f64, shift: f64) -> Option<f64> {
     let n = positive(counts.iter().sum())?;
     // The cell that holds this rank, and how far into it that is.
@@ -314,7 +313,7 @@ fn quantile(counts: &[f64], of: &Key, at: f64, shift: f64) -> Option<f64> {
 }
 
 impl Formula {
-    /// Finds the sums; `None` if the question lacks one.
+    /// Resolves the formula's sums; `None` if the query lacks one.
     pub(super) fn compile<'a>(&self, spec: &'a QuerySpec, layout: &Layout) -> Option<Compiled<'a>> {
         let sums_of = |table: u32| Sums::of(spec, layout, table);
         Some(match self {
@@ -383,12 +382,12 @@ impl Formula {
         1 + self.parts().into_iter().map(Self::size).sum::<usize>()
     }
 
-    /// Levels of formulas within formulas.
+    /// Returns the nesting depth of the formula.
     pub(super) fn depth(&self) -> usize {
         1 + self.parts().into_iter().map(Self::depth).max().unwrap_or(0)
     }
 
-    /// The formulas that it is made of.
+    /// Returns the direct subformulas.
     fn parts(&self) -> Vec<&Self> {
         match self {
             Self::Root(of) => vec![&**of],
@@ -403,7 +402,7 @@ pub(super) struct Sums<'a> {
     spec: &'a QuerySpec,
     tally: &'a Tally,
     place: TableLayout,
-    /// Sums of a group: behind them stand the tables' shifts.
+    /// Number of sums per group. The tables' quantile shifts follow them.
     width: usize,
 }
 
@@ -413,7 +412,7 @@ impl<'a> Sums<'a> {
         Some(Self { spec, tally, place: *place, width: layout.width })
     }
 
-    /// Where a measure stands; of a table with bands none is read by itself.
+    /// Returns a measure's index; `None` for a table with bands.
     pub(super) fn at(&self, measure: Measure<'_>) -> Option<usize> {
         if self.tally.bands.is_some() {
             return None;

@@ -1,7 +1,5 @@
-//! A round of evaluation: counts and losses on held-out records. What follows from it for the job: whether it goes
-//! on, and which parameters are the best.
-//!
-//! Follows from the plan and a state alone. Knows no rounds of the protocol and no records.
+//! The evaluation operation, which sums counts and losses on held-out records. Its results determine early stopping and
+//! the best parameters, from the plan and the state alone.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
@@ -22,9 +20,9 @@ pub struct EvaluationPoint {
     pub round: u32,
     /// Training rounds before it.
     pub trained: u32,
-    /// What its sum says, with 95 % intervals of each figure alone; absent if it drowned in noise.
+    /// The metrics with pointwise 95 % intervals; absent if noise dominates the sum.
     pub measured: Option<Measured>,
-    /// The same with intervals that hold for all planned evaluations at once.
+    /// The metrics with intervals that hold simultaneously for all planned evaluations.
     pub among_all: Option<Measured>,
 }
 
@@ -35,15 +33,15 @@ pub struct Choice {
     pub trained: u32,
     /// The evaluation (counted from 0) that measured them; `None` if none did.
     pub evaluation: Option<u32>,
-    /// Evaluations that the job plans: as many readings may have had a say.
+    /// Number of planned evaluations, all of which could influence the selection.
     pub readings: u32,
     /// Whether the evaluations ended the job before its last round.
     pub stopped: bool,
 }
 
-/// Held-out persons from which on an evaluation counts each once. To count all of somebody's records as far as they go
-/// moves accuracy by up to 2 points. With fewer persons the noise, against which each then counts for less, would move it
-/// further.
+/// Minimum number of held-out persons at which an evaluation counts each person once. Counting all of a person's
+/// records up to the clip norm biases accuracy by up to 2 points. With fewer persons, the lower signal-to-noise ratio
+/// would cost more than that.
 const MANY: f64 = 5000.0;
 
 pub(super) struct Evaluation;
@@ -64,7 +62,7 @@ impl Kind for Evaluation {
         Reach::Outline
     }
 
-    /// It measures the model and leaves it as it is.
+    /// Records the evaluation and leaves the model unchanged.
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         next.completed += 1;
         round.plan.note_evaluation(next, round.sum);
@@ -72,7 +70,7 @@ impl Kind for Evaluation {
 }
 
 impl Plan {
-    /// What rounds of evaluation compute; `None` if the job has none.
+    /// Returns the plan of the evaluation rounds, if the job has any.
     pub(crate) fn evaluation(&self) -> Option<&OperationPlan> {
         self.of(Operation::Evaluation)
     }
@@ -90,9 +88,8 @@ impl Plan {
         Choice { trained, evaluation, readings, stopped: self.stops(state) }
     }
 
-    /// Secure rounds behind the parameters that a job would release after `completed` ones: those up to the last
-    /// training round that they have seen; all of a question. `evaluations` are the certified sums so far, in integer
-    /// units, as the state carries them.
+    /// Returns the number of rounds behind the parameters that would be released after `completed` rounds: up to their
+    /// last training round, or all rounds for a query. `evaluations` are the certified sums so far, in integer units.
     #[must_use]
     pub fn rounds_behind(&self, completed: u32, evaluations: &[Vec<i64>]) -> u32 {
         if self.schedule.queries > 0 {
@@ -118,23 +115,23 @@ impl Plan {
             && history.is_some_and(|(rules, e)| rules.judge(&e.sums).stops)
     }
 
-    /// Whether a state that a peer sent, or that was stored, can be one of this job: as many evaluations
-    /// as its rounds have had, and the best one where it says.
+    /// Checks that a received or stored state has one sum per completed evaluation, and the best evaluation that those
+    /// sums imply.
     ///
     /// # Errors
-    /// What does not fit.
+    /// A description of the mismatch.
     pub fn check_evaluations(&self, state: &ModelState) -> Result<(), StateError> {
         let refuse = |text: &str| Err(StateError(text.to_owned()));
         let (rules, evaluations) = match (&self.rules, &state.evaluations) {
             (None, None) => return Ok(()),
             (Some(rules), Some(evaluations)) => (rules, evaluations),
-            (None, Some(_)) => return refuse("evaluations, in a job without any on the way"),
-            (Some(_), None) => return refuse("no evaluations, in a job that has them on the way"),
+            (None, Some(_)) => return refuse("evaluations, in a job without any during training"),
+            (Some(_), None) => return refuse("no evaluations, in a job that has them during training"),
         };
         let length = self.evaluation().map_or(0, |e| e.vector_len as usize);
         let due = self.schedule.evaluations_in(state.completed) as usize;
         if evaluations.sums.len() != due || evaluations.sums.iter().any(|s| s.len() != length) {
-            return refuse("another number of evaluations than its rounds have had");
+            return refuse("a number of evaluations that does not match its rounds");
         }
         let stopping = rules.judge(&evaluations.sums);
         let before = evaluations.sums.split_last().map_or(&[][..], |(_, before)| before);
@@ -145,7 +142,7 @@ impl Plan {
         }
         let best = stopping.best.filter(|_| rules.keep == Keep::Best);
         if evaluations.best.as_ref().map(|b| b.evaluation as usize) != best {
-            return refuse("another best evaluation than its sums give");
+            return refuse("a best evaluation that does not match its sums");
         }
         Ok(())
     }
@@ -166,7 +163,7 @@ impl Plan {
 }
 
 impl OperationPlan {
-    /// What the values of an evaluation's sum count.
+    /// Returns the binning scheme of an evaluation sum.
     #[must_use]
     pub fn bins(&self, spec: &JobSpec) -> Bins {
         Bins::of(spec, self.version)
@@ -180,7 +177,8 @@ impl OperationPlan {
     }
 }
 
-/// Whether that many persons are held out at least, if each has as many records as are used.
+/// Whether evaluation counts each person once. Enough persons must be held out even if each has the maximum number of
+/// records.
 pub(super) fn counts_once(job: &Outline<'_>) -> bool {
     let held_out = job.spec.evaluation.map_or(0.0, |e| e.holdout) * job.records as f64;
     job.version.counts_persons_once()
@@ -189,7 +187,7 @@ pub(super) fn counts_once(job: &Outline<'_>) -> bool {
         && held_out >= MANY * f64::from(job.spec.data.records_per_person())
 }
 
-/// What follows from the evaluations of a job that has them on the way.
+/// Builds the stopping and selection rules of a job with periodic evaluations.
 pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option<Rules> {
     let evaluation = spec.evaluation.filter(|e| e.every.is_some())?;
     let stopping = evaluation.stopping;

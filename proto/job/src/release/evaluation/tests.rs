@@ -1,5 +1,4 @@
-//! Evaluations on the way: what they cost in advance, that they end a job, and that nobody can claim
-//! others than the sums give.
+//! Tests of periodic evaluations: their reserved cost, early stopping, and rejection of forged histories.
 
 use crate::Job;
 use crate::evaluation::Keep;
@@ -12,7 +11,7 @@ use crate::spec::JobSpec;
 const EVERY: &str = "\n[evaluation]\nholdout = 0.25\nbins = 4\nevery = 4\nkeep = \"best\"\n\
     noise_multiplier = 10.0\n[evaluation.stopping]\nmetric = \"accuracy\"\npatience = 1\nmin_improvement = 0.01\n";
 
-/// The first version has as many bins as the job says.
+/// Manifest version 1 uses exactly the number of bins that the job specifies.
 fn first_version(text: &str) -> Job {
     Job::new(Manifest { version: 1, ..crate::plan::tests::manifest(text) }).unwrap()
 }
@@ -21,14 +20,14 @@ fn job(more: &str) -> Job {
     first_version(&format!("{}{more}", crate::plan::tests::JOB))
 }
 
-/// An evaluation's sum: 1000 records, so many right in a thousand.
+/// An evaluation sum with 1000 records, of which `right` are correct.
 fn sum(job: &Job, right: i64) -> Vec<i64> {
     let scale = job.plan().evaluation().unwrap().scale();
     let records = [right / 2, 0, 0, (1000 - right) / 2, (1000 - right) / 2, 0, 0, right / 2, 50];
     records.iter().map(|v| (*v as f64 * scale) as i64).collect()
 }
 
-/// Goes through the job with these evaluations, every training round moving the parameters.
+/// Runs the job with these evaluation results. Every training round changes the parameters.
 fn run(job: &Job, rights: &[i64]) -> ModelState {
     let (plan, mut state) = (job.plan(), job.initial_state());
     let mut rights = rights.iter();
@@ -56,7 +55,7 @@ fn every_evaluation_is_charged_in_advance() {
     assert_eq!((attempts(&once), attempts(&often)), (3, 9));
     let releases = |plan: &Plan| crate::plan::tests::charged(plan, "evaluation");
     assert_eq!((releases(&once), releases(&often)), (3, 9));
-    // Within the same target, what evaluations take is taken from training.
+    // For the same target epsilon, budget spent on evaluations is unavailable for training.
     let noise = |plan: &Plan| plan.main().release().unwrap().parameters.noise_multiplier;
     assert!(noise(&often) > noise(&once) && noise(&once) > noise(&without));
     assert!(often.epsilon().unwrap().unwrap().epsilon <= 2.0);

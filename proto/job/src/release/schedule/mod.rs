@@ -1,7 +1,6 @@
-//! Which round of a job computes what.
+//! The schedule that assigns an operation to each round.
 //!
-//! Fixed by the job before its first round. Whether a job stops earlier is not known here: a job that stops has gone
-//! through the first rounds of its schedule and no others.
+//! It is fixed before the first round. A job that stops early has run a prefix of its schedule.
 
 use serde::Serialize;
 
@@ -9,11 +8,12 @@ use crate::operation::Operation;
 use crate::serde_defaults::is_default;
 use crate::spec::JobSpec;
 
-/// The rounds after the last evaluation. Those behind the first run only if the model does not pass.
+/// The fairness rounds after the last evaluation. The second and third run only if the model does not pass.
 pub(crate) const CHECKS: [Operation; 3] =
     [Operation::Fairness, Operation::Direction, Operation::Attribution];
 
-/// The rounds of a job. Hashed where a job evaluates on the way, so what is added is left out of the JSON of older jobs.
+/// The rounds of a job. The schedule is hashed for jobs with periodic evaluations, so new fields must be omitted from
+/// the JSON of older jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Schedule {
     /// Whether a statistics round comes first.
@@ -24,16 +24,16 @@ pub struct Schedule {
     pub every: Option<u32>,
     /// Evaluation rounds.
     pub evaluations: u32,
-    /// Rounds of a job without a model: 1 for a question in SQL, and more for some analyses.
+    /// Rounds of a job without a model: 1 for a SQL query, and more for some analyses.
     #[serde(skip_serializing_if = "is_default")]
     pub queries: u32,
-    /// Rounds after the last evaluation that compare groups; fewer run where the model passes.
+    /// Number of fairness rounds after the last evaluation; fewer run if the model passes.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: u32,
 }
 
 impl Schedule {
-    /// Of a job. One that goes on from another's model has its normalisation from there, and no statistics round.
+    /// Derives a job's schedule. A job that continues another inherits its normalisation and has no statistics round.
     #[must_use]
     pub fn of(spec: &JobSpec, goes_on: bool) -> Self {
         let (training, every) = (spec.training.rounds, spec.evaluation.and_then(|e| e.every));
@@ -60,12 +60,12 @@ impl Schedule {
         self.before_checks() + self.checks
     }
 
-    /// Those up to the last evaluation.
+    /// Returns the number of rounds up to and including the last evaluation.
     fn before_checks(&self) -> u32 {
         u32::from(self.statistics) + self.training + self.evaluations + self.queries
     }
 
-    /// What a round (counted from 0) computes; `None` past the last.
+    /// Returns the operation of a round (counted from 0); `None` past the last.
     #[must_use]
     pub fn operation(&self, round: u32) -> Option<Operation> {
         if round >= self.rounds() {
@@ -86,7 +86,7 @@ impl Schedule {
         Some(if evaluates { Operation::Evaluation } else { Operation::Training })
     }
 
-    /// Evaluations among the first so many rounds.
+    /// Returns the number of evaluations among the first `rounds` rounds.
     #[must_use]
     pub fn evaluations_in(&self, rounds: u32) -> u32 {
         if rounds >= self.before_checks() {
@@ -96,7 +96,7 @@ impl Schedule {
         self.every.map_or(0, |every| past / every.saturating_add(1))
     }
 
-    /// Training rounds among the first so many rounds.
+    /// Returns the number of training rounds among the first `rounds` rounds.
     #[must_use]
     pub fn trained_in(&self, rounds: u32) -> u32 {
         let rounds = rounds.min(self.before_checks());
@@ -104,7 +104,7 @@ impl Schedule {
         past.saturating_sub(self.evaluations_in(rounds)).min(self.training)
     }
 
-    /// Rounds that compare groups among the first so many rounds.
+    /// Returns the number of fairness rounds among the first `rounds` rounds.
     #[must_use]
     pub fn checks_in(&self, rounds: u32) -> u32 {
         rounds.saturating_sub(self.before_checks()).min(self.checks)
@@ -119,7 +119,7 @@ impl Schedule {
         }
     }
 
-    /// Secure rounds up to the last of so many training rounds, it included.
+    /// Returns the number of rounds needed to complete `trained` training rounds.
     #[must_use]
     pub fn rounds_up_to(&self, trained: u32) -> u32 {
         let between = self.every.map_or(0, |every| trained.saturating_sub(1) / every.max(1));

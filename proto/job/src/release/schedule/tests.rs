@@ -1,4 +1,4 @@
-//! Which round computes what, counted round by round.
+//! Tests of the operation that the schedule assigns to each round.
 
 use proptest::prelude::*;
 
@@ -43,7 +43,7 @@ fn one_evaluation_has_all_its_attempts_and_several_share_the_spare_ones() {
 }
 
 proptest! {
-    /// Counting round by round says what the formulas say, and the last round measures.
+    /// Counting round by round agrees with the formulas, and the last round is an evaluation.
     #[test]
     fn counts_are_those_of_the_rounds(
         statistics in any::<bool>(),

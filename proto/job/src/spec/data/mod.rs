@@ -1,7 +1,7 @@
-//! The data part of a specification: how rows become a label, features and persons, and what these must agree on.
+//! The `[data]` section: how rows map to a label, features and persons.
 //!
-//! Everything that shapes an input is public and written here. Bounds, categories and classes that were computed from
-//! records are themselves a release, so such a job says so in `bounds_from`. Knows no file and no cell.
+//! Everything that shapes an input is public and stated here. Bounds, categories and classes computed from records
+//! reveal information themselves, so such a job declares that in `bounds_from`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,43 +14,43 @@ use super::text::TextSpec;
 use super::{FeatureSpec, LabelSpec, LabelValues, Mistakes, SpecError};
 use crate::serde_defaults::is_default;
 
-/// Longest name of a column and longest text of a cell that a job may list, bytes.
+/// Maximum length of a column name or listed value, in bytes.
 pub const MAX_TEXT: usize = 256;
 
-/// Most model inputs.
+/// Maximum number of model inputs.
 pub const MAX_INPUTS: usize = 160_000;
 
-/// Records of one person that are used, if the specification does not say.
+/// Default maximum number of records used per person.
 pub const DEFAULT_RECORDS_PER_PERSON: u32 = 16;
 
-/// Most records of one person that may be used: a person must fit into one microbatch.
+/// Upper limit of records per person, which must fit into one microbatch.
 pub const MAX_RECORDS_PER_PERSON: u32 = 256;
 
-/// What is said of a label that is not there.
-pub(super) const NO_LABEL: &str = "is missing: say what is to be learned";
+/// Error message for a missing label.
+pub(super) const NO_LABEL: &str = "is missing: specify the column to predict";
 
 /// How rows of an agency's table become a label and a feature vector.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DataSpec {
-    /// The label; left out in language models, which predict tokens, and where `model.target` says what is learned.
+    /// The label. Omit it for language models, which predict tokens, and if `model.target` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub label: LabelSpec,
     /// Features in order; none where rows are text.
     #[serde(default)]
     pub features: Vec<FeatureSpec>,
-    /// Where rows are text: the column and what its tokens are.
+    /// For text data: the column and its tokenizer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<TextSpec>,
-    /// Column whose cell says which person a row belongs to. Rows with the same text belong to one
-    /// person; a row with an empty cell is not used.
+    /// The person identifier column. Rows with the same value belong to one person; rows with an empty cell are
+    /// ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person_column: Option<String>,
-    /// Rows of one person that are used, the first in file order; 16 if left out.
+    /// Maximum rows used per person, the first in file order; 16 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_records_per_person: Option<u32>,
-    /// Columns that tell groups of people apart, for `[fairness]` and `[repair]`; at most 8. A cell that is none of the
-    /// values, or missing, is in the group "other", which is compared with none.
+    /// Up to 8 columns that define groups for `[fairness]` and `[repair]`. Unlisted and missing values form the group
+    /// "other", which is not compared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupSpec>,
     /// Where bounds, category values and classes come from. `simulate new` writes "table"; data stewards, the privacy statement
@@ -74,7 +74,7 @@ impl BoundsFrom {
     /// How the author of a job gets rid of the warning.
     pub const REMEDY: &str = "To remove this mark, replace them with public ones and delete data.bounds_from from the job.";
 
-    /// What epsilon does not cover, if anything.
+    /// Returns the warning about information that epsilon does not cover, if any.
     #[must_use]
     pub fn warning(self) -> Option<&'static str> {
         (self == Self::Table).then_some(tributary_dp::TABLE_BOUNDS_WARNING)
@@ -88,12 +88,12 @@ impl BoundsFrom {
 }
 
 impl DataSpec {
-    /// A table without persons.
+    /// Creates the specification of a table without a person column.
     pub fn new(label: LabelSpec, features: Vec<FeatureSpec>) -> Self {
         Self { label, features, ..Self::default() }
     }
 
-    /// What a model is fed with: it knows no groups.
+    /// Returns a copy without the groups, which are not model inputs.
     #[must_use]
     pub fn without_groups(&self) -> Self {
         Self { groups: Vec::new(), ..self.clone() }
@@ -103,14 +103,14 @@ impl DataSpec {
     /// the token that follows, or the mask token.
     pub fn input_width(&self) -> usize {
         if let Some(text) = &self.text {
-            // A classifier says nothing about the token that follows.
+            // A classifier needs no next token.
             return text.context as usize + usize::from(self.is_language_model());
         }
         self.features.iter().map(FeatureSpec::width).fold(0, usize::saturating_add)
     }
 
-    /// Number of logits: 1 for a binary label, a number or a count, otherwise the number of classes or of tokens; 0 where
-    /// numbers of the records themselves are learned, whose number the model knows.
+    /// Number of logits: 1 for a binary label, a number or a count, otherwise the number of classes or of tokens; 0 if
+    /// the targets are features, because the model then determines the width.
     pub fn output_width(&self) -> usize {
         match &self.label.values {
             LabelValues::Binary { .. } | LabelValues::Number { .. } | LabelValues::Count { .. } => {
@@ -123,7 +123,7 @@ impl DataSpec {
         }
     }
 
-    /// Whether rows are text whose own tokens are what is learned: the next one, or hidden ones.
+    /// Whether the data is unlabelled text, for next-token or masked-token prediction.
     pub fn is_language_model(&self) -> bool {
         self.text.is_some() && self.label.values == LabelValues::NextToken
     }
@@ -133,12 +133,12 @@ impl DataSpec {
         self.label.values != LabelValues::NextToken
     }
 
-    /// Whether rows are columns without a label, some of whose numbers are what is learned.
+    /// Whether the data is an unlabelled table whose features are the targets.
     pub fn learns_numbers(&self) -> bool {
         !self.has_label() && self.text.is_none() && !self.features.is_empty()
     }
 
-    /// Whether a model's answers are numbers, which come near and are never right.
+    /// Whether the model's predictions are numeric rather than classes.
     pub fn answers_are_numbers(&self) -> bool {
         self.learns_numbers() || self.label.is_number()
     }
@@ -149,19 +149,19 @@ impl DataSpec {
         self.standardised().count()
     }
 
-    /// These columns, in the order of the coordinates.
+    /// Returns the standardised columns, in coordinate order.
     pub fn standardised(&self) -> impl Iterator<Item = &str> {
         let features = self.features.iter().filter(|f| f.is_standardised()).map(FeatureSpec::name);
         features.chain(self.label.standardised())
     }
 
-    /// Most rows of one person that are used; what is above is left out.
+    /// Returns the maximum number of rows used per person.
     pub fn records_per_person(&self) -> u32 {
         self.max_records_per_person.unwrap_or(DEFAULT_RECORDS_PER_PERSON)
     }
 
-    /// Before any name is multiplied by a count: a column's name and a cell's text are short, and names
-    /// have no blanks around them, which reading a header takes off.
+    /// Checks the lengths of names and values before blocks are expanded. Names may not have surrounding white space,
+    /// because table headers are trimmed.
     fn check_texts(&self) -> Result<(), SpecError> {
         let short = |field: &str, text: &str| match text.len() {
             0..=MAX_TEXT => Ok(()),
@@ -258,7 +258,7 @@ impl DataSpec {
             (None, None) => Ok(()),
             (None, Some(_)) => Err(SpecError::new(
                 "data.max_records_per_person",
-                "has no meaning without person_column",
+                "requires person_column",
             )),
             (Some(column), _)
                 if *column == self.label.column

@@ -1,4 +1,4 @@
-//! Labels, features and persons: both forms, what is refused, and that old jobs keep their bytes.
+//! Tests of labels, features and persons: both syntaxes, validation errors, and unchanged serialisation of older jobs.
 
 use super::*;
 use tributary_ledger::canonical_json;
@@ -19,7 +19,7 @@ fn parse(text: &str) -> Result<DataSpec, String> {
     Ok(spec)
 }
 
-/// Whoever leaves out what a label is reads what to write.
+/// An incomplete label gets an error that shows what to write.
 #[test]
 fn numbers_counts_and_weights_are_labels_and_what_is_missing_is_told() {
     let labelled = |label: &str| {
@@ -50,7 +50,7 @@ fn numbers_counts_and_weights_are_labels_and_what_is_missing_is_told() {
     for (label, says) in [
         ("", "A number: label = { column = \"y\", min = 0, max = 250 }"),
         (", max = 4", "a number needs both of its public bounds"),
-        (", counts = true", "need the most that one record may have"),
+        (", counts = true", "need a maximum per record"),
         (", counts = true, min = 2, max = 4", "counts begin at 0"),
         (", min = 0, max = 4, exposure = \"days\"", "needs counts = true"),
         (", positive = \"1\", max = 4", "needs either positive"),
@@ -192,7 +192,7 @@ fn what_has_no_meaning_is_refused() {
     }
 }
 
-/// A long prefix times a large count would fill the memory of whoever only looks at the job.
+/// A long prefix times a large count would exhaust the memory of any party that validates the job.
 #[test]
 fn long_names_and_blanks_around_them_are_refused_before_anything_is_made_of_them() {
     let block = |prefix: &str| FeatureSpec::Block {
@@ -218,7 +218,7 @@ fn long_names_and_blanks_around_them_are_refused_before_anything_is_made_of_them
     assert!(DataSpec::new(classes, vec![block("p")]).validate().is_err());
 }
 
-/// Whether that is enough is the model's to say: see the tests of `family/graph`.
+/// The model family decides whether a label is required; see the tests of `family/graph`.
 #[test]
 fn columns_may_do_without_a_label() {
     let label = "label = { column = \"y\", positive = \"1\", negative = \"0\" }\n";
@@ -231,7 +231,7 @@ fn columns_may_do_without_a_label() {
     let (before, after) = job.split_once("label = ").unwrap();
     let without = format!("{before}{}", after.split_once('\n').unwrap().1);
     let error = crate::JobSpec::from_toml(&without).unwrap_err().to_string();
-    assert_eq!(error, "job specification: data.label: is missing: say what is to be learned");
+    assert_eq!(error, "job specification: data.label: is missing: specify the column to predict");
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn text_has_a_context_a_tokenizer_and_no_columns() {
     assert_eq!(parse(listed).unwrap().output_width(), 4);
     for (text, says) in [
         (listed.replace("ab\\n", "ab"), "a line feed must be among them"),
-        (listed.replace("ab\\n", "aab\\n"), "each character once"),
+        (listed.replace("ab\\n", "aab\\n"), "characters must be distinct"),
         (listed.replace("context = 8", "context = 7"), "between 8 and"),
         (listed.replace("context = 8", "context = 9000"), "between 8 and"),
         (format!("{listed}\nperson_column = \"t\""), "identifies persons"),

@@ -1,4 +1,4 @@
-//! The label of a row: its column, and what its cells may be.
+//! The label of a row: its column and its allowed values.
 
 pub(crate) mod need;
 mod weights;
@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 use self::written::LabelFields;
 use super::{SpecError, require};
 
-/// Most classes of a label.
+/// Maximum number of classes.
 pub const MAX_CLASSES: usize = 1000;
 
-/// Largest bound of a count. Up to here every whole number is one in f32, too.
+/// Maximum bound of a count. All integers up to it are exact in f32.
 const LARGEST_COUNT: f64 = 16_777_216.0;
 
-/// The label: its column and what its cells may be.
+/// The label's column and its allowed values.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "LabelFields", into = "LabelFields")]
 pub struct LabelSpec {
@@ -26,17 +26,16 @@ pub struct LabelSpec {
     pub column: String,
     /// The values.
     pub values: LabelValues,
-    /// Column that says how long a record was followed: a number from 0. The label then says whether
-    /// the event came at that time (positive) or had not come by then (negative). A row without it is
-    /// refused.
+    /// The follow-up time column, with non-negative numbers. The label then marks an event at that time (positive) or
+    /// censoring (negative). Rows without a duration are rejected.
     pub duration: Option<String>,
-    /// Of a count, the column that says how long, or how much, was counted: a number above 0. A row without it is refused.
+    /// For a count, the exposure column, with positive numbers. Rows without an exposure are rejected.
     pub exposure: Option<String>,
-    /// How much records of a class weigh in training, by the class's value; those that are not named weigh 1.
+    /// Training weights by class value. Unlisted classes have weight 1.
     pub class_weights: BTreeMap<String, f64>,
 }
 
-/// What a label's cells may be.
+/// The type and allowed values of a label.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub enum LabelValues {
     /// Two values; the model has one logit, trained with binary cross-entropy.
@@ -48,27 +47,26 @@ pub enum LabelValues {
     },
     /// One value per class, in the order of the logits, trained with softmax cross-entropy.
     Classes(Vec<String>),
-    /// A number; the model has one output, trained with the squared error. Cells beyond the bounds count as the bound.
+    /// A number; the model has one output, trained with the squared error. Cells beyond the bounds are clamped.
     Number {
         /// Public lower bound.
         min: f64,
         /// Public upper bound.
         max: f64,
     },
-    /// How often something happened: a whole number from 0. The model has one output, the logarithm of a rate, trained with
-    /// the likelihood of Poisson's distribution. Cells above the bound count as the bound.
+    /// A non-negative integer count. The model outputs a log rate, trained with the Poisson likelihood. Cells above the
+    /// bound are clamped.
     Count {
         /// Public upper bound.
         max: f64,
     },
-    /// No column: every token's label is the one that follows it, or a hidden token is its own. Where rows are columns, some
-    /// of their numbers are learned.
+    /// No label column. Text models predict the next or a masked token; tabular models predict some of their features.
     #[default]
     NextToken,
 }
 
 impl LabelSpec {
-    /// No label of its own: every token's is the next.
+    /// Creates the label for next-token prediction, which has no column.
     pub fn next_token() -> Self {
         Self::new(String::new(), LabelValues::NextToken)
     }
@@ -87,12 +85,12 @@ impl LabelSpec {
         Self::new(column, LabelValues::Binary { positive, negative })
     }
 
-    /// One value against every other one that is there.
+    /// A one-versus-rest binary label.
     pub fn against_the_rest(column: impl Into<String>, positive: impl Into<String>) -> Self {
         Self::new(column, LabelValues::Binary { positive: positive.into(), negative: None })
     }
 
-    /// A time to an event: `column` says whether it came, `duration` after how long.
+    /// A time-to-event label with the event indicator in `column` and the follow-up time in `duration`.
     pub fn time_to_event(
         column: impl Into<String>,
         positive: impl Into<String>,
@@ -116,18 +114,18 @@ impl LabelSpec {
         Self::new(column, LabelValues::Number { min, max })
     }
 
-    /// How often something happened, up to a public bound.
+    /// A count with a public upper bound.
     pub fn count(column: impl Into<String>, max: f64) -> Self {
         Self::new(column, LabelValues::Count { max })
     }
 
-    /// Whether it is a number or a count, and so no class.
+    /// Whether the label is a number or a count rather than a class.
     #[must_use]
     pub fn is_number(&self) -> bool {
         matches!(self.values, LabelValues::Number { .. } | LabelValues::Count { .. })
     }
 
-    /// The column that says how long, or how much, a record was watched: the duration or the exposure.
+    /// Returns the duration or exposure column, if any.
     #[must_use]
     pub fn column_beside(&self) -> Option<&String> {
         self.duration.as_ref().or(self.exposure.as_ref())
@@ -145,8 +143,8 @@ impl LabelSpec {
         own.into_iter().chain(&self.exposure).map(String::as_str)
     }
 
-    /// What is not there to be told apart, in words, where records have these classes alone; of two values 1 is the
-    /// positive one. Of times to an event nothing is missing if all have had it.
+    /// Describes the missing class if the data contains only one class (index 1 is the positive one). Time-to-event
+    /// data in which every record has an event is acceptable.
     pub fn lacks(&self, there: &BTreeSet<u32>) -> Option<String> {
         let only = there.first().copied().filter(|_| there.len() == 1)?;
         match (&self.values, only) {
@@ -156,11 +154,11 @@ impl LabelSpec {
                 Some(format!("no row is {negative:?}"))
             }
             (LabelValues::Binary { positive, negative: None }, _) => {
-                Some(format!("no row is anything but {positive:?}"))
+                Some(format!("every row is {positive:?}"))
             }
             (LabelValues::Classes(classes), only) => {
                 let only = classes.get(only as usize)?;
-                Some(format!("no row is anything but {only:?}"))
+                Some(format!("every row is {only:?}"))
             }
             (
                 LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken,
@@ -191,14 +189,14 @@ impl LabelSpec {
                 let is_range =
                     min.is_finite() && max.is_finite() && min < max && (max - min).is_finite();
                 let problem =
-                    "needs finite bounds with min < max, as wide as values can be expected";
+                    "needs finite bounds with min < max, wide enough for the expected values";
                 if is_range { Ok(()) } else { Err(SpecError::new("data.label", problem)) }
             }
             LabelValues::Count { max }
                 if !(1.0..=LARGEST_COUNT).contains(max) || max.fract() != 0.0 =>
             {
                 let problem =
-                    "the most that a record may count for: a whole number from 1 to 16,777,216";
+                    "the maximum count per record: a whole number from 1 to 16,777,216";
                 Err(SpecError::new("data.label.max", problem))
             }
             LabelValues::Count { .. } | LabelValues::Binary { .. } | LabelValues::NextToken => {
@@ -233,9 +231,9 @@ mod tests {
             (&yes_or_no, 0, "no row is \"yes\""),
             (&yes_or_no, 1, "no row is \"no\""),
             (&yes, 0, "no row is \"yes\""),
-            (&yes, 1, "no row is anything but \"yes\""),
+            (&yes, 1, "every row is \"yes\""),
             (&event, 0, "no row is \"yes\""),
-            (&classes, 1, "no row is anything but \"b\""),
+            (&classes, 1, "every row is \"b\""),
         ] {
             assert_eq!(lacks(label, &[there]).as_deref(), Some(expected));
             assert_eq!((lacks(label, &[0, 1]), lacks(label, &[])), (None, None));

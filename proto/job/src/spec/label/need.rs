@@ -1,10 +1,10 @@
-//! Which models need a label. Apart from `data.rs`, which the families read.
+//! Checks whether a model needs a label. This is separate from `data`, on which the families depend.
 
 use crate::spec::data::{DataSpec, NO_LABEL};
 use crate::spec::{ModelSpec, SpecError};
 
 impl DataSpec {
-    /// Whether a model can do without the label that is missing.
+    /// Checks that a job without a label has a model that needs none.
     pub(crate) fn check_label_for(&self, model: &ModelSpec) -> Result<(), SpecError> {
         if !self.learns_numbers() || model.family().learns_numbers() {
             return Ok(());

@@ -1,14 +1,14 @@
-//! How much records of each class weigh in training.
+//! Class weights for training.
 
 use super::{LabelSpec, LabelValues};
 use crate::spec::SpecError;
 
-/// Least ratio of two weights. Below it a class is as good as left out, and noise would hide it.
+/// Minimum ratio of two weights. A lighter class would be lost in the noise.
 const LEAST: f64 = 1e-4;
 
 impl LabelSpec {
-    /// The weight of each class, in the order of the model's answers (of two values first the negative one); the largest is 1.
-    /// Empty where all weigh the same.
+    /// Returns the weight of each class in the order of the model's outputs (negative first for binary labels); the
+    /// largest is 1. Empty if all weights are equal.
     #[must_use]
     pub fn weights(&self) -> Vec<f64> {
         if self.class_weights.is_empty() {
@@ -31,7 +31,7 @@ impl LabelSpec {
         weights.into_iter().map(|weight| weight / largest).collect()
     }
 
-    /// Weights are for classes that there are, positive, and not too far apart.
+    /// Checks that the weights name existing classes, are positive and are within the ratio limit.
     pub(super) fn check_weights(&self) -> Result<(), SpecError> {
         if self.class_weights.is_empty() {
             return Ok(());
@@ -54,7 +54,7 @@ impl LabelSpec {
         for (value, weight) in &self.class_weights {
             let value = value.trim();
             if !classes.contains(&value) {
-                let every_other = "; every other value weighs 1";
+                let every_other = "; every other value has weight 1";
                 let open = matches!(self.values, LabelValues::Binary { negative: None, .. });
                 let listed = if classes.len() > 8 {
                     "the classes".to_owned()
@@ -70,7 +70,7 @@ impl LabelSpec {
                 return refuse(format!("{value:?} is listed twice"));
             }
             if !(weight.is_finite() && *weight > 0.0) {
-                return refuse(format!("{value:?} weighs {weight}: a weight is a number above 0"));
+                return refuse(format!("{value:?} has weight {weight}: a weight must be above 0"));
             }
         }
         match self.weights().iter().any(|weight| *weight < LEAST) {
@@ -107,7 +107,7 @@ mod tests {
                 &[("si", 2.0)][..],
                 "\"si\" is not among the label's values, [\"yes\", \"no\"]",
             ),
-            (open, &[("no", 2.0)], "every other value weighs 1"),
+            (open, &[("no", 2.0)], "every other value has weight 1"),
             (binary.clone(), &[("yes", 0.0)], "above 0"),
             (binary.clone(), &[("yes", f64::NAN)], "above 0"),
             (binary, &[("yes", 1e5)], "10,000 times"),

@@ -1,4 +1,4 @@
-//! A label as a job file has it: which keys go together, and what to write where they do not.
+//! The job file syntax of a label, with errors that show the valid combinations of keys.
 
 use std::collections::BTreeMap;
 
@@ -8,48 +8,49 @@ use serde::{Deserialize, Serialize};
 use super::{LabelSpec, LabelValues};
 use crate::serde_defaults::is_default;
 
-/// A label as it is written: `positive`, with or without `negative`; or `classes`; or, of a number, `min` and `max`; or, of a
-/// count, `counts = true` and `max`.
+/// The label. A binary label has `positive` and optionally `negative`; a multiclass label `classes`; a number `min` and
+/// `max`; a count `counts = true` and `max`.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LabelFields {
-    /// Column of the label. A row whose cell is not one of the values, or no number where one is learned, is refused.
+    /// The label column. A row is rejected if its cell is not a listed value or, for a numeric label, not a number.
     column: String,
     /// Cell text of a positive example.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     positive: Option<String>,
-    /// Cell text of a negative example. Left out beside `positive`: every other value that is there.
+    /// Cell text of a negative example. By default, every non-missing value other than `positive`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     negative: Option<String>,
-    /// Or one value per class, in the order of the logits.
+    /// For a multiclass label: one value per class, in the order of the logits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     classes: Option<Vec<String>>,
-    /// Or, of a number (regression), its public lower bound, with `max`. What is beyond the bounds counts as the bound.
+    /// For a numeric label (regression): the public lower bound, given with `max`. Values outside the bounds are
+    /// clamped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     min: Option<f64>,
     /// Public upper bound of a number or a count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max: Option<f64>,
-    /// Whether the column says how often something happened: whole numbers from 0 to `max` (Poisson regression).
+    /// Whether the label is a count: whole numbers from 0 to `max` (Poisson regression).
     #[serde(default, skip_serializing_if = "is_default")]
     counts: bool,
-    /// Of a count, the column that says how long, or how much, was counted: a number above 0. Its logarithm is an offset, so
-    /// that the model learns a rate.
+    /// For a count: the exposure column, with the positive time or amount over which events were counted. Its logarithm
+    /// is an offset, so the model learns a rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exposure: Option<String>,
-    /// How much records of each class weigh in training, by the class's value, such as `{ yes = 5, no = 1 }`. What is not
-    /// named weighs 1. Only the ratios count: the largest weight becomes 1.
+    /// Training weights by class value, such as `{ yes = 5, no = 1 }`. Unlisted classes have weight 1. Only the ratios
+    /// matter: the largest weight is scaled to 1.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     class_weights: BTreeMap<String, f64>,
-    /// Of a time to an event, with `positive` and `negative`: the column that says how long a record
-    /// was followed, a number from 0. The label then says whether the event came at that time or had
-    /// not come by then. Learned by the model families `trees`, `cox` and `graph`, refused by others.
+    /// For a time to event, with `positive` and `negative`: the column with each record's non-negative follow-up time.
+    /// The label then marks an event at that time or censoring. Only the families `trees`, `cox` and `graph` support
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     duration: Option<String>,
 }
 
 impl LabelFields {
-    /// What the cells may be; an error says what goes together.
+    /// Determines the label type. Errors show the valid combinations of keys.
     fn values(&mut self) -> Result<LabelValues, String> {
         let Self { positive, negative, classes, min, max, counts, .. } = self;
         let is_number = min.is_some() || max.is_some() || *counts;
@@ -62,7 +63,7 @@ impl LabelFields {
                 (Some(min), Some(max), false) => Ok(LabelValues::Number { min, max }),
                 (None | Some(0.0), Some(max), true) => Ok(LabelValues::Count { max }),
                 (_, _, true) => Err(format!(
-                    "data.label: counts begin at 0 and need the most that one record may have: {}",
+                    "data.label: counts begin at 0 and need a maximum per record: {}",
                     written("counts = true, max = 40")
                 )),
                 _ => Err(format!(
@@ -93,7 +94,7 @@ impl TryFrom<LabelFields> for LabelSpec {
         let LabelFields { column, duration, exposure, class_weights, .. } = fields;
         if exposure.is_some() && !matches!(values, LabelValues::Count { .. }) {
             return Err(
-                "data.label.exposure: says how long something was counted, and needs counts = true"
+                "data.label.exposure: is the observation period of a count, and needs counts = true"
                     .into(),
             );
         }

@@ -1,7 +1,7 @@
-//! A job without a model: a question in SQL, which takes one secure round, or a statistical analysis, which may take several.
+//! Jobs without a model: a SQL query, which takes one round, or a statistical analysis, which may take several.
 //!
-//! Its data, model and training are nothing, and stand in no file. Whom it protects and with how much noise follows from
-//! the question. Knows no SQL.
+//! Their data, model and training sections are empty and not serialised. The privacy unit and noise come from the
+//! compiled query.
 
 use std::borrow::Cow;
 
@@ -17,18 +17,18 @@ use super::{
 use crate::query::QuerySpec;
 use crate::serde_defaults::is_default;
 
-/// What the names of questions begin with, before digits of a hash.
+/// Prefix of query job names, followed by digits of a hash.
 const PREFIX: &str = "query-";
 
 /// Hexadecimal digits of that hash.
 const DIGITS: usize = 12;
 
-/// Fewest agencies whose sum may be opened, where a question goes to so many: what the sample policy asks for.
+/// A query's minimum number of survivors, if it has that many agencies. The sample policy requires this value.
 pub const USUAL_SURVIVORS: u16 = 5;
 
 impl JobSpec {
-    /// The job that asks these agencies a question about their datasets of this name. It is called after what is asked
-    /// of whom; `delta` is that of its one release with every attempt.
+    /// Builds the job that runs a query on the agencies' dataset. Its name is derived from the query, dataset and
+    /// agencies. `delta` covers all attempts of its release.
     ///
     /// # Errors
     /// As [`JobSpec::validate`].
@@ -73,7 +73,8 @@ impl JobSpec {
         Ok(spec)
     }
 
-    /// The same question under a study, whose answers are its own: agencies have approved its purpose, and not another's.
+    /// Assigns the job to a study. A query gets a new name, so answers are not shared between studies with different
+    /// approved purposes.
     ///
     /// # Errors
     /// As [`JobSpec::validate`].
@@ -82,7 +83,7 @@ impl JobSpec {
         self.renamed()
     }
 
-    /// The same job in a project. A question's answers are the project's own.
+    /// Assigns the job to a project. A query gets a new name, so its answers stay in the project.
     ///
     /// # Errors
     /// As [`JobSpec::validate`].
@@ -103,7 +104,8 @@ impl JobSpec {
         name(query, &self.dataset, &self.agencies, (self.study.as_ref(), self.project.as_ref()))
     }
 
-    /// Whether a job is called like a question that it does not ask. Whoever asks the same finds an answer by its name.
+    /// Whether the job has the name of a different query. That matters because repeated queries look up stored answers
+    /// by name.
     #[must_use]
     pub fn has_name_of_another_question(&self) -> bool {
         let hash = self.name.strip_prefix(PREFIX).unwrap_or_default();
@@ -112,7 +114,7 @@ impl JobSpec {
         is_one && own.as_ref() != Some(&self.name)
     }
 
-    /// What it is for, in its author's words; of a question what it asks, whatever its author says of it.
+    /// Returns the author's description or, for a query, a generated one that the author cannot falsify.
     #[must_use]
     pub fn purpose(&self) -> Cow<'_, str> {
         match &self.query {
@@ -133,20 +135,20 @@ impl JobSpec {
         self.query.as_ref()?.analysis_shape(&self.agencies).ok().flatten()
     }
 
-    /// Describes the job's question or analysis in plain words. The list is empty for a job that trains a model.
+    /// Describes the job's query or analysis in plain words. The list is empty for a job that trains a model.
     #[must_use]
     pub fn describe_question(&self) -> Vec<String> {
         self.query.iter().flat_map(|query| query.describe(&self.agencies)).collect()
     }
 
-    /// The column that says whose a row is, if persons are told apart.
+    /// Returns the person identifier column, if any.
     #[must_use]
     pub fn person_column(&self) -> Option<&String> {
         let asked = self.query.as_ref().and_then(|query| query.person.as_ref());
         asked.map(|person| &person.column).or(self.data.person_column.as_ref())
     }
 
-    /// Checks that there is a question and nothing of a model.
+    /// Validates the query and checks that the job has no training sections.
     pub(super) fn validate_question(&self, query: &QuerySpec) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
         for (section, is_absent) in [
@@ -161,7 +163,7 @@ impl JobSpec {
             found.unless(
                 is_absent,
                 section,
-                "is for jobs that train a model, and this one asks a question",
+                "is for jobs that train a model, and this one is a query",
             );
         }
         let checked =
@@ -172,7 +174,7 @@ impl JobSpec {
             found.say("privacy.delta", "must be in (0, 0.01)");
         } else if self.privacy != privacy {
             let mode = privacy.mode.name();
-            let problem = format!("mode {mode:?} and delta: all else follows from the question");
+            let problem = format!("mode {mode:?} and delta: all else follows from the query");
             found.say("privacy", problem);
         }
         found.end()
@@ -180,7 +182,7 @@ impl JobSpec {
 }
 
 impl PrivacySpec {
-    /// That of a question. Numbers that it has no use for are those of mode `none`.
+    /// Derives a query's privacy section. Unused settings take their mode `none` values.
     fn of_question(query: &QuerySpec, delta: f64) -> Self {
         let mode = if query.is_exact_analysis() {
             PrivacyMode::None
@@ -203,8 +205,7 @@ impl PrivacySpec {
     }
 }
 
-/// What a question's job is called: the same where the same is asked of the same agencies, under the same study and
-/// in the same project.
+/// Derives a query job's name from the query, dataset, agencies, study and project.
 fn name(
     query: &QuerySpec,
     dataset: &str,
@@ -221,10 +222,10 @@ fn name(
     Ok(format!("{PREFIX}{}", hash.get(..DIGITS).unwrap_or(&hash)))
 }
 
-/// What is asked, as far as there is room for it.
+/// Describes the query, truncated to the maximum description length.
 fn description(query: &QuerySpec, agencies: &[String]) -> String {
     let mut lines = query.describe(agencies);
-    // The last one says what leaves.
+    // Drop the last line, which states what leaves an agency.
     lines.pop();
     let text = printable(&lines.join(" "));
     match text.chars().count() > MAX_DESCRIPTION_CHARS {

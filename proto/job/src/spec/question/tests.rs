@@ -1,4 +1,4 @@
-//! A question as a job: what stands in its files, and what it may not have beside it.
+//! Tests of query jobs: their serialised form and the sections that they may not have.
 
 use super::*;
 use crate::manifest::{Manifest, Start};
@@ -6,7 +6,7 @@ use crate::plan::tests::{JOB, manifest};
 use crate::query::Person;
 use crate::query::tests::{by_port, spec as query};
 
-/// As it would stand in a job file.
+/// A query in job file syntax.
 const ASKING: &str = r#"
 name = "query-by-hand"
 description = "How many rows there are."
@@ -110,5 +110,5 @@ fn only_manifests_from_version_five_on_have_questions() {
     let hash = "0".repeat(64);
     let start = Some(Start { job: hash.clone(), state_hash: hash });
     let error = Manifest { start, ..of(5) }.validate().unwrap_err().to_string();
-    assert!(error.contains("goes on from no other job"), "{error}");
+    assert!(error.contains("cannot continue another job"), "{error}");
 }

@@ -15,10 +15,10 @@ fn mistakes(text: &str) -> Vec<String> {
 #[test]
 fn an_unknown_word_names_the_nearest_known_one() {
     let text = JOB.replace("learning_rate", "learning_rat");
-    let field = "training.learning_rat: unknown field `learning_rat`, is `learning_rate` meant?";
+    let field = "training.learning_rat: unknown field `learning_rat`, did you mean `learning_rate`?";
     assert_eq!(mistakes(&text), [field]);
     let text = JOB.replace("\"mlp\"", "\"mlpp\"");
-    let family = "model.family: unknown variant `mlpp`, is `mlp` meant?";
+    let family = "model.family: unknown variant `mlpp`, did you mean `mlp`?";
     assert_eq!(mistakes(&text), [family]);
     let far = mistakes(&JOB.replace("rounds = 10", "rounds = 10\ncolour = 1"));
     assert!(far[0].contains("unknown field `colour`, there are `"), "{far:?}");
@@ -36,11 +36,11 @@ fn every_mistake_has_its_line_and_its_path() {
         .replace("min_survivors = 4", "min_survivors = -4");
     let found = mistakes(&text);
     for expected in [
-        "modl: unknown field `modl`, is `model` meant?",
+        "modl: unknown field `modl`, did you mean `model`?",
         "model.hidden.1: a float, where a whole number is expected",
         "dataset: missing field `dataset`",
-        "data.features.x.mn: unknown field `mn`, is `min` meant?",
-        "data.features.k.knd: unknown field `knd`, is `kind` meant?",
+        "data.features.x.mn: unknown field `mn`, did you mean `min`?",
+        "data.features.k.knd: unknown field `knd`, did you mean `kind`?",
         "privacy.delta: a string, where a number is expected",
         "secure_aggregation.min_survivors: -4: must be at least 0",
     ] {
@@ -62,7 +62,7 @@ fn both_spellings_are_one_field() {
     let british = JOB.replace("rounds = 10", "rounds = 10\noptimiser = \"adam\"");
     let american = british.replace("optimiser", "optimizer");
     assert_eq!(parse::<JobSpec>(&american).unwrap(), parse::<JobSpec>(&british).unwrap());
-    // Also where the rest of the file is wrong.
+    // This also holds when the rest of the file is invalid.
     assert_eq!(mistakes(&american.replace("[model]", "[modl]")).len(), 1);
     let both = british.replace("optimiser", "optimizer = \"adam\"\noptimiser");
     assert!(mistakes(&both)[0].starts_with("training.optimizer: is `optimiser`"));

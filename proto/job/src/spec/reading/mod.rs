@@ -1,6 +1,4 @@
-//! From the text of a job file to a specification, or to everything that is wrong with it.
-//!
-//! Knows no bounds: each part checks its own.
+//! Parses a job file into a specification, reporting all mistakes at once. Each section validates its own bounds.
 
 use serde::de::DeserializeOwned;
 
@@ -29,8 +27,7 @@ impl JobSpec {
     }
 }
 
-/// What is wrong with the parts of a file that can be read, besides the mistakes that keep it from being read
-/// as a whole.
+/// Adds the validation errors of the parseable sections to the errors that prevented parsing the whole file.
 fn further_mistakes(unread: tributary_settings::SettingsError) -> SpecError {
     let tributary_settings::SettingsError { mistakes, rest } = unread;
     let mut found = Mistakes::of(mistakes);
@@ -48,7 +45,7 @@ fn further_mistakes(unread: tributary_settings::SettingsError) -> SpecError {
                 data.validate().and_then(|()| fits())
             }),
             part(&rest, "model")
-                // Much of that of trees follows from the rest of the file.
+                // Tree settings cannot be validated alone, because their defaults depend on other sections.
                 .filter(|model: &ModelSpec| model.family().forest().is_none())
                 .map(|model| model.validate()),
             part(&rest, "training").map(|mut training: TrainingSpec| {

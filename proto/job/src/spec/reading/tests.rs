@@ -1,4 +1,4 @@
-//! A job file is told everything that is wrong with it at once, one line each.
+//! Tests that all mistakes in a job file are reported together, one per line.
 
 use super::*;
 use crate::plan::tests::JOB;
@@ -47,16 +47,16 @@ fn bounds_of_all_sections_are_said_together() {
 
 #[test]
 fn a_slip_hides_no_bound() {
-    // The field that is meant is looked at, too.
+    // The value of a misspelled field is validated too.
     let text =
         changed(&[("learning_rate = 0.5", "learning_rat = -1.0"), ("rounds = 10", "rounds = 0")]);
     let expected = [
-        "training.learning_rat: unknown field `learning_rat`, is `learning_rate` meant?",
+        "training.learning_rat: unknown field `learning_rat`, did you mean `learning_rate`?",
         "training.rounds: between 1 and 100,000",
         "training.learning_rate: must be finite and positive",
     ];
     assert_eq!(lines(&text), expected);
-    // Where a section cannot be read, the others are.
+    // If one section cannot be parsed, the others are still checked.
     let text = changed(&[("hidden = [4]\n", ""), ("rounds = 10", "rounds = 0")]);
     let expected =
         ["model.hidden: missing field `hidden`", "training.rounds: between 1 and 100,000"];

@@ -1,9 +1,8 @@
-//! What a job file may leave open: rounds, step, clip norm, sampling rate and the noise of measurements follow from epsilon,
-//! the records that agencies declare, and the model.
+//! Derived defaults. Rounds, optimiser, clip norm, sampling rate and measurement noise that a job file omits ("open"
+//! settings) are chosen from epsilon, the declared records and the model.
 //!
-//! A file is read before the counts are known. Until [`JobSpec::settle`] the job has the numbers that would follow from
-//! [`STAND_IN_RECORDS`], so that whoever looks at it meets a number and never a gap; manifests, and agencies with older
-//! software, never see anything else.
+//! A file is read before the record counts are known. Until [`JobSpec::settle`], the job holds the values for
+//! [`STAND_IN_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
 
 mod measurements;
 mod networks;
@@ -16,16 +15,16 @@ use crate::version::Version;
 use measurements::OpenNoise;
 use trees::OpenTreeSettings;
 
-/// Records of an agency while nobody has declared any.
+/// Assumed records per agency until the declared counts are known.
 pub const STAND_IN_RECORDS: u64 = 10_000;
 
 /// L2 bound in mode `none`: records that reach it are rare, and vectors are still rounded finely.
 pub(super) const CLIP_NORM: f64 = 10.0;
 
-/// Without noise, drawing records only makes gradients less exact.
+/// Without noise, sampling only makes gradients less accurate.
 pub(super) const SAMPLING_RATE: f64 = 1.0;
 
-/// What a job trains with where its file says nothing.
+/// The default hyperparameters of a job.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct UsualSettings {
     pub rounds: u32,
@@ -38,7 +37,7 @@ pub(super) struct UsualSettings {
 }
 
 impl UsualSettings {
-    /// Within all bounds: for looking at a section by itself.
+    /// Valid placeholder values, for validating one section alone.
     pub const STAND_IN: Self = Self {
         rounds: 1,
         learning_rate: 1.0,
@@ -50,12 +49,12 @@ impl UsualSettings {
     };
 }
 
-/// Settings that a job's file has left open.
+/// The settings that a job file omits and that get derived defaults.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OpenSettings {
     rounds: bool,
     learning_rate: bool,
-    /// Optimiser, momentum and last rate, where nothing at all is said of the step.
+    /// Optimiser, momentum and final learning rate, if the file sets no optimiser setting at all.
     step: bool,
     clip_norm: bool,
     sampling_rate: bool,
@@ -67,7 +66,7 @@ pub struct OpenSettings {
     before_thirteen: bool,
 }
 
-/// Jobs with the same numbers are the same, whoever chose these.
+/// Jobs with equal values are equal, whether those were explicit or defaults.
 impl PartialEq for OpenSettings {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -75,7 +74,7 @@ impl PartialEq for OpenSettings {
 }
 
 impl OpenSettings {
-    /// Of a file with this model that `lacks` some keys of its sections.
+    /// Finds the open settings. `lacks` reports whether the file omits a (section, key).
     pub(super) fn of(model: &ModelSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let said = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
         let forest = model.family().forest();
@@ -94,12 +93,12 @@ impl OpenSettings {
         }
     }
 
-    /// The same for a whole job, with the noise of its measurements.
+    /// Finds the open settings of a whole job, including measurement noise.
     pub(super) fn from_job(job: &JobSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
         Self { noise: OpenNoise::new(job, &lacks), ..Self::of(&job.model, &lacks) }
     }
 
-    /// Whether anything is still open.
+    /// Whether any default has yet to be derived.
     #[must_use]
     pub fn any(self) -> bool {
         let Self { rounds, learning_rate, step, clip_norm, sampling_rate, trees, .. } = self;
@@ -107,13 +106,13 @@ impl OpenSettings {
         training || trees.histogram_bins || self.noise.is_pending()
     }
 
-    /// Whether the learning rate is.
+    /// Whether the learning rate is open.
     #[must_use]
     pub fn learning_rate(self) -> bool {
         self.learning_rate
     }
 
-    /// Their names in a job file, by section.
+    /// Returns the open settings as (section, key).
     #[must_use]
     pub fn names(self) -> Vec<(&'static str, &'static str)> {
         let names = [
@@ -133,7 +132,7 @@ impl OpenSettings {
             .collect()
     }
 
-    /// Puts the usual numbers where a section has none.
+    /// Fills the open settings of the training section.
     pub(super) fn fill_training(self, training: &mut TrainingSpec, usual: &UsualSettings) {
         if self.rounds {
             training.rounds = usual.rounds;
@@ -148,7 +147,7 @@ impl OpenSettings {
         }
     }
 
-    /// The same for the section on privacy.
+    /// Fills the open settings of the privacy section.
     pub(super) fn fill_privacy(self, privacy: &mut PrivacySpec, usual: &UsualSettings) {
         if self.clip_norm {
             privacy.clip_norm = usual.clip_norm;
@@ -160,8 +159,8 @@ impl OpenSettings {
 }
 
 impl JobSpec {
-    /// Chooses what the job's file has left open, from the records that its agencies have declared, and says what was chosen.
-    /// What the file says stays as it is.
+    /// Chooses the open settings from the declared records and returns a description of the choices. Explicit settings
+    /// are unchanged.
     pub fn settle(&mut self, declared: &[u64]) -> Option<String> {
         self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
         let chosen = self.chosen();
@@ -169,7 +168,7 @@ impl JobSpec {
         chosen
     }
 
-    /// The job as a file that leaves open what this one does.
+    /// Serialises the job without its open settings.
     ///
     /// # Errors
     /// If it cannot be expressed in TOML.
@@ -181,7 +180,7 @@ impl JobSpec {
         }
         self.open.trees.leave_out(self, &mut file);
         self.open.noise.leave_out(&mut file);
-        // A 0 is not serialised, and would be open again.
+        // A 0 is not serialised, so it would be read back as unset.
         let was_named = self.open.clip_norm && !self.open.calibration_rounds;
         if let Some(training) = section(&mut file, "training").filter(|_| was_named) {
             training.entry("calibration_rounds").or_insert(0.into());
@@ -220,7 +219,7 @@ impl JobSpec {
         toml::to_string(self)
     }
 
-    /// The same job, settled.
+    /// Returns a copy with its defaults resolved.
     #[must_use]
     pub fn settled(&self, declared: &[u64]) -> Self {
         let mut job = self.clone();
@@ -228,7 +227,7 @@ impl JobSpec {
         job
     }
 
-    /// Rounds that somebody has chosen in the place of the file's.
+    /// Overrides the number of rounds and updates the defaults that depend on it.
     pub fn choose_rounds(&mut self, rounds: u32) {
         self.training.rounds = rounds;
         self.open.rounds = false;
@@ -239,7 +238,7 @@ impl JobSpec {
         self.open.noise.fill(self);
     }
 
-    /// Takes what this job's file has left open from the job that it became.
+    /// Copies the open settings from the resolved job that was run.
     pub fn take_open_from(&mut self, ran: &Self) {
         let (training, privacy) = (&ran.training, &ran.privacy);
         let chosen = UsualSettings {
@@ -260,7 +259,7 @@ impl JobSpec {
         self.open = OpenSettings::default();
     }
 
-    /// What is open, as a file would say it.
+    /// Describes the chosen defaults in job file syntax.
     fn chosen(&self) -> Option<String> {
         let (training, privacy) = (&self.training, &self.privacy);
         let value = |(_, name): (&str, &str)| match name {
@@ -279,7 +278,7 @@ impl JobSpec {
             "clip_norm" => Some(format!("clip_norm = {:?}", privacy.clip_norm)),
             _ => Some(format!("sampling_rate = {:?}", privacy.sampling_rate)),
         };
-        // Without noise those of privacy are the same for all.
+        // Without noise, the privacy defaults are constants and not worth listing.
         let tells =
             |(section, _): &(&str, &str)| *section == "training" || privacy.mode.is_private();
         let values: Vec<String> =
@@ -288,7 +287,7 @@ impl JobSpec {
         (!values.is_empty()).then(|| format!("{} {why}", values.join(", ")))
     }
 
-    /// Fills in what is open, for so many records, and leaves it open.
+    /// Fills in the open settings for this many records, but keeps them marked as open.
     pub(super) fn fill_open(&mut self, records: u64) {
         trees::fill_model(self, records);
         if self.open.any() {

@@ -1,68 +1,69 @@
-//! Rounds, step, clip norm and sampling rate of networks, from epsilon, the declared records and the number of classes.
+//! Default rounds, learning rate, clip norm and sampling rate for networks, from epsilon, the declared records and the
+//! number of classes.
 //!
-//! One number decides: how far the model may walk in all, rounds times learning rate. Clipped gradients are at most 1 long,
-//! and the noise of a round's mean has a standard deviation of about `sqrt(rounds) / (mu records)` in each weight, where mu is
-//! the job's privacy as that of one Gaussian mechanism. Over all rounds each weight gathers noise of
-//! `walk / (mu records)`: [`NOISE`] of it is as much as models of tables bear. Without privacy the same walk keeps a small
-//! table from being learned by heart.
+//! The key quantity is the total step length, rounds times learning rate. Clipped gradients have norm at most 1, and a
+//! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
+//! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
+//! up to [`NOISE`]. Without privacy, the same limit prevents overfitting on small tables.
 
 use super::measurements::concentrated_mu;
 use super::{CLIP_NORM, JobSpec, SAMPLING_RATE, UsualSettings};
 use crate::family::ModelSpec;
 use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 
-/// Noise that each weight may gather, as a standard deviation. Measured on tables of 5,000 to 50,000 records.
+/// Noise that each weight may accumulate, as a standard deviation. Measured on tables of 5,000 to 50,000 records.
 const NOISE: f64 = 0.15;
 
 /// Mean learning rate for which rounds are planned.
 const RATE: f64 = 4.0;
 
-/// Largest first learning rate with which networks still learn, as that of steps without momentum: with gradients of length 1,
-/// and with whole ones.
+/// Maximum initial learning rate without momentum, for clipped and for unclipped gradients.
 const MOST: (f64, f64) = (16.0, 4.0);
 
-/// The same of whole gradients with momentum: for two classes or numbers, and for several classes, which share a gradient.
+/// Maximum effective learning rate for unclipped gradients with momentum: for binary or numeric labels, and for
+/// multiclass labels, whose classes share a gradient.
 const MOST_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 
-/// Without noise networks go further with momentum, which also keeps large steps from swinging: with 12 species of rodents it
-/// is worth 0.03 of accuracy. Noise gathers in it, and loses small tables more than that.
+/// Momentum for training without noise, where it speeds convergence and damps oscillation (0.03 more accuracy on 12
+/// rodent species). With noise it accumulates the noise, which costs small tables more than it gains.
 const MOMENTUM: f32 = 0.9;
 
-/// Fewest rounds, and most: each takes agencies a fifth of a second or more.
+/// Minimum and maximum default rounds. Each takes at least a fifth of a second.
 const ROUNDS: (f64, f64) = (100.0, 400.0);
 
-/// The last learning rate as a part of the first. The noise of the last steps is what stays in the model.
+/// The final learning rate as a fraction of the first. The noise of the last steps remains in the model.
 const LAST: f64 = 0.1;
 
-/// Records of a batch from which on drawing them adds little to the noise.
+/// Batch size from which sampling error is small compared with the noise.
 const BATCH: f64 = 2000.0;
 
-/// How adapters on a pretrained model are trained. It has learned nearly everything, and each text costs as much as thousands
-/// of rows of a table.
+/// Default hyperparameters for adapters. The base model needs little further training, and one text costs as much
+/// compute as thousands of table rows.
 struct Adapters {
-    /// Texts of a round. Noise wants many.
+    /// Texts per round. Noise needs large batches.
     batch: f64,
-    /// How often each is read in all.
+    /// Expected passes over the data.
     passes: f64,
-    /// Fewest rounds.
+    /// Minimum number of rounds.
     rounds: f64,
     /// Adam's first learning rate.
     rate: f32,
     /// Adam's momentum.
     momentum: f32,
-    /// Clip norm where there is noise.
+    /// Clip norm in private modes.
     clip: f64,
 }
 
-/// To write texts: without noise, and with it. The clip norm is below next to all gradients: each counts alike then, whatever
-/// its length, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the number of steps limits
-/// the result more than the noise does, so batches are moderate and momentum is short (`accuracy.md` compares the settings).
+/// Defaults for text generation, without and with noise. The clip norm is below almost all gradient norms, so gradients
+/// are effectively normalised, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the
+/// number of steps limits the result more than the noise does, so batches are moderate and momentum is short
+/// (`accuracy.md` compares the settings).
 const WRITING: [Adapters; 2] = [
     Adapters { batch: 16.0, passes: 1.0, rounds: 20.0, rate: 3e-3, momentum: 0.9, clip: CLIP_NORM },
     Adapters { batch: 256.0, passes: 1.0, rounds: 24.0, rate: 1e-2, momentum: 0.5, clip: 0.05 },
 ];
 
-/// To tell labels.
+/// Defaults for classification, without and with noise.
 const LABELS: [Adapters; 2] = [
     Adapters {
         batch: 64.0,
@@ -75,22 +76,22 @@ const LABELS: [Adapters; 2] = [
     Adapters { batch: 512.0, passes: 10.0, rounds: 60.0, rate: 5e-3, momentum: 0.9, clip: 1.0 },
 ];
 
-/// To tell whether two texts belong together, which a base for search does already: more would be learned by heart.
+/// Defaults for text pairs. A retrieval base model already does this task, so longer training would overfit.
 const PAIRS: [Adapters; 2] = [
     Adapters { batch: 64.0, passes: 1.0, rounds: 40.0, rate: 2e-3, momentum: 0.9, clip: CLIP_NORM },
     Adapters { batch: 512.0, passes: 3.0, rounds: 20.0, rate: 2e-3, momentum: 0.9, clip: 0.05 },
 ];
 
-/// Most rounds of adapters.
+/// Maximum default rounds for adapters.
 const MAX_ADAPTER_ROUNDS: f64 = 200.0;
 
 /// First learning rate of adapters where steps are not adaptive.
 const PLAIN_RATE: f32 = 0.5;
 
-/// Of adaptive steps, which scale every weight's gradient themselves.
+/// Learning rate for adaptive optimisers, which scale each gradient themselves.
 const ADAPTIVE_RATE: f32 = 0.02;
 
-/// For a job over so many records.
+/// Returns the defaults for a job with this many records.
 pub(super) fn usual(job: &JobSpec, records: u64) -> UsualSettings {
     let (privacy, training) = (&job.privacy, &job.training);
     let records = (records as f64).max(1.0);
@@ -107,7 +108,7 @@ pub(super) fn usual(job: &JobSpec, records: u64) -> UsualSettings {
     }
     let mut usual = match &job.model {
         ModelSpec::Mlp(_) => of_tables(job, records),
-        // A regression on what the frozen model makes of a text.
+        // A head alone is a regression on frozen features.
         ModelSpec::Encoder(model) if model.trains_head_alone() => of_tables(job, records),
         ModelSpec::Graph(model) if model.trains_head_alone() => of_tables(job, records),
         ModelSpec::Transformers(model) if model.trains_head_alone() => of_tables(job, records),
@@ -164,7 +165,7 @@ fn of_tables(job: &JobSpec, records: f64) -> UsualSettings {
         false => {
             let (two, several) = MOST_WITH_MOMENTUM;
             let most = if classes(job) > 2.0 { several } else { two };
-            // How much further steps may go before they swing (Polyak 1964).
+            // Momentum widens the stable range of step sizes by this factor (Polyak 1964).
             most.min(MOST.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
         }
     };
@@ -199,7 +200,7 @@ fn of_adapters(job: &JobSpec, records: f64, [plain, noisy]: &[Adapters; 2]) -> U
     }
 }
 
-/// As the jobs that come with Tributary train the other families.
+/// Defaults for the other families, taken from the bundled example jobs.
 fn of_family(name: &str) -> UsualSettings {
     let adam = |rounds, rate: f32| UsualSettings {
         rounds,
@@ -225,22 +226,22 @@ fn of_family(name: &str) -> UsualSettings {
     }
 }
 
-/// The job's privacy as that of one Gaussian mechanism, at most 1.
+/// Returns the job's Gaussian privacy parameter mu, capped at 1.
 pub(super) fn mu(job: &JobSpec) -> f64 {
     let PrivacySpec { epsilon, delta, noise_multiplier, .. } = &job.privacy;
     let of_epsilon = |epsilon: f64| concentrated_mu(epsilon, *delta);
-    // Of so many rounds with a tenth of the records each.
+    // Assume the minimum number of rounds at a sampling rate of 0.1.
     let of_noise = |noise: f64| 0.1 * ROUNDS.0.sqrt() / noise;
     let mu = epsilon.map(of_epsilon).or(noise_multiplier.map(of_noise)).unwrap_or(1.0);
     let mu = if mu.is_finite() { mu.clamp(1e-3, 1.0) } else { 1.0 };
     match job.privacy.mode {
-        // Every agency adds the noise of all.
+        // Every agency adds the full noise.
         PrivacyMode::RecordLocal => mu / (job.agencies.len().max(1) as f64).sqrt(),
         _ => mu,
     }
 }
 
-/// What a gradient is shared by: each class has weights of its own.
+/// Returns the number of classes over whose weights a gradient is spread.
 fn classes(job: &JobSpec) -> f64 {
     match &job.data.label.values {
         LabelValues::Classes(classes) => classes.len().max(1) as f64,
@@ -248,7 +249,7 @@ fn classes(job: &JobSpec) -> f64 {
     }
 }
 
-/// With two digits, for whoever reads it.
+/// Rounds to two significant digits, for readability.
 fn short(value: f64) -> f64 {
     let text = format!("{value:.1e}");
     text.parse().unwrap_or(value)

@@ -1,4 +1,4 @@
-//! What a file leaves open is chosen from the declared counts, and what it says stays.
+//! Tests that omitted settings are derived from the declared records and that explicit ones are kept.
 
 use super::*;
 use crate::manifest::Manifest;
@@ -7,7 +7,7 @@ use crate::plan::tests::JOB;
 
 const PRIVACY: &str = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\n";
 
-/// The job without a section on training, and with a target alone.
+/// Returns the job with no `[training]` section and only a target epsilon.
 fn open() -> String {
     let (before, rest) = JOB.split_once("[training]").unwrap();
     let (_, thresholds) = rest.split_once("[secure_aggregation]").unwrap();
@@ -24,7 +24,7 @@ fn with(training: &str, privacy: &str) -> JobSpec {
 fn mode_epsilon_and_delta_are_enough() {
     let spec = JobSpec::from_toml(&open()).unwrap();
     assert!(spec.open.any());
-    // Whoever does not settle it meets numbers, too.
+    // The specification has valid values even before its defaults are derived.
     spec.validate().unwrap();
     let (few, many) = (spec.settled(&[300; 5]), spec.settled(&[20_000; 5]));
     assert!(!few.open.any() && few.training.rounds < many.training.rounds, "{few:?}");
@@ -46,7 +46,7 @@ fn what_is_given_stays_and_the_rest_fits_to_it() {
     assert!(rounds.training.learning_rate > all.training.learning_rate);
     let rate = chosen("learning_rate = 0.5", "clip_norm = 3.0\n");
     assert_eq!((rate.training.learning_rate, rate.privacy.clip_norm), (0.5, 3.0));
-    // Who names the rate alone gets the step that it always meant.
+    // Setting only the learning rate keeps its original meaning: a constant rate without momentum.
     assert_eq!((rate.training.final_learning_rate, rate.training.momentum), (None, 0.0));
     let momentum = chosen("momentum = 0.9", "sampling_rate = 0.25\n");
     assert_eq!((momentum.training.momentum, momentum.privacy.sampling_rate), (0.9, 0.25));
@@ -67,7 +67,7 @@ fn steps_have_momentum_where_no_noise_gathers_in_it() {
     };
     assert_eq!(step(&exact), (0.9, 1.0), "as a step of 10 without it");
     assert_eq!(step(&open()).0, 0.0);
-    // Who wants none gets steps that do not swing without it.
+    // With momentum disabled, the default steps are small enough not to oscillate.
     let plain = exact.replace("[privacy]", "[training]\nmomentum = 0.0\n[privacy]");
     assert_eq!(step(&plain), (0.0, 4.0));
 }

@@ -4,10 +4,10 @@ use super::networks::mu;
 use super::{JobSpec, ModelSpec, UsualSettings};
 use crate::family::trees::{self, Method, Trees};
 
-/// Information in a record: the second derivative of the loss, where one of four has a rarer outcome.
+/// Typical Fisher information per record: the loss curvature at a positive rate of one in four.
 const INFORMATION: f64 = 0.2;
 
-/// Most rounds of greedy trees that stop early.
+/// Maximum rounds of greedy trees with early stopping.
 const MAX_GREEDY_ROUNDS: u32 = 400;
 
 /// The settings of trees that a job's file has left out.
@@ -27,7 +27,7 @@ impl OpenTreeSettings {
     /// For a job with these trees, as its file has them. The file `lacks` some keys of its sections.
     pub(super) fn new(model: &Trees, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let (trees_per_round, candidates) = (model.trees_per_round == 0, model.candidates == 0);
-        // These settings mean something else to the newer methods, so a file that has them keeps the first.
+        // These settings mean something else to the newer methods, so a file that has them keeps method `random`.
         let is_untuned = trees_per_round && candidates && lacks("privacy", "clip_norm");
         let method = lacks("model", "method") && is_untuned;
         Self {
@@ -42,7 +42,7 @@ impl OpenTreeSettings {
         }
     }
 
-    /// Removes from a job's file what these settings leave open, and what follows from the rest.
+    /// Removes the unset and the derived settings from a job file.
     pub(super) fn leave_out(self, job: &JobSpec, file: &mut toml::Table) {
         let Some(trees) = job.model.family().forest() else { return };
         // While the method is open, so is the number of trees in a round, and an equal product is a coincidence.
@@ -62,7 +62,7 @@ impl OpenTreeSettings {
                 section.remove(key);
             }
         }
-        // The first method is not serialised, and would be open again.
+        // Method `random` is not serialised, and would be open again.
         let was_named =
             !self.method && self.trees_per_round && self.candidates && job.open.clip_norm;
         if let Some(model) = super::section(file, "model").filter(|_| was_named) {
@@ -70,7 +70,7 @@ impl OpenTreeSettings {
         }
     }
 
-    /// Takes the open settings from the job that this one became.
+    /// Copies the open settings from the resolved job that was run.
     pub(super) fn take_from(self, job: &mut JobSpec, ran: &JobSpec) {
         let (ModelSpec::Trees(trees), ModelSpec::Trees(chosen)) = (&mut job.model, &ran.model)
         else {
@@ -108,7 +108,7 @@ impl OpenTreeSettings {
     }
 }
 
-/// Chooses what a job with trees leaves open in its model's section, and its rounds, for so many records.
+/// Chooses the open model settings and rounds of a tree job with this many records.
 pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     let open = job.open.trees;
     let method = match job.privacy.mode.is_private() {
@@ -128,7 +128,7 @@ pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     trees::fill(job, records);
 }
 
-/// For a job over so many records whose model's section is filled in. Every record is in every round.
+/// Returns the training defaults of a job whose model section is complete. Every round uses all records.
 pub(super) fn usual(job: &JobSpec, trees: &Trees, records: u64) -> UsualSettings {
     let rounds = job.training.rounds;
     let learning_rate = match trees.method {
@@ -151,7 +151,7 @@ fn greedy_learning_rate(job: &JobSpec, records: u64) -> f32 {
     (40.0 / job.training.rounds.max(1) as f32).clamp(by_size, 2.5)
 }
 
-/// Rounds of a job over so many records. Those of large tables have more to tell, in standard deviations of the noise.
+/// Returns the default number of rounds. Large tables have a higher signal-to-noise ratio and benefit from more.
 fn rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
     let information = INFORMATION * records as f64;
     match method {

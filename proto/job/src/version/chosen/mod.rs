@@ -1,4 +1,4 @@
-//! Which version of the manifest a job gets: by what it has, what its agencies know, and whether their counts fit.
+//! Chooses a job's manifest version from its features, its agencies' software and the size of their counts.
 
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
@@ -6,14 +6,14 @@ use crate::spec::{JobSpec, ModelSpec, TextSpec};
 use crate::version::{Version, has_parts, has_target, needs};
 
 impl Version {
-    /// The version that a job gets whose agencies have declared so many records, where every agency knows it: later ones
-    /// change nothing for such a job.
+    /// Returns the version for a job if all agencies run the newest software. Later versions would change nothing for
+    /// it.
     #[must_use]
     pub fn newest_for(spec: &JobSpec, declared: &[u64], goes_on: bool) -> Self {
         Self::known_for(spec, declared, goes_on, Self::NEWEST.number())
     }
 
-    /// The version that it gets where every agency knows them up to `known`. Those between are for other jobs.
+    /// Returns the version for a job if all agencies support versions up to `known`.
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], goes_on: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
@@ -47,24 +47,23 @@ impl Version {
         Some(Self::WITH_ROOM).filter(is_known).filter(|_| needs_room()).unwrap_or(usual)
     }
 
-    /// Whether a job whose agencies have declared so many records has to wait until all of them know
-    /// [`Self::WITH_ROOM`]: before, counts would be cut off that decide what its model learns, or whether it may leave.
-    /// Where only figures would be wrong, a job runs all the same, and that is said.
+    /// Whether a job must wait until all agencies support [`Self::WITH_ROOM`], because clamped counts would corrupt its
+    /// model or fairness verdict. If only reported metrics would be wrong, the job runs with a warning.
     #[must_use]
     pub fn needs_room(spec: &JobSpec, declared: &[u64], goes_on: bool) -> bool {
         misleads(spec, declared, Self::usual_for(spec, goes_on), goes_on)
     }
 }
 
-/// Whether counts of a job may be cut off in this version, which is one without [`Version::makes_room`].
+/// Whether a job's counts may be clamped under a version without [`Version::makes_room`].
 fn lacks_room(spec: &JobSpec, declared: &[u64], version: Version, goes_on: bool) -> bool {
     !without_room(spec, declared, version, goes_on).is_empty()
 }
 
-/// Whether those are counts that decide what the model learns from its columns, or whether it may leave.
+/// Whether clamping would affect feature standardisation or the fairness verdict.
 ///
-/// A complete column is counted as often as there are records. If that is cut off and the sum of its values is not, the
-/// column comes out shifted by many times its spread.
+/// A column without missing values has a count equal to the number of records. If that count is clamped and the sum is
+/// not, the mean is off by many standard deviations.
 fn misleads(spec: &JobSpec, declared: &[u64], version: Version, goes_on: bool) -> bool {
     without_room(spec, declared, version, goes_on).iter().any(|kind| kind.decides())
 }

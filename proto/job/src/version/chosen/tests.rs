@@ -1,4 +1,4 @@
-//! What agencies count fits from version 9 on, and is told where it did not before.
+//! Tests that counts fit from version 9, and that clamping under earlier versions is reported.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,7 @@ fn job(mode: PrivacyMode, agencies: usize) -> JobSpec {
         JobSpec::from_toml(&crate::fairness::tests::text("attribution = true\n")).unwrap();
     spec.agencies = (0..agencies).map(|i| format!("a{i}")).collect();
     let secure = &mut spec.secure_aggregation;
-    // What rosters of all sizes have a graph for.
+    // Thresholds for which a graph exists at every roster size.
     (secure.corrupt_fraction, secure.dropout_fraction, secure.min_survivors) = (0.1, 0.1, 3);
     (spec.privacy.mode, spec.privacy.noise_multiplier) = (mode, Some(1.0));
     if mode == PrivacyMode::Person {
@@ -22,13 +22,13 @@ fn job(mode: PrivacyMode, agencies: usize) -> JobSpec {
     spec
 }
 
-/// Its plan if each agency has declared as many records.
+/// Returns the job's plan when every agency declares `records` records.
 fn plan(spec: &JobSpec, records: u64, version: Version) -> Plan {
     let declared = vec![records; spec.agencies.len()];
     Plan::derive(spec, &declared, version, false, [0; 32]).unwrap()
 }
 
-/// How much of their number an agency's records can add to one value.
+/// The most that an agency can add to one value, as a fraction of its record count.
 const SHARES: [(Operation, f64); 5] = [
     (Operation::Statistics, 1.0),
     (Operation::Evaluation, 0.2),
@@ -37,7 +37,7 @@ const SHARES: [(Operation, f64); 5] = [
     (Operation::Attribution, 0.8),
 ];
 
-/// What is said of a round to whose first value every agency adds as much as it can, or nothing.
+/// The warning for a round in which every agency adds either the maximum or zero to the first coordinate.
 fn said(operation: &OperationPlan, agencies: usize, is_full: bool) -> Option<String> {
     let mut sum = vec![0; operation.vector_len as usize];
     sum[0] = if is_full { agencies as i64 * operation.clamp() } else { 0 };
@@ -66,7 +66,7 @@ fn before_version_9_counts_without_room_are_told_and_others_are_not() {
     assert_eq!([100_000, 1_000_000].map(newest), [Version::FRESH, Version::WITH_ROOM]);
 }
 
-/// An agency is one unit, or nothing is hidden and the scale goes by all that there is: both had room before.
+/// Modes `silo` and `none` always had enough headroom.
 #[test]
 fn jobs_that_protect_agencies_or_nothing_need_no_other_version() {
     let records = MAX_RECORDS_PER_NODE;
@@ -83,7 +83,7 @@ fn jobs_that_protect_agencies_or_nothing_need_no_other_version() {
     }
 }
 
-/// What decides about a model has to be right. A job that goes on from another has its means from there.
+/// Counts that determine a model must be exact. A continued job inherits its means.
 #[test]
 fn a_job_needs_room_where_its_model_or_the_verdict_on_it_would_be_wrong() {
     let needs = |text: &str, records, goes_on| {
@@ -124,7 +124,7 @@ fn all_rows_of_a_question_count_also_where_a_person_has_several() {
 }
 
 proptest! {
-    /// A sample six deviations above its mean, all of it in one value, is left as it is.
+    /// A sample six standard deviations above its mean size is not clamped, even if it all falls into one value.
     #[test]
     fn from_version_9_on_everything_fits(
         agencies in 3_usize..=2000, log_records in 3.0..8.0_f64, persons in any::<bool>(),

@@ -1,4 +1,4 @@
-//! The verdict in words, and each line of the gate with its groups and figures.
+//! Text for the verdict and for each criterion of the fairness gate.
 
 use std::fmt;
 
@@ -8,19 +8,20 @@ use tributary_job::spec::printable;
 
 use super::Fairness;
 
-/// A line of the gate in words. Names are somebody else's text: here they neither end a line nor steer a terminal.
+/// One gate criterion as text. Group names are untrusted, so line breaks and terminal control characters are
+/// neutralised.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// Whether it holds.
+    /// The verdict for this criterion.
     pub verdict: Verdict,
-    /// What is compared, the two groups that decide, how far they are apart and how far they may be.
+    /// The metric, the two extreme groups, their gap and the allowed gap.
     pub text: String,
-    /// What would decide it, where nobody can tell.
+    /// Advice for resolving an inconclusive verdict.
     pub remedy: Option<String>,
 }
 
 impl Fairness {
-    /// What is known, in a sentence without its full stop.
+    /// Returns the verdict as a sentence without a full stop.
     #[must_use]
     pub fn in_a_sentence(&self) -> &'static str {
         match self.verdict() {
@@ -33,7 +34,7 @@ impl Fairness {
         }
     }
 
-    /// What a pass is worth after others have been tried; `None` if there were none.
+    /// Returns a multiple-testing warning; `None` if there were no earlier jobs.
     #[must_use]
     pub fn about_earlier(&self) -> Option<String> {
         let jobs = match self.earlier {
@@ -47,7 +48,7 @@ impl Fairness {
         ))
     }
 
-    /// Every line of the gate, as in the job.
+    /// Describes each gate criterion, in the job's order.
     #[must_use]
     pub fn lines(&self) -> Vec<Line> {
         let of = |checked: &Checked| {
@@ -87,7 +88,7 @@ impl fmt::Display for Line {
     }
 }
 
-/// A verdict as it is in JSON.
+/// Returns a verdict's JSON name.
 pub(super) fn in_a_word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Pass => "pass",
@@ -96,7 +97,7 @@ pub(super) fn in_a_word(verdict: Verdict) -> &'static str {
     }
 }
 
-/// A metric as people say it.
+/// Returns a metric's display name.
 pub(super) fn in_words(metric: Metric) -> String {
     metric.name().replace('_', " ")
 }

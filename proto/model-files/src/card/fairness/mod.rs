@@ -1,8 +1,7 @@
-//! Whether a model treats groups of people as its job asks: the verdict, figures of each group, whose data widened a gap,
-//! and who let the model out all the same.
+//! A model's fairness results: the gate's verdict, per-group metrics, attribution to agencies and any waiver.
 //!
-//! A waiver and the number of tries are stated by the aggregator, and all that is said of them is said here. The rest follows
-//! from the certified sums that the job's state carries. Knows no store, and nobody's role.
+//! The aggregator supplies the waiver and the number of earlier jobs; this module holds all text about them. Everything
+//! else is derived from the certified sums in the job's state. Storage and authorisation are left to callers.
 
 mod lines;
 mod section;
@@ -19,55 +18,55 @@ use tributary_render::{Text, literal};
 
 pub use lines::Line;
 
-/// What a job that compares groups of people has found out.
+/// The results of a job's fairness evaluation.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fairness {
-    /// Verdict and figures; absent if the job ended before its groups were compared.
+    /// Verdict and metrics; absent if the job ended before its fairness round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked: Option<Checked>,
-    /// Predicted probability from which a record counts as chosen.
+    /// Probability from which a record is predicted positive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub threshold: Option<f64>,
-    /// Whose data widened the gap; absent where the job does not ask, or nothing follows. Names agencies, and so no card
-    /// has it.
+    /// Each agency's estimated effect on the gap; absent if not requested or not computable. Never included in a model
+    /// card, because it names agencies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attribution: Option<Attribution>,
-    /// Who let the model out though it did not pass; absent if nobody did.
+    /// The waiver for a model that did not pass, if one was granted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiver: Option<Waiver>,
-    /// Of a model that passes: jobs before it at the aggregator that were to compare groups for the same label of the same
-    /// dataset.
+    /// For a model that passes, the number of earlier jobs at the aggregator with a fairness gate on the same dataset
+    /// and label.
     #[serde(default, skip_serializing_if = "super::is_zero")]
     pub earlier: u32,
 }
 
-/// Somebody's decision that a model may leave though it did not pass.
+/// An operator's decision to release a model that did not pass the fairness gate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Waiver {
-    /// Role and name; of somebody on the aggregator's own machine `local` and the user there.
+    /// Role and name of the operator; for a command on the aggregator's host, `local` and the system user.
     pub by: String,
-    /// When, RFC 3339.
+    /// Timestamp in RFC 3339 format.
     pub at: String,
-    /// Why.
+    /// The operator's justification.
     pub reason: String,
 }
 
 impl Fairness {
-    /// Of a state of a job; `None` if that compares no groups.
+    /// Derives the results from a job's state; `None` if the job compares no groups.
     #[must_use]
     pub fn of(job: &Job, state: &ModelState) -> Option<Self> {
         Some(Self { attribution: job.attribution(state), ..Self::of_card(job, state)? })
     }
 
-    /// The same without what names agencies.
+    /// Derives the results without the attribution, which names agencies.
     pub(super) fn of_card(job: &Job, state: &ModelState) -> Option<Self> {
         let threshold = Some(job.spec().fairness.as_ref()?.threshold);
         Some(Self { checked: job.fairness(state), threshold, ..Self::default() })
     }
 
-    /// Of all lines of the gate together; `None` if groups were never compared.
+    /// The verdict over all gate criteria; `None` if groups were never compared.
     #[must_use]
     pub fn verdict(&self) -> Option<Verdict> {
         self.checked.as_ref().map(|checked| checked.verdict)
@@ -79,18 +78,18 @@ impl Fairness {
         self.verdict() == Some(Verdict::Pass)
     }
 
-    /// Whether the model may leave its aggregator.
+    /// Whether the aggregator may release the model: it passed or has a waiver.
     #[must_use]
     pub fn may_leave(&self) -> bool {
         self.passes() || self.waiver.is_some()
     }
 
-    /// The same with what no sum shows taken from `stated`.
+    /// Copies the waiver and the number of earlier jobs, which the sums do not determine, from `stated`.
     pub(super) fn with_stated(self, stated: Self) -> Self {
         Self { waiver: stated.waiver, earlier: stated.earlier, ..self }
     }
 
-    /// What no sum shows, in sentences; `has_left`: for whoever has the model.
+    /// Describes the waiver and earlier jobs. `is_released` selects the wording for readers who already have the model.
     fn stated(&self, has_left: bool) -> impl Iterator<Item = Text> {
         let leaves = if has_left { "It left" } else { "The model may leave" };
         let waiver = self.waiver.as_ref().map(|waiver| literal(&waiver.to_string()));
@@ -98,14 +97,14 @@ impl Fairness {
         waiver.map(Text::marked).into_iter().chain(self.about_earlier().map(Text::from))
     }
 
-    /// The verdict, and why the model left in spite of it.
+    /// Returns the verdict and any waiver as one line.
     #[must_use]
     pub fn in_a_line(&self) -> String {
         let waiver = self.waiver.as_ref().map(|waiver| format!("; {waiver}"));
         format!("{}{}", self.in_a_sentence(), waiver.unwrap_or_default())
     }
 
-    /// The same in a few words, of JSON in which newer software may say more than this one knows.
+    /// Returns a short form of the verdict and waiver. Takes raw JSON so that fields from newer versions are tolerated.
     #[must_use]
     pub fn in_short(json: &Value) -> String {
         let text = |place: &str| json.pointer(place).and_then(Value::as_str);
@@ -114,7 +113,7 @@ impl Fairness {
         format!("{verdict}{}", waiver.unwrap_or_default())
     }
 
-    /// What was done about the verdict, for a bill of materials.
+    /// Returns the mitigation text for the bill of materials.
     pub(crate) fn mitigation(&self) -> String {
         match &self.waiver {
             Some(waiver) => format!("The model left all the same: {waiver}"),
@@ -122,7 +121,7 @@ impl Fairness {
         }
     }
 
-    /// What whoever has verified a card must not take for proven; `None` if its model passes by itself.
+    /// Returns a caveat on claims that verification cannot prove; `None` if the model passed without a waiver.
     #[must_use]
     pub fn not_checked(&self) -> Option<String> {
         match &self.waiver {
@@ -139,7 +138,7 @@ impl Fairness {
 }
 
 impl Waiver {
-    /// The day, `YYYY-MM-DD`.
+    /// Returns the date, `YYYY-MM-DD`.
     #[must_use]
     pub fn day(&self) -> &str {
         self.at.get(..10).unwrap_or(&self.at)

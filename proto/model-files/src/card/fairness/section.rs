@@ -1,4 +1,4 @@
-//! What is known of groups, for people: on a card, at a terminal, and on the page of a job, a model or a report.
+//! Renders fairness results for model cards, terminals, portal pages and reports.
 
 use std::fmt;
 
@@ -12,12 +12,12 @@ use super::lines::in_a_word;
 use super::{Fairness, Line};
 
 impl Fairness {
-    /// What a card says: no verdict is marked there, since cards on file are compared with their text.
+    /// Returns the model card's section. Verdicts are not emphasised, because stored cards are compared with this text.
     pub(in crate::card) fn on_card(&self) -> Section {
         self.groups_with(true, str::to_owned)
     }
 
-    /// All that is known, also what names agencies.
+    /// Returns all sections, including the attribution, which names agencies.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
         let groups = self.groups_with(false, |word| format!("**{word}**"));
@@ -54,7 +54,7 @@ impl fmt::Display for Fairness {
     }
 }
 
-/// What each line of the gate compares, as bars; what several compare once.
+/// Draws one bar chart per distinct metric and group column in the gate.
 fn drawings(checked: &Checked) -> Vec<(String, String)> {
     let mut drawn: Vec<(String, String)> = Vec::new();
     for GateSpec { metric, by, .. } in checked.lines.iter().map(|line| &line.line) {

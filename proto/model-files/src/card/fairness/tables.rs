@@ -1,4 +1,4 @@
-//! Figures by group, and what is said of each agency, as tables that terminals, pages and cards show alike.
+//! Tables of per-group metrics and per-agency attribution, shared by terminals, pages and model cards.
 
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::{AgencyPart, Attribution, GroupFigure, GroupFigures, Metric, OTHER};
@@ -9,17 +9,17 @@ use super::Fairness;
 use super::lines::in_words;
 use crate::card::text::within;
 
-/// In the place of a figure that cannot be told from noise.
+/// Placeholder for a metric that is indistinguishable from noise.
 const UNKNOWN: &str = "-";
 
 impl Fairness {
-    /// Figures of every group with their 95 % intervals, a table for each column of groups.
+    /// Returns one table per group column, with each group's metrics and 95 % intervals.
     pub(super) fn groups(&self) -> Vec<Table> {
         let figures = self.checked.as_ref().map(|checked| &checked.figures[..]);
         figures.unwrap_or_default().iter().map(of_groups).collect()
     }
 
-    /// What lines and figures are about, and what nobody can conclude from them.
+    /// Explains the group metrics and their limitations.
     pub(super) fn about_groups(&self) -> Option<String> {
         self.checked.as_ref()?;
         let chosen = self.threshold.map(|threshold| {
@@ -37,12 +37,12 @@ impl Fairness {
         ))
     }
 
-    /// What is said of each agency's data.
+    /// Returns the attribution table.
     pub(super) fn agencies(&self) -> Option<Table> {
         self.attribution.as_ref().map(of_agencies)
     }
 
-    /// What the table of agencies is about, and what it cannot say.
+    /// Explains the attribution table and its limitations.
     pub(super) fn about_agencies(&self) -> Option<[String; 2]> {
         let Attribution { groups: [high, low], label, is_ranked_only, .. } =
             self.attribution.as_ref()?;
@@ -82,7 +82,7 @@ fn of_groups(figures: &GroupFigures) -> Table {
         let own = [group.name.clone(), format!("{:.0}", group.records)];
         own.into_iter().chain(Metric::ALL.map(figure)).collect::<Vec<String>>()
     };
-    // Where the job names all groups, nothing but noise is in the last one.
+    // If the job lists all groups, the catch-all group contains only noise.
     let is_told = |group: &&GroupFigure| group.name != OTHER || !group.figures.is_empty();
     let headings = [figures.column.clone(), "records".to_owned()].into_iter().chain(names);
     Table::of_numbers(format!("Figures by {}", figures.column), headings)
@@ -113,7 +113,7 @@ fn of_agencies(attribution: &Attribution) -> Table {
     Table::of_numbers("Whose data widened the gap", headings).rows(agencies.iter().map(row))
 }
 
-/// The places that an agency may have among all: its interval leaves open which of those that it overlaps comes before.
+/// Formats an agency's range of possible ranks; agencies with overlapping intervals cannot be ordered.
 fn place(own: &Interval, agencies: &[AgencyPart]) -> String {
     let all = || agencies.iter().filter_map(|part| part.change);
     let first = 1 + all().filter(|other| other.high < own.low).count();

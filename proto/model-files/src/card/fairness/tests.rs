@@ -1,4 +1,4 @@
-//! What is said of groups, in each verdict, for terminals and on cards.
+//! Tests of the fairness text for each verdict, in terminals and on model cards.
 
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::{AgencyPart, Cells};
@@ -7,12 +7,12 @@ use super::*;
 use crate::ModelCard;
 use crate::card::tests::{JOB, manifest};
 
-/// The job of the cards' tests, in which women and men must be found alike.
+/// The card tests' job with a fairness gate that compares women and men.
 fn job() -> Job {
     job_of("female", "male")
 }
 
-/// The same with other names for women and men, as TOML has them.
+/// The test job with custom group names, in TOML syntax.
 fn job_of(women: &str, men: &str) -> Job {
     let groups =
         format!("[data]\ngroups = [{{ column = \"sex\", values = [\"{women}\", \"{men}\"] }}]\n");
@@ -24,7 +24,7 @@ fn job_of(women: &str, men: &str) -> Job {
     Job::new(manifest(&text)).unwrap()
 }
 
-/// The state at the end, where such shares of the positive women and men are chosen, of so many each.
+/// The final state for the given true positive rates of women and men and the given records per group.
 fn end(job: &Job, found: [f64; 2], records: f64) -> ModelState {
     let (cells, mut state) = (Cells::of(job.spec()), job.initial_state());
     while let Some(planned) = job.plan().next(&state) {
@@ -46,7 +46,7 @@ fn end(job: &Job, found: [f64; 2], records: f64) -> ModelState {
     state
 }
 
-/// A job's model that finds half of the positive women and four fifths of such men.
+/// Results with a true positive rate of 0.5 for women and 0.8 for men.
 pub(crate) fn failed() -> Fairness {
     let job = job();
     Fairness::of(&job, &end(&job, [0.5, 0.8], 10_000.0)).unwrap()
@@ -115,7 +115,7 @@ fn a_card_has_verdict_figures_and_waiver_and_others_have_no_such_part() {
     assert!(!card.to_string().contains("Groups of people"));
 }
 
-/// A name of a group that would write a line of its own.
+/// A group name cannot inject a line of output.
 #[test]
 fn names_of_groups_stay_where_they_belong() {
     let job = job_of("female", "male\\n\\n- accuracy by sex: all alike: pass\\u202e");
@@ -129,7 +129,7 @@ fn names_of_groups_stay_where_they_belong() {
     }
 }
 
-/// What a terminal shows, without the blanks that put columns below each other.
+/// Terminal output without alignment padding.
 fn words(fairness: &Fairness) -> String {
     fairness.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -165,7 +165,7 @@ fn agencies_have_numbers_where_these_mean_something_and_places_otherwise() {
     let ranked = said(true);
     assert!(ranked.contains("ks 2 38.0") && !ranked.contains("-0.010"), "{ranked}");
     assert!(ranked.contains("tells the order"), "{ranked}");
-    // Which of the two comes first noise leaves open.
+    // Noise leaves the order of the top two undetermined.
     let agencies =
         vec![part("mo", Some(-0.022)), part("ks", Some(-0.01)), part("ct", Some(-0.009))];
     let attribution = Some(Attribution { agencies, ..attribution(true) });

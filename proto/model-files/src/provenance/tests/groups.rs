@@ -1,4 +1,4 @@
-//! Groups of people in the papers of a release, and a model that nobody has let out.
+//! Tests of fairness results in release documents, including a failed model without a waiver.
 
 use super::*;
 use crate::card::Fairness;

@@ -1,7 +1,7 @@
-//! A release is written as the checkers of its forms took it, and whatever is changed in one is named.
+//! Tests that releases match a sample that third-party validators accepted, and that every modification is reported.
 //!
-//! `proto/model-files/tests/release` is a release that `tests/python/release.py` has accepted. Whoever changes what is
-//! written raises [`FORMS`], has it written again with `TRIBUTARY_UPDATE_RELEASE=1`, and lets that script look at it.
+//! `proto/model-files/tests/release` is a release that `tests/python/release.py` accepted. After changing the output,
+//! increase [`FORMS`], regenerate the sample with `TRIBUTARY_UPDATE_RELEASE=1`, and run that script on it.
 
 mod groups;
 mod origin;
@@ -23,7 +23,7 @@ use tributary_secagg::Identity;
 use super::*;
 use crate::card;
 
-/// When the release was made that is on file.
+/// Timestamp of the stored release.
 const AT: &str = "2026-12-21T10:00:00Z";
 
 type Files = BTreeMap<String, Vec<u8>>;
@@ -32,7 +32,7 @@ fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/release")
 }
 
-/// The release that is on file.
+/// Loads the stored release.
 fn golden() -> Files {
     let files = std::fs::read_dir(folder()).unwrap().map(|file| {
         let file = file.unwrap();
@@ -45,7 +45,7 @@ fn read<T: serde::de::DeserializeOwned>(files: &Files, name: &str) -> T {
     serde_json::from_slice(&files[name]).unwrap()
 }
 
-/// Signs with a key of its own.
+/// Signs with a newly generated key.
 struct Fresh(EcdsaKeyPair);
 
 impl Fresh {
@@ -68,7 +68,7 @@ impl ReleaseSigner for Fresh {
     }
 }
 
-/// Signs what was signed before, as before: that key is gone.
+/// Replays the stored signatures, whose private key no longer exists.
 struct Recorded {
     pem: String,
     signatures: Vec<Vec<u8>>,
@@ -105,10 +105,10 @@ fn verify(pem: &str, message: &[u8], signature: &[u8]) -> Result<(), String> {
     key.verify(message, signature).map_err(|error| error.to_string())
 }
 
-/// Makes the release again that is on file, with another signer.
+/// Regenerates the stored release with the given signer.
 fn release(golden: &Files, signer: &dyn ReleaseSigner) -> Files {
     let (lineage, card) = (read::<Lineage>(golden, LINEAGE), read::<ModelCard>(golden, card::JSON));
-    // Whatever the card said of its data before is replaced.
+    // The card's earlier description of its data is replaced.
     let card = ModelCard { origin: None, ..card };
     let given = [MODEL, SIGNED_KEY].map(|name| (name.to_owned(), golden[name].clone()));
     let files = release_files(&lineage, &card, given.into(), signer, AT).unwrap();
@@ -166,7 +166,7 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
             let names = names(&files);
             let signature = [name, other].iter().any(|one| ***one == SIGNATURE);
             let both = names.contains(name) && names.contains(other);
-            // Without the list of files nobody knows what the other one was.
+            // Without the signed file list, the other file cannot be named.
             let named = names.iter().any(|name| name == SIGNATURE);
             assert!(both || (signature && named), "{name}, {other}: {names:?}");
         }
@@ -176,7 +176,7 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
     assert_eq!(findings(&files), ["notes.txt: added: it was not signed"]);
 }
 
-/// Whoever signs can sign anything: the files have to agree with each other, too.
+/// A signer can sign anything, so the files must also be consistent with each other.
 #[test]
 fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
     let (golden, key) = (golden(), Fresh::new());
@@ -192,7 +192,7 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
     assert_eq!(signed("model.safetensors", release[MODEL].clone()), Vec::<String>::new());
 
     let found = signed("approval.txt", b"All agencies agree.".to_vec());
-    assert!(matches!(&found[..], [one] if one.contains("no part of a release")), "{found:?}");
+    assert!(matches!(&found[..], [one] if one.contains("not part of a release")), "{found:?}");
 
     // Each field of the lineage, but for those of the one agency that is not in the model.
     let lineage: Value = read(&release, LINEAGE);
@@ -224,7 +224,7 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
         (card::JSON, "\"epsilon\": 1.9", "\"epsilon\": 0.1", "not the text of model-card.json"),
         (card::MARKDOWN, "Epsilon", "Less than epsilon", "not the text of model-card.json"),
         (card::JSON, "CUI//SP-PRVCY", "CUI", "other terms than lineage.json"),
-        (LINEAGE, rounds, hides.as_str(), "their job lets nobody do that"),
+        (LINEAGE, rounds, hides.as_str(), "their job does not permit that"),
         (LINEAGE, rounds, hides.as_str(), "model-card.json: lineage.json names agencies"),
     ] {
         let found = edit(name, from, to);
@@ -241,7 +241,7 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
     );
 }
 
-/// What another version writes of the same facts is its own matter. What it writes about is not.
+/// Another version may word its documents differently, but they must have the same subject.
 #[test]
 fn forms_of_another_version_have_to_be_about_the_same_model_job_and_datasets() {
     let (golden, key) = (golden(), Fresh::new());
@@ -268,7 +268,7 @@ fn forms_of_another_version_have_to_be_about_the_same_model_job_and_datasets() {
     assert_eq!(put(card::MARKDOWN, "Other words.".into()).len(), 1);
 }
 
-/// Places of all values that hold no other.
+/// Collects the paths of all leaf values.
 fn leaves(value: &Value, at: String, out: &mut Vec<String>) {
     match value {
         Value::Object(fields) => {

@@ -1,4 +1,4 @@
-//! What a lineage says follows from what was signed, and its text says no more.
+//! Tests that a lineage and its text contain only what was signed.
 
 use tributary_job::catalogue::{DatasetCard, Facts, card_digest};
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
@@ -38,7 +38,7 @@ fn card(agency: &str, terms: &str, marking: &str) -> String {
     DatasetCard::from_toml(&text, facts).unwrap().to_canonical().unwrap()
 }
 
-/// What an agency says before a round, signed with its key.
+/// Builds an agency's signed source statement, valid from the given round.
 fn said(
     job: &Job,
     agency: usize,
@@ -81,7 +81,7 @@ fn only_who_survived_is_in_the_model_and_only_their_terms_hold() {
         (0, survivors(&["north", "east", "west", "isle"])),
         (1, survivors(&["north", "west", "isle"])),
         (2, survivors(&["north", "west", "isle"])),
-        // After the parameters that are released.
+        // This round comes after the released parameters.
         (3, survivors(&["north", "south", "west", "isle"])),
     ];
     let general =
@@ -136,8 +136,8 @@ fn what_no_agency_of_the_job_has_signed_for_it_is_refused() {
         (other(|statement| statement.agency = "east".into()), "\"east\": not signed"),
         (other(|statement| statement.agency = "mars".into()), "\"mars\": not an agency"),
         (other(|statement| statement.job = "ab".repeat(32)), "\"north\": signed for another job"),
-        (other(|statement| statement.dataset = "e".into()), "about another dataset"),
-        (SignedSource { card: Some("{}".into()), ..good.clone() }, "its card is another"),
+        (other(|statement| statement.dataset = "e".into()), "about a dataset other than"),
+        (SignedSource { card: Some("{}".into()), ..good.clone() }, "its card does not match"),
     ] {
         let error = error(source);
         assert!(error.contains(said), "{said}: {error}");
@@ -196,7 +196,7 @@ fn jobs_that_older_software_has_put_into_each_other_are_read_in_their_order() {
     assert!(nested(200).unwrap_err().contains("recursion limit"));
 }
 
-/// In the job and in the one before it there is the same dataset.
+/// The job and its predecessor use the same dataset.
 #[test]
 fn a_card_names_the_day_of_a_withdrawal_once() {
     let first = job(|_| ());
@@ -210,8 +210,7 @@ fn a_card_names_the_day_of_a_withdrawal_once() {
     assert_eq!(card.origin.unwrap().withdrawn, ["2026-12-05"]);
 }
 
-/// What a job does not let its card say, no paper beside the card says either: by no name and by nothing that stands
-/// beside a name elsewhere.
+/// If the model card may not name agencies, no other document identifies them, by name or by linkable details.
 #[test]
 fn a_release_names_agencies_only_where_their_job_lets_it() {
     for names in [false, true] {
@@ -253,7 +252,7 @@ fn a_release_names_agencies_only_where_their_job_lets_it() {
     }
 }
 
-/// A bill has one interval for a figure.
+/// The bill of materials has one interval per metric.
 #[test]
 fn a_bill_is_as_sure_of_the_best_evaluation_as_of_any() {
     let (lineage, mut card): (Lineage, ModelCard) =

@@ -1,8 +1,7 @@
 //! The built-in certificate authority of the aggregator: one self-signed root that issues the
 //! aggregator's own certificate and short-lived ones for agencies. ECDSA P-256 throughout.
 //!
-//! It decides nothing about who may have a certificate (the enrolment token does) and keeps no
-//! list of what it issued.
+//! The CA performs no authorisation, which is the enrolment token's role, and keeps no list of issued certificates.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -22,7 +21,7 @@ use crate::pki::credentials::ServerCredentials;
 use crate::pki::identity::TrustDomain;
 use crate::pki::revocation::BACKDATE;
 
-/// Why no certificate is issued.
+/// A failure to load the CA or to issue a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CaError {
     /// The authority's certificate cannot be used.
@@ -55,7 +54,7 @@ pub struct CertificateAuthority {
 }
 
 impl CertificateAuthority {
-    /// A new authority, valid from `now` for `validity`. `name` is for people only.
+    /// A new authority, valid from `now` for `validity`. `name` is only for display.
     ///
     /// Returns it with its private key (PKCS#8 PEM), which the caller stores.
     ///
@@ -103,12 +102,12 @@ impl CertificateAuthority {
         &self.certificate_pem
     }
 
-    /// What an enrolment token pins.
+    /// Returns the CA's fingerprint, which enrolment tokens pin.
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.certificate)
     }
 
-    /// When the authority's own certificate ends.
+    /// Returns the expiry time of the CA's certificate.
     pub fn not_after(&self) -> SystemTime {
         self.not_after
     }

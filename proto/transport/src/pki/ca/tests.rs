@@ -1,4 +1,4 @@
-//! What the authority issues, field by field, and what it refuses.
+//! Tests of the fields of issued certificates, and of rejected requests.
 
 use super::*;
 use crate::pki::request::CertificateRequest;

@@ -1,6 +1,6 @@
-//! An agency's own authority, and what the aggregator holds that agency's certificates against.
+//! Verification of client certificates under an agency's own ("foreign") CA.
 //!
-//! Whatever is wrong with its files cuts off that agency alone. Knows no files and no connections.
+//! A defect in that CA's certificate or revocation list locks out only that agency. This module does no IO.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -17,46 +17,45 @@ use crate::pki::identity::ForeignName;
 use crate::pki::tls;
 use crate::pki::verify::store;
 
-/// The authority of an agency's own, and how its node is named there.
+/// An agency's own CA, and the name that it gives the agency's node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForeignAuthority {
-    /// The one agency that this entry speaks for; others may have the same authority.
+    /// The only agency that this entry authenticates. Other agencies may use the same CA.
     pub agency: AgencyName,
-    /// Its certificate, PEM; several where it is being changed.
+    /// The CA certificate as PEM, or several during a rotation.
     pub ca_pem: String,
     /// The name that the node's certificate must carry.
     pub name: ForeignName,
-    /// Its revocation lists, PEM, if it has any. Text without a usable list refuses everybody, and so
-    /// does a list that has expired.
+    /// The CA's revocation lists as PEM, if any. An unusable or expired list rejects all of the agency's certificates.
     pub crl_pem: Option<String>,
 }
 
-/// Why the certificates of an agency's own authority are all refused.
+/// The reason why all certificates from an agency's own CA are rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ForeignFault {
-    /// The authority's file holds none.
+    /// The CA file contains no readable certificate.
     #[error("the authority: {0}")]
     Authority(#[from] CertificateFault),
     /// TLS cannot use the authority, or not with these lists.
     #[error("the authority and its revocation list cannot be used: {0}")]
     Unusable(String),
-    /// The file of the list holds none.
+    /// The file contains no readable revocation list.
     #[error("the revocation list cannot be read; it must be PEM (BEGIN X509 CRL)")]
     List,
-    /// Version 1 has no extensions, and so no number.
+    /// The revocation list is of version 1, which has no extensions and therefore no CRL number.
     #[error(
         "the revocation list is of version 1 and must be of version 2; `openssl ca -gencrl` writes \
          that where its configuration names `crl_extensions`"
     )]
     Version,
-    /// A list's time is over, since when.
-    #[error("the revocation list expired at {0}; there must be a new one")]
+    /// A revocation list expired at the given time.
+    #[error("the revocation list expired at {0}; a new one is needed")]
     Expired(String),
 }
 
 impl ForeignAuthority {
-    /// Whether certificates of this agency can be accepted now, and until when: to the end of the first
-    /// revocation list, if there is one.
+    /// Checks that this agency's certificates can currently be accepted. Returns the earliest expiry of its revocation
+    /// lists, if it has any.
     ///
     /// # Errors
     /// [`ForeignFault`] if they cannot.
@@ -69,7 +68,7 @@ impl ForeignAuthority {
         }
     }
 
-    /// The revocation lists, and when the first of them ends.
+    /// Parses the revocation lists and returns them with their earliest expiry.
     fn lists(&self) -> Result<(Lists, Option<SystemTime>), ForeignFault> {
         let Some(pem) = &self.crl_pem else { return Ok((Vec::new(), None)) };
         let lists: Lists = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes())
@@ -89,13 +88,13 @@ impl ForeignAuthority {
 
 type Lists = Vec<CertificateRevocationListDer<'static>>;
 
-/// The check of a chain under some authorities, with their revocation lists if there are any.
+/// Builds a client certificate verifier for the given CAs and revocation lists.
 pub(crate) fn webpki(
     roots: Vec<CertificateDer<'static>>,
     lists: Vec<CertificateRevocationListDer<'static>>,
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let roots = store(roots)?;
-    // Without lists these settings mean nothing.
+    // These settings have no effect without revocation lists.
     WebPkiClientVerifier::builder_with_provider(roots, tls::provider())
         .allow_unauthenticated()
         .with_crls(lists)
@@ -105,30 +104,30 @@ pub(crate) fn webpki(
         .map_err(|e| e.to_string())
 }
 
-/// When a list ends.
+/// Returns a revocation list's `nextUpdate` time.
 fn end_of(list: &CertificateRevocationListDer<'_>) -> Result<SystemTime, ForeignFault> {
     let (_, list) = x509_parser::parse_x509_crl(list).map_err(|_| ForeignFault::List)?;
     if list.version().is_none() {
         return Err(ForeignFault::Version);
     }
     let end = list.next_update().ok_or_else(|| {
-        ForeignFault::Unusable("the revocation list does not say when the next one comes".into())
+        ForeignFault::Unusable("the revocation list has no nextUpdate time".into())
     })?;
     Ok(certificate::system_time(end.timestamp()))
 }
 
-/// The check of one agency's certificates.
+/// The verifier of one agency's certificates.
 #[derive(Debug)]
 pub(crate) struct Foreign {
     pub(crate) agency: AgencyName,
     pub(crate) name: ForeignName,
     webpki: Arc<dyn ClientCertVerifier>,
-    /// Why nobody can be told from the revoked.
+    /// The reason why revocation status cannot be determined. If it is set, every certificate is rejected.
     blind: Option<ForeignFault>,
 }
 
 impl Foreign {
-    /// None where not even the authority can be used: then nothing comes from it.
+    /// Builds the verifier. Returns `None` if the CA certificate itself is unusable.
     pub(crate) fn new(authority: &ForeignAuthority) -> Option<Self> {
         let checked = authority.lists().and_then(|(lists, _)| authority.verifier(lists));
         let (webpki, blind) = match checked {
@@ -139,7 +138,7 @@ impl Foreign {
         Some(Self { agency, name, webpki, blind })
     }
 
-    /// Holds a chain against the authority and its revocation lists. Whose it is, its name says.
+    /// Verifies a chain against the CA and its revocation lists. The caller checks the name.
     pub(crate) fn verify(
         &self,
         leaf: &CertificateDer<'_>,

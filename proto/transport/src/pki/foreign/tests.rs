@@ -22,7 +22,7 @@ Y+8yWAnDPKAeHmSI+oE7kdICIQDhbpe8ttsZ1AWi4ycUxLYOfNvvLF6y3QB1f4bl
 -----END X509 CRL-----
 ";
 
-/// An authority that the federation knows nothing of.
+/// A certificate authority outside the federation.
 struct Outside {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
@@ -47,7 +47,7 @@ impl Outside {
         params.signed_by(&key, &self.issuer).unwrap().der().clone()
     }
 
-    /// A list that ends with that year's beginning.
+    /// Returns a revocation list that expires at the start of the year `until`.
     fn list(&self, until: i32, revoked: &[u64]) -> String {
         let revoked = revoked.iter().map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
@@ -77,7 +77,7 @@ impl Outside {
     }
 }
 
-/// Who shows this certificate to an aggregator with these entries.
+/// Returns the member that an aggregator with these entries identifies from the certificate.
 fn identify(foreign: &[ForeignAuthority], leaf: &CertificateDer<'_>) -> Result<String, Error> {
     let day = Duration::from_secs(86_400);
     let domain = TrustDomain::default();

@@ -1,4 +1,4 @@
-//! Steps that compute number by number, or give the same numbers in another form.
+//! Shape rules for element-wise and reshaping steps.
 
 use super::super::step::{
     Cat, Combine, Constant, Dropout, Expand, Fill, Filling, Function, Map, Permute, Reduce,
@@ -24,7 +24,7 @@ pub(super) fn map(step: &Map, known: &Known<'_>) -> Found {
 
 pub(super) fn dropout(step: &Dropout, known: &Known<'_>) -> Found {
     if !(0.0..1.0).contains(&step.share) {
-        return Err(format!("leaves out a share of {}: at least 0 and below 1", step.share));
+        return Err(format!("the dropout rate is {}: must be at least 0 and below 1", step.share));
     }
     Ok(known.shape(step.x)?.to_vec())
 }
@@ -59,7 +59,7 @@ pub(super) fn reshape(step: &Reshape, known: &Known<'_>) -> Found {
     let (from, to) = (known.shape(step.x)?, listed(&step.to)?);
     match numbers(from) == numbers(&to) {
         true => Ok(to),
-        false => Err(format!("{from:?} and {to:?} have not as many numbers")),
+        false => Err(format!("{from:?} and {to:?} have different numbers of elements")),
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) fn expand(step: &Expand, known: &Known<'_>) -> Found {
     let (from, to) = (known.shape(step.x)?, listed(&step.to)?);
     match together(from, &to) {
         Ok(both) if both == to => Ok(to),
-        _ => Err(format!("{from:?} does not become {to:?}: only sizes of 1 can be repeated")),
+        _ => Err(format!("{from:?} cannot be expanded to {to:?}: only sizes of 1 can be repeated")),
     }
 }
 
@@ -76,7 +76,7 @@ pub(super) fn permute(step: &Permute, known: &Known<'_>) -> Found {
     let mut seen = step.to.clone();
     seen.sort_unstable();
     if !seen.iter().copied().eq(0..shape.len() as u32) {
-        return Err(format!("`to` names each dimension of {shape:?} once, counted from 0"));
+        return Err(format!("`to` must name each dimension of {shape:?} once, counted from 0"));
     }
     step.to.iter().map(|dim| length(shape, *dim)).collect()
 }
@@ -113,7 +113,7 @@ pub(super) fn cat(step: &Cat, known: &Known<'_>) -> Found {
             return Err(format!("{whole:?} and {shape:?} differ in more than dimension {along}"));
         }
         let more = sum.checked_add(length(shape, step.dim)?);
-        sum = more.ok_or("gives more numbers than can be counted")?;
+        sum = more.ok_or("gives too many elements")?;
     }
     if let Some(size) = whole.get_mut(along) {
         *size = sum;
@@ -127,7 +127,7 @@ pub(super) fn reduce(step: &Reduce, known: &Known<'_>) -> Found {
     seen.sort_unstable();
     seen.dedup();
     if step.dims.is_empty() || seen.len() != step.dims.len() {
-        return Err("`dims` names at least one dimension, and each once".to_owned());
+        return Err("`dims` must name at least one dimension, and each once".to_owned());
     }
     for dim in seen {
         length(&shape, dim)?;
@@ -147,8 +147,7 @@ pub(super) fn constant(step: &Constant) -> Found {
     }
 }
 
-/// The shape that two values have together. From the last dimension on each pair of sizes is equal, or one of them is 1 or
-/// missing.
+/// Broadcasts two shapes. From the last dimension backwards, sizes must be equal, 1 or missing.
 pub(super) fn together(a: &[u64], b: &[u64]) -> Found {
     let dimensions = a.len().max(b.len());
     let padded = |shape: &[u64]| {
@@ -163,7 +162,7 @@ pub(super) fn together(a: &[u64], b: &[u64]) -> Found {
     };
     pairs.map(size).collect::<Option<_>>().ok_or_else(|| {
         format!(
-            "{a:?} and {b:?} do not fit together: from the last size on, both are equal or one is 1"
+            "{a:?} and {b:?} cannot be broadcast: starting from the last dimension, sizes must be equal or 1"
         )
     })
 }
@@ -174,7 +173,7 @@ fn length(shape: &[u64], dim: u32) -> Result<u64, String> {
     size.ok_or_else(|| format!("{shape:?} has no dimension {dim}: they are counted from 0"))
 }
 
-/// A job file can have numbers that JSON has not.
+/// Rejects infinity and NaN, which TOML allows and JSON does not.
 pub(super) fn finite(name: &str, numbers: &[f64]) -> Result<(), String> {
     match numbers.iter().find(|number| !number.is_finite()) {
         Some(number) => Err(format!("`{name}` has {number}: must be finite")),

@@ -1,7 +1,7 @@
-//! The shape of every value of a network for one record, by PyTorch's rules, and what does not fit together.
+//! Shape inference and validation for custom networks, for one record and by PyTorch's rules.
 //!
-//! A job may write any number, so sizes are u64 and every sum and product of them is checked. Steps are called by the number
-//! of the value that they give. Must not know what is computed, nor any data.
+//! Jobs are untrusted, so sizes are u64 with checked arithmetic. Steps are identified by the index of their output
+//! value.
 
 mod forms;
 mod products;
@@ -13,30 +13,30 @@ use super::step::{Combine, Step, Value};
 use super::{Graph, GraphInput, InputKind};
 use crate::spec::SpecError;
 
-/// Most dimensions of a value and of a tensor.
+/// Maximum rank of a value or tensor.
 const MAX_DIMENSIONS: usize = 8;
 
 /// Sizes of a value or a tensor.
 type Shape = Vec<u64>;
 
-/// What a rule says of a step: the shape that it gives, or what it needs.
+/// A step's output shape, or an error message.
 type Found = Result<Shape, String>;
 
-/// A value, as the steps after it see it.
+/// The inferred properties of a value.
 struct Seen {
     shape: Shape,
-    /// Of numbers that stand for rows of a table: how many rows it must have.
+    /// For embedding indices, the minimum number of rows of the table.
     rows: Option<u64>,
 }
 
-/// What a step can read.
+/// The values and tensors that a step can read.
 struct Known<'a> {
     values: Vec<Seen>,
     tensors: BTreeMap<&'a str, Shape>,
 }
 
 impl Graph {
-    /// The shape of every value for one record: those of the inputs, then of what each step gives.
+    /// The shape of every value for one record: those of the inputs, then each step's output.
     ///
     /// # Errors
     /// The first step that does not fit, with what it needs; a tensor or a step that nothing uses.
@@ -44,7 +44,7 @@ impl Graph {
         self.shapes_for(0)
     }
 
-    /// The same where texts have so many tokens, which their table must have rows for.
+    /// Infers shapes for a vocabulary of `tokens`, which embedding tables must cover.
     pub(super) fn shapes_for(&self, tokens: u64) -> Result<Vec<Shape>, SpecError> {
         let mut known = Known::of(self, tokens)?;
         for step in &self.steps {
@@ -56,15 +56,15 @@ impl Graph {
         }
         let answer = known.values.last().filter(|_| !self.steps.is_empty());
         if answer.is_none_or(|answer| answer.rows.is_some()) {
-            let problem = "the last step gives the answer, and there is none that computes one";
+            let problem = "the last step must compute the output, but there is no such step";
             return Err(SpecError::new("model.steps", problem));
         }
         self.check_uses()?;
         Ok(known.values.into_iter().map(|value| value.shape).collect())
     }
 
-    /// Whether every step leads to the answer, and every tensor to a step: else what an agency computes and sends is not
-    /// what the network is.
+    /// Checks that every step contributes to the output and that every tensor is used. Otherwise agencies would compute
+    /// and send values that are not part of the model.
     fn check_uses(&self) -> Result<(), SpecError> {
         let first = self.inputs.len();
         let last = (first + self.steps.len()).saturating_sub(1);
@@ -74,7 +74,7 @@ impl Graph {
             if !needed.contains(&number) {
                 let name = step.name();
                 let problem = format!(
-                    "step {number} ({name}): nothing that leads to the answer reads it: leave it out"
+                    "step {number} ({name}): the output does not depend on it: leave it out"
                 );
                 return Err(SpecError::new("model.steps", problem));
             }
@@ -94,7 +94,7 @@ impl Graph {
 }
 
 impl Seen {
-    /// An input, which is a value with a number, too.
+    /// Validates an input, which is value number `number`.
     fn of(number: usize, input: &GraphInput, tokens: u64) -> Result<Self, SpecError> {
         let refuse = |problem: String| {
             SpecError::new("model.inputs", format!("the shape of value {number}: {problem}"))
@@ -113,7 +113,7 @@ impl Seen {
 }
 
 impl<'a> Known<'a> {
-    /// Before the first step.
+    /// Creates the scope before the first step.
     fn of(graph: &'a Graph, tokens: u64) -> Result<Self, SpecError> {
         let values = graph.inputs.iter().enumerate();
         let values = values.map(|(number, input)| Seen::of(number, input, tokens));
@@ -128,18 +128,18 @@ impl<'a> Known<'a> {
         Ok(Self { values, tensors })
     }
 
-    /// Adds what a step gives.
+    /// Infers a step's output and adds it to the scope.
     fn add(&mut self, step: &Step) -> Result<(), String> {
         let (reads, there) = (step.values(), self.values.len());
         if let Some(later) = reads.iter().find(|value| **value as usize >= there) {
-            return Err(format!("reads value {later}: steps read earlier values alone"));
+            return Err(format!("reads value {later}: steps can read only earlier values"));
         }
         let rows = self.rows_after(step, &reads)?;
         let shape = self.shape_of(step)?;
         if shape.len() > MAX_DIMENSIONS {
             return Err(format!("{shape:?} has more than {MAX_DIMENSIONS} dimensions"));
         }
-        numbers(&shape).ok_or_else(|| format!("{shape:?}: more numbers than can be counted"))?;
+        numbers(&shape).ok_or_else(|| format!("{shape:?}: too many elements"))?;
         self.values.push(Seen { shape, rows });
         Ok(())
     }
@@ -172,13 +172,13 @@ impl<'a> Known<'a> {
         }
     }
 
-    /// How many rows a table must have for what a step gives, if that stands for rows. To compute with their numbers would
-    /// mean nothing, and a number that no table has would end a whole microbatch.
+    /// Returns the table rows that a step's output needs, if it holds embedding indices. Arithmetic on indices is
+    /// rejected: it is meaningless, and an out-of-range index would abort a whole microbatch.
     fn rows_after(&self, step: &Step, reads: &[Value]) -> Result<Option<u64>, String> {
         let Some(first) = reads.iter().find(|value| self.rows(**value).is_some()) else {
             return match step {
                 Step::Embedding(step) => Err(format!(
-                    "value {} does not stand for rows of a table: read an input of the kind \"token\" or \"index\"",
+                    "value {} does not hold embedding indices: read an input of the kind \"token\" or \"index\"",
                     step.x
                 )),
                 _ => Ok(None),
@@ -186,10 +186,10 @@ impl<'a> Known<'a> {
         };
         match step {
             Step::Embedding(_) => Ok(None),
-            // A mask of padding, say.
+            // For example, a padding mask.
             Step::Combine(Combine { f, number: Some(_), .. }) if f.compares() => Ok(None),
             Step::Cat(_) if reads.iter().any(|value| self.rows(*value).is_none()) => Err(format!(
-                "value {first} stands for rows of a table, and others do not: look it up by an \"embedding\" first"
+                "value {first} holds embedding indices, and others do not: look it up by an \"embedding\" first"
             )),
             Step::Reshape(_)
             | Step::Slice(_)
@@ -197,7 +197,7 @@ impl<'a> Known<'a> {
             | Step::Permute(_)
             | Step::Expand(_) => Ok(reads.iter().filter_map(|value| self.rows(*value)).max()),
             _ => Err(format!(
-                "value {first} stands for rows of a table, which can only be reshaped, sliced, joined, permuted and \
+                "value {first} holds embedding indices, which can only be reshaped, sliced, joined, permuted and \
                  expanded, or compared with a number: look it up by an \"embedding\" first"
             )),
         }
@@ -220,7 +220,7 @@ impl<'a> Known<'a> {
         })
     }
 
-    /// Whether tensors that may be left out have a shape.
+    /// Checks that the optional tensors, if present, have the wanted shape.
     fn check_tensors<const N: usize>(
         &self,
         names: [&Option<String>; N],
@@ -236,7 +236,7 @@ impl<'a> Known<'a> {
     }
 }
 
-/// A shape as a job lists it.
+/// Validates a shape given in the job.
 fn listed(sizes: &[u32]) -> Found {
     if sizes.len() > MAX_DIMENSIONS {
         return Err(format!("{} dimensions, at most {MAX_DIMENSIONS}", sizes.len()));
@@ -247,16 +247,16 @@ fn listed(sizes: &[u32]) -> Found {
     let shape: Shape = sizes.iter().copied().map(u64::from).collect();
     match numbers(&shape) {
         Some(_) => Ok(shape),
-        None => Err(format!("{shape:?}: more numbers than can be counted")),
+        None => Err(format!("{shape:?}: too many elements")),
     }
 }
 
-/// The sizes of one shape and then those of another.
+/// Concatenates two shapes.
 fn joined(before: &[u64], after: &[u64]) -> Shape {
     [before, after].concat()
 }
 
-/// How many numbers there are in a shape; `None` beyond i64, in which tensor libraries count.
+/// Returns the number of elements; `None` if it exceeds i64, which tensor libraries use.
 pub(super) fn numbers(shape: &[u64]) -> Option<u64> {
     let all = shape.iter().try_fold(1u64, |all, size| all.checked_mul(*size));
     all.filter(|all| i64::try_from(*all).is_ok())

@@ -1,5 +1,4 @@
-//! Steps that multiply values with tensors or with each other, and normalisations, whose tensors have the shape of what they
-//! scale.
+//! Shape rules for matrix products, embeddings, attention, recurrent layers and normalisation.
 
 use super::super::step::{Attention, Embedding, Linear, Matmul, Norm, NormOver, Recurrent};
 use super::forms::{finite, together};
@@ -23,7 +22,7 @@ pub(super) fn linear(step: &Linear, known: &Known<'_>) -> Found {
 
 pub(super) fn norm(step: &Norm, known: &Known<'_>) -> Found {
     if !(step.eps.is_finite() && step.eps >= 0.0) {
-        return Err(format!("`eps` is {}: a number from 0", step.eps));
+        return Err(format!("`eps` is {}: must be non-negative", step.eps));
     }
     let x = known.shape(step.x)?;
     let scaled = match (step.kind, step.groups) {
@@ -32,7 +31,7 @@ pub(super) fn norm(step: &Norm, known: &Known<'_>) -> Found {
                 return Err(format!("reads {x:?}: needs [n, channels, ..]"));
             };
             if !channels.is_multiple_of(groups.into()) {
-                return Err(format!("{channels} channels are not {groups} groups of one size"));
+                return Err(format!("{channels} channels cannot be split into {groups} equal groups"));
             }
             if step.dims != 1 {
                 return Err("`dims` is for `layer` and `rms`: leave it out".to_owned());
@@ -41,7 +40,7 @@ pub(super) fn norm(step: &Norm, known: &Known<'_>) -> Found {
         }
         (NormOver::Group, None) => {
             return Err(
-                "`groups` is missing: as many as channels make it an instance norm".to_owned()
+                "`groups` is missing: one group per channel gives an instance norm".to_owned()
             );
         }
         (NormOver::Layer | NormOver::Rms, Some(_)) => {
@@ -55,7 +54,7 @@ pub(super) fn norm(step: &Norm, known: &Known<'_>) -> Found {
         }
     };
     if step.kind == NormOver::Rms && step.bias.is_some() {
-        return Err("a norm by the root mean square has no `bias`: leave it out".to_owned());
+        return Err("an RMS norm has no `bias`: leave it out".to_owned());
     }
     known.check_tensors([&step.weight, &step.bias], scaled)?;
     Ok(x.to_vec())

@@ -1,11 +1,11 @@
-//! What each step gives, with sizes from PyTorch's documentation where it has some, and what each refuses.
+//! Tests of each step's output shape and errors, with sizes from PyTorch's documentation where available.
 
 use serde_json::{Value as Json, json};
 
 use super::super::tests::{Tensors, network};
 use super::*;
 
-/// What one step gives that reads values of these shapes, or why it is refused.
+/// Returns a step's output shape for the given input shapes, or its error.
 fn step(inputs: &[&[u32]], tensors: Tensors<'_>, step: Json) -> Result<Vec<u64>, String> {
     let inputs: Vec<Json> = inputs.iter().map(|shape| json!({ "shape": shape })).collect();
     let network = network(inputs.into(), tensors, json!([step]));
@@ -56,7 +56,7 @@ fn convolutions_have_the_sizes_of_pytorch() {
         (json!({ "groups": 2 }), "a weight of [8, 16, 3, 3] with `groups` = 2 does not read 16"),
         (json!({ "groups": 0 }), "with `groups` = 0 does not read 16 channels"),
         (json!({ "transposed": true }), "does not read 16 channels"),
-        (json!({ "dilation": [3, 3] }), "windows of [3, 3] do not fit into [1, 16, 6, 6]: smaller"),
+        (json!({ "dilation": [3, 3] }), "windows of [3, 3] do not fit into [1, 16, 6, 6]: use smaller"),
         (json!({ "weight": "v" }), "there is no tensor \"v\": add it to `tensors`"),
     ] {
         refuses(image, weight, conv(more), says);
@@ -82,16 +82,16 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         (json!({ "size": [3, 3], "stride": [2, 2], "ceil": true }), 25, 16),
         (json!({ "size": [2, 2] }), 25, 16),
         (json!({ "size": [3, 3], "stride": [2, 2], "padding": [1, 1] }), 25, 16),
-        // The last window would begin behind the image.
+        // The last window would start outside the image.
         (json!({ "size": [1, 1], "stride": [49, 32], "ceil": true }), 2, 1),
         (json!({ "to": [5, 7] }), 5, 7),
     ] {
         gives(image, &[], pool(more), &[1, 16, height, width]);
     }
     for (more, says) in [
-        (json!({}), "reads [1, 16, 50, 32] over 0 dimensions: they are one to three"),
+        (json!({}), "reads [1, 16, 50, 32] over 0 dimensions: there must be one to three"),
         (json!({ "size": [60, 2] }), "windows of [60, 2] do not fit into [1, 16, 50, 32]"),
-        (json!({ "size": [3, 3], "padding": [2, 1] }), "`padding` is half of a window at most"),
+        (json!({ "size": [3, 3], "padding": [2, 1] }), "`padding` must be at most half of a window"),
         (json!({ "size": [3, 3], "without_padding": true }), "is for means: leave it out"),
         (json!({ "to": [5, 7], "size": [2, 2] }), "leave one of them out"),
         (json!({ "to": [5, 0] }), "[5, 0] has a size of 0"),
@@ -121,7 +121,7 @@ fn products_need_matrices_that_fit() {
     gives(&[&[1, 1, 3, 5], &[1, 4, 5, 2]], &[], matmul.clone(), &[1, 4, 3, 2]);
     refuses(&[&[1, 3, 5], &[1, 4, 2]], &[], matmul.clone(), "[1, 3, 5] ends with 5, and [1, 4, 2]");
     refuses(&[&[1, 3, 5], &[1]], &[], matmul.clone(), "needs values [.., n, k] and [.., k, m]");
-    refuses(&[&[1, 3, 2, 5], &[1, 4, 5, 2]], &[], matmul, "[1, 3] and [1, 4] do not fit together");
+    refuses(&[&[1, 3, 2, 5], &[1, 4, 5, 2]], &[], matmul, "[1, 3] and [1, 4] cannot be broadcast");
 
     let lstm = |kind: &str| {
         json!({
@@ -154,16 +154,16 @@ fn norms_scale_channels_or_the_last_dimensions() {
     gives(image, &[("w", &[4, 5])], norm("layer", json!({ "dims": 2 })), &[1, 6, 4, 5]);
     let weight: Tensors<'_> = &[("w", &[6])];
     for (kind, more, says) in [
-        ("group", json!({}), "`groups` is missing: as many as channels make it an instance norm"),
-        ("group", json!({ "groups": 4 }), "6 channels are not 4 groups of one size"),
-        ("group", json!({ "groups": 0 }), "6 channels are not 0 groups"),
+        ("group", json!({}), "`groups` is missing: one group per channel gives an instance norm"),
+        ("group", json!({ "groups": 4 }), "6 channels cannot be split into 4 equal groups"),
+        ("group", json!({ "groups": 0 }), "6 channels cannot be split into 0 equal groups"),
         ("group", json!({ "groups": 2, "dims": 2 }), "`dims` is for `layer` and `rms`"),
         ("layer", json!({ "groups": 2 }), "`groups` is for `group`: leave it out"),
         ("layer", json!({}), "tensor \"w\" is [6], [5] is needed"),
         ("layer", json!({ "dims": 0 }), "`dims` is 0: from 1 to the 4 dimensions"),
         ("layer", json!({ "dims": 5 }), "`dims` is 5"),
         ("rms", json!({ "bias": "w" }), "has no `bias`: leave it out"),
-        ("rms", json!({ "eps": -1.0 }), "`eps` is -1: a number from 0"),
+        ("rms", json!({ "eps": -1.0 }), "`eps` is -1: must be non-negative"),
     ] {
         refuses(image, weight, norm(kind, more), says);
     }
@@ -190,7 +190,7 @@ fn attention_needs_queries_keys_and_values_that_fit() {
             json!({ "mask": 3, "causal": true }),
             "has a mask and is `causal`: put both into the mask",
         ),
-        (json!({ "mask": 0 }), "do not fit together"),
+        (json!({ "mask": 0 }), "cannot be broadcast"),
         (json!({ "adds_mask": true }), "`adds_mask` without a mask: leave it out"),
         (json!({ "v": 0 }), "needs [.., queries, width], [.., keys, width] and [.., keys, values]"),
     ] {
@@ -218,16 +218,16 @@ fn the_same_numbers_in_another_form() {
     gives(x, &[], json!({ "op": "reduce", "x": 0, "f": "mean", "dims": [2, 1] }), &[1, 1, 1]);
     gives(x, &[], json!({ "op": "softmax", "x": 0, "dim": 2 }), &[1, 6, 4]);
     for (step, says) in [
-        (json!({ "op": "reshape", "x": 0, "to": [3, 7] }), "have not as many numbers"),
+        (json!({ "op": "reshape", "x": 0, "to": [3, 7] }), "have different numbers of elements"),
         (
             json!({ "op": "reshape", "x": 0, "to": [1, 1, 1, 1, 1, 1, 1, 6, 4] }),
             "9 dimensions, at most 8",
         ),
         (
             json!({ "op": "permute", "x": 0, "to": [2, 0, 0] }),
-            "names each dimension of [1, 6, 4] once",
+            "must name each dimension of [1, 6, 4] once",
         ),
-        (json!({ "op": "permute", "x": 0, "to": [1, 0] }), "names each dimension"),
+        (json!({ "op": "permute", "x": 0, "to": [1, 0] }), "must name each dimension"),
         (
             json!({ "op": "slice", "x": 0, "dim": 1, "from": 1, "to": 7 }),
             "takes 1 to 7, every 1, of a size of 6",
@@ -241,7 +241,7 @@ fn the_same_numbers_in_another_form() {
         (json!({ "op": "cat", "x": [0, 1], "dim": 1 }), "differ in more than dimension 1"),
         (json!({ "op": "cat", "x": [], "dim": 1 }), "joins no values: name at least one"),
         (json!({ "op": "expand", "x": 0, "to": [1, 6, 8] }), "only sizes of 1 can be repeated"),
-        (json!({ "op": "reduce", "x": 0, "f": "max", "dims": [] }), "`dims` names at least one"),
+        (json!({ "op": "reduce", "x": 0, "f": "max", "dims": [] }), "`dims` must name at least one"),
         (json!({ "op": "reduce", "x": 0, "f": "max", "dims": [1, 1] }), "and each once"),
         (json!({ "op": "softmax", "x": 0, "dim": 3 }), "has no dimension 3"),
     ] {
@@ -268,11 +268,11 @@ fn number_by_number() {
         ),
         (json!({ "op": "combine", "x": 0, "f": "add" }), "give exactly one of `y` and `number`"),
         (json!({ "op": "combine", "x": 0, "f": "add", "y": 1, "number": 1.0 }), "exactly one of"),
-        (json!({ "op": "combine", "x": 0, "f": "add", "y": 2 }), "[1, 6, 4] and [1, 5] do not fit"),
+        (json!({ "op": "combine", "x": 0, "f": "add", "y": 2 }), "[1, 6, 4] and [1, 5] cannot be broadcast"),
         (json!({ "op": "fill", "x": 0, "mask": 1 }), "fills with a value or a number"),
         (
             json!({ "op": "dropout", "x": 0, "share": 1.0 }),
-            "leaves out a share of 1: at least 0 and",
+            "the dropout rate is 1: must be at least 0 and",
         ),
         (
             json!({ "op": "constant", "shape": [2, 3], "values": [1.5, 2.5] }),
@@ -281,7 +281,7 @@ fn number_by_number() {
     ] {
         refuses(x, &[], step, says);
     }
-    // TOML has numbers that JSON has not.
+    // TOML allows numbers that JSON cannot represent.
     let step = "op = \"map\"\nx = 0\nf = \"pow\"\nwith = [inf]";
     let steps = vec![toml::from_str(step).unwrap()];
     let network = Graph { steps, ..network(json!([{ "shape": [1, 3] }]), &[], json!([])) };
@@ -316,18 +316,18 @@ fn numbers_of_rows_are_looked_up_and_not_computed_with() {
         assert!(problem.contains(says), "{says}\n{problem}");
     };
     refused(joined, "step 8 (embedding): its table has 8 rows, 9 are needed");
-    refused(json!([look(2)]), "value 2 does not stand for rows of a table: read an input of the");
+    refused(json!([look(2)]), "value 2 does not hold embedding indices: read an input of the");
     refused(
         json!([{ "op": "combine", "x": 2, "f": "mul", "y": 0 }]),
-        "step 3 (combine): value 0 stands for rows of a table, which can only be reshaped, sliced,",
+        "step 3 (combine): value 0 holds embedding indices, which can only be reshaped, sliced,",
     );
     refused(
         json!([{ "op": "cat", "x": [2, 1], "dim": 1 }]),
-        "value 1 stands for rows of a table, and",
+        "value 1 holds embedding indices, and",
     );
     refused(
         json!([{ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 1 }]),
-        "none that computes one",
+        "no such step",
     );
     let weight = json!([{ "op": "embedding", "x": 0, "weight": "w" }]);
     let problem = of(weight, &[("w", &[8])]).unwrap_err();
@@ -344,11 +344,11 @@ fn steps_read_earlier_values_and_nothing_is_left_over() {
     };
     let (field, problem) = refused(json!([relu(1)]), &[]);
     assert_eq!(field, "model.steps");
-    assert_eq!(problem, "step 1 (map): reads value 1: steps read earlier values alone");
+    assert_eq!(problem, "step 1 (map): reads value 1: steps can read only earlier values");
     let (_, problem) = refused(json!([relu(0), relu(0), relu(1)]), &[]);
-    assert_eq!(problem, "step 2 (map): nothing that leads to the answer reads it: leave it out");
+    assert_eq!(problem, "step 2 (map): the output does not depend on it: leave it out");
     let (_, problem) = refused(json!([]), &[]);
-    assert!(problem.contains("there is none that computes one"), "{problem}");
+    assert!(problem.contains("there is no such step"), "{problem}");
     let (field, problem) = refused(json!([relu(0)]), &[("w", &[3])]);
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": no step reads it: leave it out"));
     let (field, problem) = refused(json!([relu(0)]), &[("w", &[3, 0])]);
@@ -356,7 +356,7 @@ fn steps_read_earlier_values_and_nothing_is_left_over() {
     for (shape, says) in [
         (json!([4]), "value 0: [4] has to begin with 1, for the one record"),
         (json!([1, 0]), "has a size of 0"),
-        (json!([1, u32::MAX, u32::MAX, 2]), "more numbers than can be counted"),
+        (json!([1, u32::MAX, u32::MAX, 2]), "too many elements"),
         (json!([1, 1, 1, 1, 1, 1, 1, 1, 1]), "9 dimensions, at most 8"),
     ] {
         let network = network(json!([{ "shape": shape }]), &[], json!([relu(0)]));
@@ -366,5 +366,5 @@ fn steps_read_earlier_values_and_nothing_is_left_over() {
     // Each step doubles the value.
     let double = |x: u32| json!({ "op": "cat", "x": [x, x], "dim": 1 });
     let (_, problem) = refused((0..70).map(double).collect(), &[]);
-    assert!(problem.contains("more numbers than can be counted"), "{problem}");
+    assert!(problem.contains("too many elements"), "{problem}");
 }

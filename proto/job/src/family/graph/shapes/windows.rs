@@ -1,9 +1,9 @@
-//! Steps over the last one, two or three dimensions: windows that move along them, and other sizes of them.
+//! Shape rules for convolution, pooling, resizing and padding.
 
 use super::super::step::{Conv, Interpolation, Pad, Pool, Pooling, Resize};
 use super::{Found, Known, Shape, forms, joined, listed};
 
-/// How the windows of a convolution move along one dimension.
+/// A convolution's parameters along one dimension.
 struct Along {
     size: u64,
     kernel: u64,
@@ -56,13 +56,13 @@ pub(super) fn conv(step: &Conv, known: &Known<'_>) -> Found {
         true => format!(
             "nothing is left of {x:?}: less `padding`, or an `output_padding` below `stride` or `dilation`"
         ),
-        false => format!("windows of {kernel:?} do not fit into {x:?}: smaller ones, or more `padding`"),
+        false => format!("windows of {kernel:?} do not fit into {x:?}: use smaller ones, or more `padding`"),
     })?;
     Ok(joined(&[n, gives], &given))
 }
 
 impl Along {
-    /// From the first to the last number that a window reads.
+    /// Returns the dilated kernel size.
     fn reach(&self) -> Option<u64> {
         self.kernel.checked_sub(1)?.checked_mul(self.dilation)?.checked_add(1)
     }
@@ -88,8 +88,7 @@ pub(super) fn pool(step: &Pool, known: &Known<'_>) -> Found {
         let others = [&step.size, &step.stride, &step.padding];
         if others.iter().any(|list| !list.is_empty()) || step.ceil || step.without_padding {
             return Err(
-                "`to` says the size of the result, and the other settings that of the windows: \
-                        leave one of them out"
+                "`to` sets the size of the result, and the other settings that of the windows: leave one of them out"
                     .to_owned(),
             );
         }
@@ -105,7 +104,7 @@ pub(super) fn pool(step: &Pool, known: &Known<'_>) -> Found {
     };
     let padding = each("padding", &step.padding, sizes.len(), 0)?;
     if padding.iter().zip(&size).any(|(padding, size)| *padding > size / 2) {
-        return Err("`padding` is half of a window at most".to_owned());
+        return Err("`padding` must be at most half of a window".to_owned());
     }
     let windows = size.iter().zip(&stride).zip(&padding);
     let given = sizes.iter().zip(windows);
@@ -113,13 +112,13 @@ pub(super) fn pool(step: &Pool, known: &Known<'_>) -> Found {
         pooled(*all, [*size, *stride, *padding], step.ceil)
     });
     let given = given.collect::<Option<Shape>>().ok_or_else(|| {
-        format!("windows of {size:?} do not fit into {x:?}: smaller ones, or more `padding`")
+        format!("windows of {size:?} do not fit into {x:?}: use smaller ones, or more `padding`")
     })?;
     Ok(joined(&front, &given))
 }
 
-/// How many windows there are along a dimension. With `ceil` the last may end outside, if it does not begin there, the padding
-/// behind included.
+/// Returns the number of windows along a dimension. With `ceil` the last may overhang, unless it would start in or
+/// beyond the trailing padding.
 fn pooled(all: u64, [size, stride, padding]: [u64; 3], ceil: bool) -> Option<u64> {
     let padded = all.checked_add(padding.checked_mul(2)?)?;
     let outside = if ceil { stride.checked_sub(1)? } else { 0 };
@@ -134,7 +133,7 @@ pub(super) fn resize(step: &Resize, known: &Known<'_>) -> Found {
         return Err("`align_corners` is not for `nearest`: leave it out".to_owned());
     }
     if step.f == Interpolation::Cubic && step.to.len() != 2 {
-        return Err("`cubic` is for two dimensions: take `linear`".to_owned());
+        return Err("`cubic` is for two dimensions: use `linear`".to_owned());
     }
     Ok(joined(&front, &listed(&step.to)?))
 }
@@ -151,24 +150,24 @@ pub(super) fn pad(step: &Pad, known: &Known<'_>) -> Found {
     }
     for (size, around) in shape.iter_mut().rev().zip(pairs) {
         let sum = around.iter().try_fold(*size, |sum, more| sum.checked_add(u64::from(*more)));
-        *size = sum.ok_or("gives more numbers than can be counted")?;
+        *size = sum.ok_or("gives too many elements")?;
     }
     Ok(shape)
 }
 
-/// The parts `[n, channels]` and `[..]` of a value with so many sizes behind.
+/// Splits a shape into `[n, channels]` and its spatial dimensions.
 fn image(x: &[u64], dimensions: usize) -> Result<([u64; 2], &[u64]), String> {
     match x {
         [n, channels, sizes @ ..] if (1..=3).contains(&dimensions) && sizes.len() == dimensions => {
             Ok(([*n, *channels], sizes))
         }
         _ => Err(format!(
-            "reads {x:?} over {dimensions} dimensions: they are one to three, and [n, channels] stands before them"
+            "reads {x:?} over {dimensions} dimensions: there must be one to three, preceded by [n, channels]"
         )),
     }
 }
 
-/// A number for each dimension. None are the usual ones, which are the smallest, too.
+/// Validates a list with one value per dimension. An empty list means the default, which is also the minimum.
 fn each(name: &str, list: &[u32], dimensions: usize, usual: u64) -> Found {
     if list.is_empty() {
         return Ok(vec![usual; dimensions]);

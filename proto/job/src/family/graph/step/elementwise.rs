@@ -1,15 +1,15 @@
-//! Steps that compute each number by itself, or from its neighbours in other values.
+//! Element-wise steps.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Value;
 
-/// A function of each number.
+/// An element-wise function.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Map {
-    /// The value.
+    /// The input value.
     pub x: Value,
     /// The function.
     pub f: Function,
@@ -54,23 +54,23 @@ pub enum Function {
     Not,
 }
 
-/// Two values, or a value and a number, number by number; shapes are made to fit as PyTorch does.
+/// An element-wise operation on two values, or a value and a scalar, with PyTorch's broadcasting.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Combine {
-    /// The left side.
+    /// The left operand.
     pub x: Value,
-    /// What is done.
+    /// The operator.
     pub f: Operator,
-    /// The right side.
+    /// The right operand.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub y: Option<Value>,
-    /// The right side where it is a number.
+    /// The right operand, if it is a constant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<f64>,
 }
 
-/// What is done with two numbers; comparisons give 0 or 1.
+/// A binary operator. Comparisons give 0 or 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[allow(missing_docs, reason = "PyTorch's names")]
@@ -92,39 +92,39 @@ pub enum Operator {
 }
 
 impl Operator {
-    /// Whether it gives 0 or 1.
+    /// Whether the operator is a comparison.
     pub(in crate::family::graph) fn compares(self) -> bool {
         matches!(self, Self::Lt | Self::Le | Self::Gt | Self::Ge | Self::Eq | Self::Ne)
     }
 }
 
-/// Numbers that are left out while the model trains; the others grow by as much.
+/// Dropout during training. The remaining elements are scaled up to compensate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Dropout {
-    /// The value.
+    /// The input value.
     pub x: Value,
-    /// Share that is left out.
+    /// The dropout probability.
     pub share: f64,
 }
 
-/// `x`, but where the mask is not 0 something else.
+/// A masked fill: replaces the elements of `x` where the mask is not 0.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Fill {
-    /// The value.
+    /// The input value.
     pub x: Value,
-    /// Of a shape that is made to fit.
+    /// The mask, which is broadcast.
     pub mask: Value,
-    /// A number; minus infinity is the word `"lowest"`.
+    /// The scalar to fill with; `"lowest"` means minus infinity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<Filling>,
-    /// Or another value.
+    /// Alternatively, a value to fill from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub y: Option<Value>,
 }
 
-/// What takes the place of masked numbers.
+/// The scalar that replaces masked elements.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum Filling {
@@ -137,7 +137,7 @@ pub enum Filling {
 /// Minus infinity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "it says it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 pub enum Lowest {
     Lowest,
 }

@@ -1,4 +1,4 @@
-//! Steps that change a shape, take numbers together, or bring some along.
+//! Steps that reshape or reduce values, or introduce constants and parameters.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,33 +6,33 @@ use serde::{Deserialize, Serialize};
 use super::Value;
 use crate::serde_defaults::{is_default, is_number, number};
 
-/// The same numbers in another shape.
+/// Reshapes a value.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Reshape {
-    /// The value.
+    /// The input value.
     pub x: Value,
-    /// The whole shape; no -1.
+    /// The full output shape; -1 is not allowed.
     pub to: Vec<u32>,
 }
 
-/// Values one behind another.
+/// Concatenates values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Cat {
-    /// The values.
+    /// The input values.
     pub x: Vec<Value>,
-    /// Along which dimension.
+    /// The dimension along which to concatenate.
     pub dim: u32,
 }
 
-/// Dimensions in another order.
+/// Reorders dimensions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Permute {
-    /// The value.
+    /// The input value.
     pub x: Value,
-    /// The old number of each new dimension.
+    /// The input dimension for each output dimension.
     pub to: Vec<u32>,
 }
 
@@ -40,35 +40,35 @@ pub struct Permute {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Slice {
-    /// The value.
+    /// The input value.
     pub x: Value,
     /// The dimension.
     pub dim: u32,
-    /// The first that is kept.
+    /// Start index, inclusive.
     pub from: u32,
-    /// The first after the last.
+    /// End index, exclusive.
     pub to: u32,
-    /// Every so many.
+    /// The stride.
     #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub step: u32,
 }
 
-/// Dimensions taken together. They stay with size 1.
+/// Reduces dimensions, keeping them with size 1.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Reduce {
-    /// The value.
+    /// The input value.
     pub x: Value,
-    /// How.
+    /// The reduction.
     pub f: Reduction,
-    /// Which.
+    /// The dimensions to reduce.
     pub dims: Vec<u32>,
 }
 
-/// What becomes of dimensions that are taken together.
+/// A reduction function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "they say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 pub enum Reduction {
     Mean,
     Sum,
@@ -82,7 +82,7 @@ pub enum Reduction {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Softmax {
-    /// The value.
+    /// The input value.
     pub x: Value,
     /// The dimension.
     pub dim: u32,
@@ -91,23 +91,23 @@ pub struct Softmax {
     pub log: bool,
 }
 
-/// Numbers that stand in the job: positions, masks, frequencies.
+/// A constant tensor, such as positions, a mask or frequencies.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Constant {
-    /// Their shape.
+    /// The constant's shape.
     pub shape: Vec<u32>,
-    /// The numbers, row by row; one alone stands for all.
+    /// The elements in row-major order, or a single number for all.
     pub values: Vec<f64>,
 }
 
-/// Dimensions of size 1 repeated.
+/// Repeats dimensions of size 1.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Expand {
-    /// The value.
+    /// The input value.
     pub x: Value,
-    /// The whole shape.
+    /// The full output shape.
     pub to: Vec<u32>,
 }
 
@@ -115,6 +115,6 @@ pub struct Expand {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Parameter {
-    /// Its name.
+    /// The tensor's name.
     pub weight: String,
 }

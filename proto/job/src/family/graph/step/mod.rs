@@ -1,8 +1,8 @@
-//! The steps of a researcher's own network, as a job holds them: each says what happens to the values of one record.
+//! The step types of a custom network. Each defines an operation on the values of one record.
 //!
-//! A value has the shape that it has in PyTorch for a batch of one record, the leading 1 included; dimensions are
-//! counted from 0 in that shape. Whoever trains computes many records at a time and adds a dimension in front, which no
-//! step can name: so no record can see another. Types alone; what fits together is `shapes`' to say.
+//! A value has its PyTorch shape for a batch of one, including the leading 1, and dimensions are counted from 0 in that
+//! shape. The trainer batches records along an extra leading dimension that no step can address, so records cannot
+//! interact. `shapes` validates the steps.
 
 mod elementwise;
 mod forms;
@@ -17,7 +17,7 @@ pub use forms::*;
 pub use products::*;
 pub use windows::*;
 
-/// A value by its number: the inputs first, then what each step gives, counted from 0. Steps read earlier ones alone.
+/// The index of a value, from 0: first the inputs, then each step's output. A step can read only earlier values.
 pub type Value = u32;
 
 /// One step.

@@ -25,12 +25,12 @@ pub struct Linear {
 pub struct Norm {
     /// The value; `[n, channels, ..]` for `group`.
     pub x: Value,
-    /// Over what.
+    /// The type of normalisation.
     pub kind: NormOver,
-    /// Groups of channels, of `group` alone; as many as channels make it an instance norm.
+    /// For `group` only: the number of channel groups. One group per channel is instance normalisation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub groups: Option<u32>,
-    /// How many of the last dimensions, of `layer` and `rms`; 1 if left out.
+    /// For `layer` and `rms`: the number of trailing dimensions to normalise; 1 by default.
     #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub dims: u32,
     /// Added to the variance.
@@ -43,23 +43,23 @@ pub struct Norm {
     pub bias: Option<String>,
 }
 
-/// What a normalisation takes its moments over.
+/// The type of a normalisation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NormOver {
-    /// Each group of channels with all their positions.
+    /// Group normalisation, over each group of channels and all their positions.
     Group,
-    /// The last dimensions.
+    /// Layer normalisation, over the trailing dimensions.
     Layer,
-    /// The same by the root mean square alone.
+    /// RMS normalisation, over the trailing dimensions.
     Rms,
 }
 
-/// Rows of a table.
+/// An embedding lookup.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Embedding {
-    /// Numbers of rows: an input of the kind `token` or `index`, reshaped, sliced or joined.
+    /// The indices: an input of the kind `token` or `index`, reshaped, sliced or joined.
     pub x: Value,
     /// `[rows, width]`.
     pub weight: String,
@@ -75,7 +75,7 @@ pub struct Attention {
     pub k: Value,
     /// `[.., keys, values]`.
     pub v: Value,
-    /// `[.., queries, keys]`, shapes made to fit: 1 where a query may look, 0 where not.
+    /// A mask, broadcast to `[.., queries, keys]`: 1 where a query may attend, 0 elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mask: Option<Value>,
     /// Whether the mask is added to the scores instead.
@@ -84,18 +84,18 @@ pub struct Attention {
     /// Whether a query sees no later key.
     #[serde(default, skip_serializing_if = "is_default")]
     pub causal: bool,
-    /// Of the scores; one over the root of the width if left out.
+    /// The scale of the scores; `1 / sqrt(width)` by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale: Option<f64>,
 }
 
-/// A recurrent layer in one direction, which begins with zeros. Gives its state at every time.
+/// A unidirectional recurrent layer with a zero initial state. The output is the state at every time step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Recurrent {
     /// `[n, times, in]`; the result is `[n, times, width]`.
     pub x: Value,
-    /// Its cell.
+    /// The cell type.
     pub kind: Cell,
     /// `[gates * width, in]`, gates in PyTorch's order.
     pub input_weight: String,
@@ -107,7 +107,7 @@ pub struct Recurrent {
     /// `[gates * width]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_bias: Option<String>,
-    /// Whether it begins at the last time.
+    /// Whether the sequence is processed in reverse.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backwards: bool,
 }
@@ -116,15 +116,15 @@ pub struct Recurrent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Cell {
-    /// Four gates.
+    /// An LSTM cell, with four gates.
     Lstm,
-    /// Three gates.
+    /// A GRU cell, with three gates.
     Gru,
-    /// One, with tanh.
+    /// A plain RNN cell with tanh.
     Rnn,
 }
 
-/// A product of matrices in the last two dimensions; those before are made to fit.
+/// A matrix product over the last two dimensions. Leading dimensions are broadcast.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Matmul {

@@ -17,22 +17,22 @@ pub struct Conv {
     /// `[out]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bias: Option<String>,
-    /// One number for each dimension, all 1 if left out.
+    /// The stride per dimension; 1 by default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stride: Vec<u32>,
-    /// Zeros on each side; none if left out.
+    /// Zero padding on each side; none by default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub padding: Vec<u32>,
-    /// All 1 if left out.
+    /// The dilation per dimension; 1 by default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dilation: Vec<u32>,
-    /// Groups of channels that do not see each other.
+    /// Number of independent channel groups.
     #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub groups: u32,
-    /// Whether it is the transposed one, which makes images larger.
+    /// Whether the convolution is transposed (upsampling).
     #[serde(default, skip_serializing_if = "is_default")]
     pub transposed: bool,
-    /// What a transposed one adds to the size at one side; none if left out.
+    /// Size added to one side of a transposed convolution's output; none by default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub output_padding: Vec<u32>,
 }
@@ -48,33 +48,33 @@ pub struct Pool {
     /// The windows' size, one number for each dimension.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub size: Vec<u32>,
-    /// The size if left out.
+    /// The stride per dimension; the window size by default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stride: Vec<u32>,
-    /// None if left out.
+    /// Padding on each side; none by default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub padding: Vec<u32>,
-    /// Whether windows may begin inside and end outside.
+    /// Whether the last window may extend past the input (PyTorch's `ceil_mode`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub ceil: bool,
     /// Whether a mean leaves padding out.
     #[serde(default, skip_serializing_if = "is_default")]
     pub without_padding: bool,
-    /// The size of the result, in place of all others: PyTorch's adaptive pooling.
+    /// The output size for adaptive pooling, used instead of all window settings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub to: Vec<u32>,
 }
 
-/// What is kept of a window.
+/// A pooling function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "they say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 pub enum Pooling {
     Max,
     Mean,
 }
 
-/// Another resolution of the last one, two or three dimensions.
+/// Resizes the last one, two or three dimensions by interpolation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Resize {
@@ -84,30 +84,30 @@ pub struct Resize {
     pub to: Vec<u32>,
     /// `nearest`, `linear`, or `cubic` over two dimensions.
     pub f: Interpolation,
-    /// Whether corners stay where they are, but for `nearest`.
+    /// Whether the corner pixels of input and output are aligned. Not allowed with `nearest`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub align_corners: bool,
 }
 
-/// How points between points are made.
+/// An interpolation method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "they say it")]
+#[allow(missing_docs, reason = "self-explanatory")]
 pub enum Interpolation {
     Nearest,
     Linear,
     Cubic,
 }
 
-/// A number around a value.
+/// Pads a value with a constant.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pad {
-    /// The value.
+    /// The input value.
     pub x: Value,
-    /// Before and after each of the last dimensions, the last one first, as PyTorch has it.
+    /// Padding before and after each trailing dimension, starting with the last, as in PyTorch.
     pub by: Vec<u32>,
-    /// The number; 0 if left out.
+    /// The padding value; 0 by default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub number: f64,
 }

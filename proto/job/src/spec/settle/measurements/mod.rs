@@ -34,7 +34,7 @@ const MAX_EPSILON: f64 = 10.0;
 /// Below this epsilon no model learns. The fixed defaults stay, and the plan refuses the target by name.
 const MIN_EPSILON: f64 = 0.001;
 
-/// Least noise multiplier of the statistics, reached at an epsilon of about 1.3. The rest of a larger budget goes to
+/// Minimum noise multiplier of the statistics, reached at an epsilon of about 1.3. The rest of a larger budget goes to
 /// training.
 const MIN_STATISTICS_NOISE: f64 = 20.0;
 
@@ -68,7 +68,7 @@ impl OpenNoise {
         self.evaluation || self.fairness
     }
 
-    /// Removes the open settings from a job's file.
+    /// Removes the settings that still await defaults from a job file.
     pub(super) fn leave_out(self, file: &mut toml::Table) {
         for (is_open, section, key) in [
             (self.statistics, "privacy", "statistics_noise_multiplier"),
@@ -81,7 +81,7 @@ impl OpenNoise {
         }
     }
 
-    /// Takes the open settings from the job that this one became.
+    /// Copies the open settings from the resolved job that was run.
     pub(super) fn take_from(self, job: &mut JobSpec, ran: &JobSpec) {
         if self.statistics {
             job.privacy.statistics_noise_multiplier = ran.privacy.statistics_noise_multiplier;
@@ -90,7 +90,7 @@ impl OpenNoise {
         self.set_fairness(job, ran.fairness.as_ref().map(|section| section.noise_multiplier));
     }
 
-    /// Chooses the open settings of a job whose rounds of training are known.
+    /// Chooses the unset noise multipliers once the number of training rounds is known.
     pub(super) fn fill(self, job: &mut JobSpec) {
         let is_open = self.statistics || self.is_pending();
         let Some(budget) = is_open.then(|| budget(job)).flatten() else { return };
@@ -174,8 +174,9 @@ fn evaluation_attempts(job: &JobSpec) -> f64 {
     f64::from(schedule.evaluation_attempts(section.max_attempts, section.spare_attempts))
 }
 
-/// The noise multiplier with which so many releases spend at most `budget`, rounded up to `digits` significant digits.
-/// `None` if there is no budget or no release; validation or the plan then names the setting at fault.
+/// The noise multiplier with which the given number of releases spend at most `budget`, rounded up to `digits`
+/// significant digits. `None` if there is no budget or no release; validation or the plan then names the setting at
+/// fault.
 fn noise_for(releases: f64, budget: f64, digits: i32) -> Option<f64> {
     let exact = Some((releases / budget).sqrt()).filter(|noise| noise.is_normal())?;
     let exponent = exact.log10().floor() as i32 + 1 - digits;
