@@ -1,4 +1,4 @@
-//! Work that may hang, kept apart from a daemon: on a thread for which no runtime waits, or as another program.
+//! Runs work that may hang without blocking the daemon: on a detached thread, or in a child process with a timeout.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -6,16 +6,17 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How often a program is looked at.
+/// Interval between checks of whether a child process has exited.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Held while work of a name runs. Its thread outlives the task that has started it, and another task may follow.
+/// One lock per name, held while that work runs. A thread can outlive the task that started it, so a later task must
+/// wait for it.
 static RUNS: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>> = Mutex::new(BTreeMap::new());
 
-/// Does work on a thread of its own, which ends with this process, once earlier work of the same name has ended.
+/// Runs `work` on a detached thread, after earlier work with the same name has finished.
 ///
 /// # Errors
-/// Those of the work, or that there is no thread for it.
+/// If the work fails or the thread cannot be started.
 pub async fn on_thread<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
@@ -29,23 +30,23 @@ pub async fn on_thread<T: Send + 'static>(
     let thread = std::thread::Builder::new().name("apart".into()).spawn(move || {
         let done = work();
         drop(alone);
-        // Nobody hears it if the daemon stops meanwhile.
+        // The receiver is gone if the daemon has stopped in the meantime.
         let _ = tell.send(done);
     });
     thread.map_err(|e| format!("it cannot be started: {e}"))?;
-    ended.await.unwrap_or_else(|_| Err("nobody knows how it ended".into()))
+    ended.await.unwrap_or_else(|_| Err("its thread ended without a result".into()))
 }
 
-/// Runs a program to its end, but not longer than `patience`. It may read `input`; what it prints is not looked at.
+/// Runs a program with `input` on standard input, and kills it after `timeout`. Its output is discarded.
 ///
 /// # Errors
-/// How it failed.
+/// If the program cannot be started, times out or exits with a failure status.
 pub fn run(command: &mut Command, input: Option<String>, patience: Duration) -> Result<(), String> {
     let status = exit_status(command, input, patience)?;
     if status.success() { Ok(()) } else { Err(format!("it failed ({status})")) }
 }
 
-/// Like [`run`], for a caller that tells exit statuses apart.
+/// Like [`run`], but returns the exit status.
 ///
 /// # Errors
 /// If the program cannot be started, or does not end in time.
@@ -58,7 +59,7 @@ pub fn exit_status(
     command.stdin(stdin).stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = command.spawn().map_err(|e| format!("it cannot be started: {e}"))?;
     let end = Instant::now() + patience;
-    // A program that reads nothing would block whoever fills the pipe.
+    // Write from another thread, because a full pipe blocks if the program does not read it.
     let fed = child.stdin.take().zip(input).map(|(mut pipe, input)| {
         std::thread::Builder::new().spawn(move || drop(pipe.write_all(input.as_bytes())))
     });
@@ -69,11 +70,11 @@ pub fn exit_status(
         match child.try_wait() {
             Ok(Some(status)) => return Ok(status),
             Ok(None) if Instant::now() < end => std::thread::sleep(LOOK),
-            Ok(None) => break Err(format!("it was ended after {} s", patience.as_secs())),
+            Ok(None) => break Err(format!("it was killed after {} s", patience.as_secs())),
             Err(error) => break Err(error.to_string()),
         }
     };
-    // Nothing of it stays behind.
+    // Kill and reap the child, so that no process is left behind.
     let _ = child.kill();
     let _ = child.wait();
     ended

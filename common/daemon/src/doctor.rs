@@ -1,4 +1,4 @@
-//! The report of `doctor`, which both daemons have: what prevents work, each with the command that fixes it.
+//! The `doctor` report of both daemons: blocking problems, each with the command that fixes it.
 //!
 //! The checks themselves belong to the daemons.
 
@@ -25,7 +25,7 @@ pub struct DoctorOptions {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 enum ReportFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
     /// One object with `ready`, `problems` and `notes`.
@@ -39,7 +39,7 @@ pub struct Finding {
     pub check: &'static str,
     /// The dataset, agency or operation that it is about, if any.
     pub subject: Option<String>,
-    /// What is wrong.
+    /// Description of the finding.
     pub message: String,
     /// The shell command that fixes it. Words in capitals are for the operator to fill in.
     pub fix: Option<String>,
@@ -48,14 +48,14 @@ pub struct Finding {
 /// All findings of one run.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
-    /// What prevents work. Each has a fix.
+    /// Blocking problems. Each has a fix.
     pub problems: Vec<Finding>,
-    /// What does not prevent work, but is worth knowing.
+    /// Informational findings that do not block work.
     pub notes: Vec<Finding>,
 }
 
 impl Finding {
-    /// Names what the finding is about.
+    /// Sets the finding's subject.
     pub fn about(&mut self, subject: impl Display) -> &mut Self {
         self.subject = Some(subject.to_string());
         self
@@ -77,7 +77,7 @@ impl Finding {
 }
 
 impl Report {
-    /// Adds something that prevents work.
+    /// Adds a blocking problem.
     pub fn problem(
         &mut self,
         check: &'static str,
@@ -87,12 +87,12 @@ impl Report {
         push(&mut self.problems, check, &message).fix(fix)
     }
 
-    /// Adds something that does not prevent work.
+    /// Adds an informational note.
     pub fn note(&mut self, check: &'static str, message: impl Display) -> &mut Finding {
         push(&mut self.notes, check, &message)
     }
 
-    /// The findings for people, with commands in the spelling of the running program.
+    /// Formats the findings as text, with commands spelled for the running program.
     pub fn to_text(&self) -> String {
         let mut text = String::new();
         for (label, findings) in [("problem", &self.problems), ("note", &self.notes)] {

@@ -1,12 +1,14 @@
-//! Whether this program's cryptography is a module in FIPS mode, and who insists on that: the build, or a setting.
+//! Detects whether the cryptographic module is in FIPS mode, and enforces that mode if the build or a setting requires
+//! it.
 //!
-//! It asks the library and believes no flag. What then differs is decided where the library is used.
+//! Detection queries the library instead of trusting a build flag. Behaviour specific to FIPS mode is implemented where
+//! the library is used.
 
 use std::sync::LazyLock;
 
 use anyhow::{Result, ensure};
 
-/// What `--version` says after the program's name.
+/// Returns the text that `--version` prints after the program name.
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         let ours = env!("CARGO_PKG_VERSION");
@@ -15,7 +17,7 @@ pub fn version() -> &'static str {
     &VERSION
 }
 
-/// Lets a daemon start or not, as its setting `require_fips` says, and names the module in the log.
+/// Enforces the `require_fips` setting at startup, and logs the name of the module.
 ///
 /// # Errors
 /// If FIPS mode is required and this program is not in it.
@@ -32,7 +34,7 @@ pub fn admit(required: bool) -> Result<()> {
     Ok(())
 }
 
-/// Before every command.
+/// Checks that a FIPS build runs in FIPS mode. Called before every command.
 ///
 /// # Errors
 /// If the program was built for FIPS mode and is not in it.
@@ -49,8 +51,8 @@ fn check(built_for_fips: bool) -> Result<()> {
     Ok(())
 }
 
-/// The module's name, if it is in FIPS mode and TLS offers only what is approved: ours, and what the clients of
-/// databases, mail and HTTP start from.
+/// Returns the module's name if it is in FIPS mode and both TLS providers offer only approved algorithms: the
+/// federation's provider, and the default one used by database, mail and HTTP clients.
 fn module() -> Option<String> {
     let is_on = aws_lc_rs::try_fips_mode().is_ok()
         && tributary_transport::pki::tls::provider().fips()

@@ -1,7 +1,7 @@
-//! Short questions to other web servers, such as an organisation's sign-in: one request, one answer of limited length,
-//! within a time. No redirection is followed. The calls block: keep them off the runtime's threads.
+//! A blocking HTTP client for external servers, such as an identity provider. Requests have a timeout and a response
+//! size limit, and redirects are not followed. Do not call it on the async runtime's threads.
 //!
-//! What the system trusts is trusted here, and the proxies that its variables name are used, except for this machine.
+//! The client uses the system's trust store and, except for loopback hosts, the proxy environment variables.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use url::Url;
 
 use crate::machine::is_this_machine;
 
-/// Longest answer, bytes.
+/// Maximum size of a response body, in bytes.
 const ANSWER_BYTES: u64 = 1 << 20;
 
-/// Asks web servers.
+/// A blocking HTTP client.
 #[derive(Debug, Clone)]
 pub struct Client(ureq::Agent);
 
-/// What a server has answered, whatever its status. It may hold a secret.
+/// An HTTP response with any status. The body may contain a secret.
 pub struct Answer {
     /// The status.
     pub status: u16,
@@ -33,24 +33,24 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-/// An address to which secrets may go: `https`, or `http` within this machine.
+/// Parses a URL to which secrets may be sent: `https`, or `http` to a loopback host.
 ///
 /// # Errors
-/// What it should be.
+/// Describes the form that the URL must have.
 pub fn safe_address(text: &str) -> Result<Url, String> {
     let url =
-        Url::parse(text).map_err(|error| format!("{error}; an address begins with https://"))?;
+        Url::parse(text).map_err(|error| format!("{error}; an address must begin with https://"))?;
     if !url.username().is_empty() || url.password().is_some() || url.fragment().is_some() {
         return Err("an address without a user, a password or `#`".to_owned());
     }
     match url.scheme() {
         "https" => Ok(url),
         "http" if url.host_str().is_some_and(is_this_machine) => Ok(url),
-        _ => Err("https, since whoever listens in on anything else could sign in, too".to_owned()),
+        _ => Err("https, since an eavesdropper on an unencrypted connection could also sign in".to_owned()),
     }
 }
 
-/// Trusts the system's authorities, and those in a PEM file.
+/// Returns a TLS configuration that trusts the system's certificate authorities and those in a PEM file.
 ///
 /// # Errors
 /// If that file cannot be used.
@@ -60,8 +60,8 @@ pub fn tls_settings(authorities: Option<&Path>) -> Result<TlsConfig, String> {
     Ok(trusting(&trusted, tls::provider()))
 }
 
-/// What every HTTP client of a daemon begins with: any status is an answer, no redirection is followed, and the proxy
-/// variables apply to all hosts but this machine. `patience` is for a whole call.
+/// Returns the base configuration of a daemon's HTTP clients: no status is an error, redirects are not followed, and
+/// the proxy variables apply to all but loopback hosts. `timeout` covers the whole request.
 pub fn settings(patience: Duration) -> ConfigBuilder<AgentScope> {
     ProxyRouter::new(ProxyVariables::from_env(), Loopback::Direct)
         .agent_config()
@@ -70,21 +70,22 @@ pub fn settings(patience: Duration) -> ConfigBuilder<AgentScope> {
         .timeout_global(Some(patience))
 }
 
-/// Trusts these authorities alone.
+/// Returns a TLS configuration that trusts only the given certificate authorities.
 pub(crate) fn trusting(trusted: &[CertificateDer<'_>], provider: Arc<CryptoProvider>) -> TlsConfig {
     let trusted: Vec<_> = trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
     let builder = TlsConfig::builder().root_certs(RootCerts::Specific(Arc::new(trusted)));
     builder.unversioned_rustls_crypto_provider(provider).build()
 }
 
-/// The certificates in a PEM file.
+/// Reads the certificates in a PEM file.
 pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = tributary_files::read_text(file).map_err(|error| error.to_string())?;
     certificate::from_pem(&pem).map_err(|fault| format!("{}: {fault}", file.display()))
 }
 
 impl Client {
-    /// `authorities` is a PEM file with those that are trusted beside the system's; `patience` is for a whole call.
+    /// Creates a client. `authorities` is a PEM file of additional trusted certificate authorities. `timeout` covers
+    /// the whole request.
     ///
     /// # Errors
     /// If that file cannot be used.
@@ -92,16 +93,16 @@ impl Client {
         let agent = settings(patience)
             .tls_config(tls_settings(authorities)?)
             .accept("application/json")
-            // Calls are rare, and one on a connection that the other side has dropped would fail.
+            // Do not pool connections: requests are rare, and would fail on a connection that the server has closed.
             .max_idle_connections(0)
             .build();
         Ok(Self(agent.into()))
     }
 
-    /// Asks for what is at an address.
+    /// Sends a GET request.
     ///
     /// # Errors
-    /// Why there is no whole answer.
+    /// If no complete response arrives.
     pub fn get(&self, url: &Url) -> Result<Answer, String> {
         read(self.0.get(url.as_str()).call())
     }
@@ -109,15 +110,15 @@ impl Client {
     /// Like [`Self::get`], with the header `Authorization`.
     ///
     /// # Errors
-    /// Why there is no whole answer.
+    /// If no complete response arrives.
     pub fn get_authorized(&self, url: &Url, authorization: &str) -> Result<Answer, String> {
         read(self.0.get(url.as_str()).header("authorization", authorization).call())
     }
 
-    /// Sends a form, perhaps with the header `Authorization`.
+    /// Posts a form, with an optional `Authorization` header.
     ///
     /// # Errors
-    /// Why there is no whole answer.
+    /// If no complete response arrives.
     pub fn post(
         &self,
         url: &Url,

@@ -1,7 +1,7 @@
-//! What both daemons are, whatever they do: locks, keys and files of a data directory, logs, metrics, web pages, backups,
-//! and the SQLite file in which each keeps its state.
+//! Infrastructure shared by the node and the aggregator: the data directory with its lock and keys, logging, metrics,
+//! web pages, backups, and the SQLite state database.
 //!
-//! It must not know a job, a round or a budget, and nobody who connects: messages are carried by `tributary-transport`.
+//! This crate is independent of jobs, rounds, budgets and peers. `tributary-transport` carries the protocol messages.
 
 pub mod apart;
 pub mod data_dir;

@@ -1,10 +1,10 @@
-//! Log lines of a daemon, on standard error.
+//! Sets up a daemon's logging to standard error.
 
 use std::io::IsTerminal as _;
 
 use tracing_subscriber::EnvFilter;
 
-/// Begins to log: what `RUST_LOG` says, or `info`.
+/// Initialises logging with the filter in `RUST_LOG`, or `info` by default.
 pub fn init(json: bool) {
     init_with_moved_modules(json, &[]);
 }
@@ -53,7 +53,7 @@ fn translate_filter(filter: &str, moved: &[(&str, &str)]) -> String {
     translated
 }
 
-/// Colours are for people at a terminal, not for files and collectors; `NO_COLOR` that is not empty turns them off.
+/// Whether to colour log lines: only on a terminal, and only if `NO_COLOR` is unset or empty.
 fn colours(terminal: bool, no_color: Option<&std::ffi::OsStr>) -> bool {
     terminal && no_color.is_none_or(|value| value.is_empty())
 }

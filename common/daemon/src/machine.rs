@@ -1,16 +1,17 @@
-//! This machine: its name, and which addresses mean it.
+//! The local host: its name, loopback addresses and listening sockets.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-/// Its name; empty if the system does not tell.
+/// Returns the host name, or an empty string if it cannot be read.
 pub fn host_name() -> String {
     let files = ["/proc/sys/kernel/hostname", "/etc/hostname"];
     let name = files.iter().find_map(|file| std::fs::read_to_string(file).ok());
     name.unwrap_or_default().trim().to_owned()
 }
 
-/// Whether a host is this machine, on the way to which nobody listens in. An IPv6 address may be in brackets.
+/// Whether `host` is a loopback host, so that traffic to it cannot be intercepted on the network. An IPv6 address may
+/// be in brackets.
 pub fn is_this_machine(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())

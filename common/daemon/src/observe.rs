@@ -1,9 +1,8 @@
-//! A second, local listener for those who watch a daemon: plain HTTP/1.1, GET and HEAD only, three
-//! pages: `/metrics`, `/healthz`, `/readyz`.
+//! The monitoring listener, which serves `/metrics`, `/healthz` and `/readyz` over plain HTTP/1.1, for GET and HEAD
+//! only.
 //!
-//! It has its own address and its own limits, and serves nobody else: it must not know what the
-//! pages say, nor the federation's port, certificates or frames. Nothing that arrives here is handed
-//! on: a request has no effect.
+//! It has its own address and limits, and is independent of the pages' contents and of the federation's port,
+//! certificates and frames. Requests have no side effects.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -20,36 +19,36 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-/// Connections at the same time; further ones wait in the operating system's queue.
+/// Maximum number of concurrent connections. Further ones wait in the listen backlog.
 const CONNECTIONS: usize = 16;
-/// A request line and its headers have to be here by then.
+/// Time limit for receiving the request line and headers.
 const HEADERS: Duration = Duration::from_secs(5);
-/// A connection is cut off after this time, whatever it does.
+/// Time after which any connection is closed.
 const LIFETIME: Duration = Duration::from_secs(30);
-/// Bytes that a request may have.
+/// Maximum size of a request, in bytes.
 const REQUEST_BYTES: usize = 16 * 1024;
-/// How long to wait when the operating system has no more file handles for us.
+/// Delay after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Media type of the OpenMetrics text format, version 1.0.0.
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// What can be seen of a daemon.
+/// Provides a daemon's metrics and readiness.
 pub trait Observed: Send + Sync + 'static {
-    /// The metrics, OpenMetrics text.
+    /// Returns the metrics in the OpenMetrics text format.
     fn metrics(&self) -> String;
 
-    /// Whether the daemon does what it is there for.
+    /// Checks whether the daemon is ready to do its work.
     ///
     /// # Errors
-    /// Why not, in a line.
+    /// A one-line reason if it is not.
     fn ready(&self) -> Result<(), String>;
 }
 
 /// Listens on `address`.
 ///
 /// # Errors
-/// With the address and what to do.
+/// If the address cannot be bound. The message includes the likely remedy.
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
     TcpListener::bind(address).await.map_err(|e| {
         format!(
@@ -63,7 +62,7 @@ pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
 pub async fn serve(listener: TcpListener, observed: Arc<dyn Observed>) -> Infallible {
     let places = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
-        // A closed semaphore cannot be: nobody closes it.
+        // The semaphore is never closed.
         let Ok(place) = places.clone().acquire_owned().await else { continue };
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -83,7 +82,7 @@ pub async fn serve(listener: TcpListener, observed: Arc<dyn Observed>) -> Infall
             server.timer(TokioTimer::new()).header_read_timeout(HEADERS);
             server.keep_alive(false).max_buf_size(REQUEST_BYTES);
             let connection = server.serve_connection(TokioIo::new(stream), answer);
-            // Whoever breaks off or stalls has only itself to blame.
+            // A client that disconnects or stalls affects only its own request.
             let _ = tokio::time::timeout(LIFETIME, connection).await;
             drop(place);
         });
@@ -96,7 +95,7 @@ fn page(observed: &dyn Observed, request: &Request<Incoming>) -> Response {
             (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET, HEAD")], "GET only\n").into_response()
         }
         "/metrics" => ([(CONTENT_TYPE, OPENMETRICS)], observed.metrics()).into_response(),
-        // It answers, so it lives.
+        // Any response shows that the process is alive.
         "/healthz" => "ok\n".into_response(),
         "/readyz" => match observed.ready() {
             Ok(()) => "ready\n".into_response(),
@@ -155,16 +154,16 @@ mod tests {
         assert!(get("/").await.starts_with("HTTP/1.1 404"));
         let post = "POST /metrics HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n";
         assert!(ask(address, post).await.starts_with("HTTP/1.1 405"));
-        // More than a request may have, and what is not a request.
+        // Oversized and malformed requests.
         let long = format!("GET /{} HTTP/1.1\r\nhost: x\r\n\r\n", "a".repeat(2 * REQUEST_BYTES));
         assert!(!ask_loosely(address, &long).await.starts_with("HTTP/1.1 200"));
         assert!(!ask_loosely(address, "\x16\x03\x01 hello\r\n\r\n").await.contains(" 200 "));
-        // The port is taken, and that is said.
+        // The error reports that the port is in use.
         let taken = bind(address).await.unwrap_err();
         assert!(taken.contains(&address.to_string()) && taken.contains("`metrics`"), "{taken}");
     }
 
-    /// Where the server may cut the connection in the middle.
+    /// Sends a request during which the server may close the connection.
     async fn ask_loosely(address: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let _ = stream.write_all(request.as_bytes()).await;

@@ -1,4 +1,4 @@
-//! How a daemon's own record is checked at the command line: the record itself, or an export of it. Knows no entry.
+//! Command-line verification of a daemon's audit log or an export of it. This module does not interpret entries.
 
 use std::path::PathBuf;
 
@@ -6,32 +6,32 @@ use anyhow::{Context as _, bail, ensure};
 use tributary_ledger::Head;
 use tributary_secagg::VerifyingKey;
 
-/// What is to be checked, and against what.
+/// Options that select the log to verify and the values to verify it against.
 #[derive(Debug, Default)]
 pub struct RecordCheck {
-    /// An export, in place of the record.
+    /// An exported file to verify instead of the stored log.
     pub file: Option<PathBuf>,
-    /// The key that signs the record, hex, where there is no data directory.
+    /// The public key of the log's signer, in hex, for use without a data directory.
     pub key: Option<String>,
     /// A head that was printed earlier.
     pub head: Option<String>,
 }
 
-/// A record in its data directory.
+/// An audit log read from a data directory.
 #[derive(Debug)]
 pub struct OwnRecord {
-    /// The key that signs it.
+    /// The public key of the signer.
     pub key: VerifyingKey,
-    /// Its lines.
+    /// The entries, one per line.
     pub lines: Vec<String>,
 }
 
 impl RecordCheck {
-    /// Checks, and tells people what was found: `what` holds, and `whose` record it is. `check` finds out whether lines are one, and returns its
-    /// head and what else there is to say.
+    /// Verifies the log and prints the result. In messages, `what` names the log and `whose` the daemon. `check`
+    /// verifies the lines and returns their head and any additional text to print.
     ///
     /// # Errors
-    /// Why it does not hold.
+    /// If the options are invalid or verification fails.
     pub fn run(
         self,
         own: Option<OwnRecord>,
@@ -59,10 +59,10 @@ impl RecordCheck {
         if let (Some(exported), Some(here)) = (&exported, here) {
             ensure!(
                 here.starts_with(exported),
-                "what is in the file is not the beginning of this {whose}'s record"
+                "the file is not the beginning of this {whose}'s audit log"
             );
             println!(
-                "it is the beginning of this {whose}'s record, which has {} entries",
+                "it is the beginning of this {whose}'s audit log, which has {} entries",
                 here.len()
             );
         }

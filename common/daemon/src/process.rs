@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use tokio::runtime::Builder;
 use tributary_process::told;
 
-/// Runs a program's command on a runtime of its own; an error is printed in its long form.
+/// Runs a command on a new runtime, and prints any error with its chain of causes.
 pub fn run<E: AsRef<dyn Error + Send + Sync>>(
     runtime: &mut Builder,
     command: impl Future<Output = Result<(), E>>,
@@ -31,11 +31,11 @@ pub fn run<E: AsRef<dyn Error + Send + Sync>>(
     }
 }
 
-/// SIGHUP ends a process that does not listen to it, and operators and logrotate send it to have settings read
-/// again. Says in the log what is read when, and goes on.
+/// Keeps SIGHUP from terminating the process, because operators and logrotate send it to request a reload. On each
+/// signal, logs `reads`, which explains when settings are read.
 ///
 /// # Errors
-/// If the operating system lets nobody listen to signals.
+/// If the signal handler cannot be installed.
 pub fn ignore_hangups(reads: &'static str) -> std::io::Result<()> {
     #[cfg(unix)]
     {
@@ -52,7 +52,7 @@ pub fn ignore_hangups(reads: &'static str) -> std::io::Result<()> {
     Ok(())
 }
 
-/// What asks a daemon to stop: SIGTERM, or Ctrl-C at a terminal.
+/// The shutdown signals: SIGTERM and Ctrl-C.
 #[derive(Debug)]
 pub struct StopSignals {
     #[cfg(unix)]
@@ -60,10 +60,10 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// Listens from now on: neither ends the process by itself any more.
+    /// Starts handling the signals, so that they no longer terminate the process directly.
     ///
     /// # Errors
-    /// If the operating system lets nobody listen.
+    /// If the signal handler cannot be installed.
     pub fn listen() -> anyhow::Result<Self> {
         #[cfg(unix)]
         {
@@ -76,7 +76,7 @@ impl StopSignals {
         Ok(Self {})
     }
 
-    /// Returns with the next one.
+    /// Waits for the next shutdown signal.
     pub async fn next(&mut self) {
         #[cfg(unix)]
         tokio::select! {

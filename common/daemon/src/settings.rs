@@ -1,19 +1,19 @@
-//! The file of settings in a data directory. Knows no setting.
+//! Loads the configuration file of a data directory. This module is independent of the individual settings.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// Why a configuration is refused.
+/// A missing or invalid configuration file.
 #[derive(Debug, thiserror::Error)]
 #[error("configuration {path}: {problem}")]
 pub struct ConfigError {
     /// The file.
     pub path: PathBuf,
-    /// What is wrong and what to do.
+    /// The problem and its remedy.
     pub problem: String,
 }
 
-/// Reads a file that `made_by`, a command, has made.
+/// Reads and parses a configuration file. `made_by` names the command that creates it, for the error message.
 ///
 /// # Errors
 /// If it is missing, or `parse` refuses it.
@@ -24,7 +24,7 @@ pub fn load<T>(
 ) -> Result<T, ConfigError> {
     let read = |path: &Path| {
         std::fs::read_to_string(path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => format!("there is none; `{made_by}` makes it"),
+            ErrorKind::NotFound => format!("there is none; `{made_by}` creates it"),
             _ => error.to_string(),
         })
     };

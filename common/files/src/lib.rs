@@ -1,8 +1,7 @@
-//! Small files that must be there in full or not at all, and secret files that only their owner
-//! may read.
+//! Atomic writes of small files, and secret files that only their owner may read.
 //!
-//! A group of files that belong together (a key and its certificate) changes as one: see
-//! [`save_group`]. Knows nothing of what the files contain.
+//! Related files, such as a key and its certificate, can be replaced together with [`save_group`]. File contents are
+//! opaque to this crate.
 
 mod marker;
 mod partial;
@@ -29,23 +28,23 @@ pub struct Entry<'a> {
     pub secret: bool,
 }
 
-/// What a file operation ran into.
+/// An error from a file operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
-    /// The operating system refused.
+    /// An operating system error.
     #[error("{}: {problem}", path.display())]
     Io {
         /// The file or folder.
         path: PathBuf,
-        /// What kind of refusal.
+        /// The kind of error.
         kind: io::ErrorKind,
-        /// The operating system's words.
+        /// The operating system's message.
         problem: String,
     },
     /// A secret file that others may read.
     #[error(
-        "{} is a secret but its mode is {mode:o}: others may have read it. If nobody could, run chmod 600; else put \
-         something new in its place",
+        "{} is a secret but its mode is {mode:o}: others may have read it. If no other user had access, run chmod \
+         600; otherwise replace the secret",
         path.display()
     )]
     Exposed {
@@ -54,7 +53,7 @@ pub enum FileError {
         /// Its permission bits.
         mode: u32,
     },
-    /// Not text.
+    /// The file is not valid UTF-8.
     #[error("{} is not UTF-8 text", path.display())]
     NotText {
         /// The file.
@@ -62,12 +61,12 @@ pub enum FileError {
     },
 }
 
-/// Suffix of a file that is written in full but not yet in place.
+/// Suffix of a temporary file that has not yet been renamed into place.
 const PENDING: &str = ".new";
-/// Present while a group is being put in place.
+/// Suffix of the commit marker, which exists while a group is being renamed into place.
 const MARKER: &str = ".commit";
 
-/// Replaces a file in one step: after a crash it holds the old content or the new one.
+/// Replaces a file atomically: after a crash it holds the old content or the new one.
 ///
 /// # Errors
 /// [`FileError::Io`].
@@ -78,13 +77,12 @@ pub fn save(path: &Path, content: &[u8], secret: bool) -> Result<(), FileError> 
     sync(path.parent().unwrap_or(Path::new(".")))
 }
 
-/// Replaces a file in one step where others may read or replace it at the same time: they see one whole or the other. On Unix
-/// it gets these permissions, where some are given.
+/// Replaces a file atomically, and is safe with concurrent readers and writers. On Unix, `mode` sets its permissions.
 ///
 /// # Errors
 /// From the file system.
 pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()> {
-    /// Tells apart those that this process makes at the same time.
+    /// Makes this process's temporary file names unique.
     static MADE: AtomicU64 = AtomicU64::new(0);
     let name = path.file_name().ok_or_else(|| io::Error::other("not a file name"))?;
     let number = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
@@ -93,7 +91,7 @@ pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()>
         .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
         .and_then(|()| fs::rename(&pending, path));
     if written.is_err() {
-        // The first error is the one to report; a left-over is only untidy.
+        // Report the original error. A leftover temporary file is harmless.
         let _ = fs::remove_file(&pending);
     }
     written
@@ -109,7 +107,7 @@ pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()>
 /// [`FileError::Io`]; unless the marker was written, nothing has changed.
 pub fn save_group(folder: &Path, group: &str, entries: &[Entry<'_>]) -> Result<(), FileError> {
     create_folder(folder)?;
-    // A change that was already final must not be mixed with this one.
+    // Finish any committed change first, so that it is not mixed with this one.
     let names: Vec<&str> = entries.iter().map(|entry| entry.name).collect();
     recover(folder, group, &names)?;
     for entry in entries {
@@ -134,7 +132,7 @@ pub fn recover(folder: &Path, group: &str, names: &[&str]) -> Result<(), FileErr
     for name in names {
         let path = folder.join(name);
         let pending = with_suffix(&path, PENDING);
-        // Another process that reads this folder may be finishing the same change beside us.
+        // Another process may be recovering the same change concurrently.
         if_there(fs::rename(&pending, &path)).map_err(|e| io_error(&path, &e))?;
     }
     sync(folder)?;
@@ -142,7 +140,7 @@ pub fn recover(folder: &Path, group: &str, names: &[&str]) -> Result<(), FileErr
     sync(folder)
 }
 
-/// Opens a file for its owner alone, to read and to write; makes it if there is none, and leaves what is in it.
+/// Opens a file for reading and writing without truncating it. A missing file is created with owner-only permissions.
 ///
 /// # Errors
 /// From the file system.
@@ -150,7 +148,8 @@ pub fn open_private(path: &Path) -> io::Result<File> {
     options(0o600).create(true).truncate(false).open(path)
 }
 
-/// Makes a file that is not there yet, to read and to write, on Unix with these permissions. Follows no link.
+/// Creates a new file for reading and writing, with `mode` on Unix. Fails if the path exists, and does not follow
+/// symbolic links.
 ///
 /// # Errors
 /// From the file system.
@@ -158,10 +157,10 @@ pub fn create_new(path: &Path, mode: u32) -> io::Result<File> {
     options(mode).create_new(true).open(path)
 }
 
-/// The outcome of an operation on a file that need not be there: `None` if it is not.
+/// Converts a `NotFound` error into `None`.
 ///
 /// # Errors
-/// Any other.
+/// Passes on every other error.
 pub fn if_there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
     match done {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -185,10 +184,10 @@ fn write_synced(path: &Path, content: &[u8], secret: bool) -> Result<(), FileErr
     file.sync_all().map_err(error)
 }
 
-/// A new file in the place of a left-over.
+/// Creates a file, first removing any leftover at that path.
 fn create(path: &Path, secret: bool) -> Result<File, FileError> {
     let error = |e: io::Error| io_error(path, &e);
-    // A left-over may have another mode, and `create_new` follows no link.
+    // A leftover file may have a different mode, and `create_new` does not follow symbolic links.
     if_there(fs::remove_file(path)).map_err(error)?;
     create_new(path, if secret { 0o600 } else { 0o644 }).map_err(error)
 }
@@ -202,7 +201,7 @@ fn options(mode: u32) -> OpenOptions {
     options
 }
 
-/// Creates a folder, and those above it, that only its owner can look into.
+/// Creates a directory and its missing parents with owner-only permissions.
 ///
 /// # Errors
 /// From the file system.
@@ -218,7 +217,8 @@ fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
     fs::rename(from, to).map_err(|e| io_error(to, &e))
 }
 
-/// Makes the names in a folder durable: a new or renamed file is so only then. An empty path is the current folder.
+/// Syncs a directory, which makes the creation or renaming of its files durable. An empty path is the current
+/// directory.
 ///
 /// # Errors
 /// From the file system.
@@ -234,7 +234,7 @@ fn marker(folder: &Path, group: &str) -> PathBuf {
     folder.join(format!("{group}{MARKER}"))
 }
 
-/// A path with something added to its name, as in `state.db-wal`.
+/// Appends a suffix to a file name, as in `state.db-wal`.
 #[must_use]
 pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();

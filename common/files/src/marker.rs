@@ -1,7 +1,7 @@
-//! Files of a few bytes that change often, such as the head of a record: written over in place, which takes one sync of
-//! data where a new file and its folder take two of the file system's journal.
+//! Tiny files that change often, such as the head of a log. They are overwritten in place, which costs one data sync
+//! instead of the two journal syncs for a new file and its directory.
 //!
-//! A disk writes one sector whole or not at all; PostgreSQL keeps its control file so. Knows nothing of the content.
+//! This relies on a disk writing one sector atomically, as PostgreSQL does for its control file.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};
@@ -17,7 +17,7 @@ const SECTOR: usize = 512;
 pub enum Flush {
     /// Before the call returns.
     Now,
-    /// When the system gets to it: after a power cut the file may have an earlier content.
+    /// At the operating system's discretion. After a power failure, the file may have earlier content.
     Later,
 }
 
@@ -42,17 +42,18 @@ pub fn write_marker(path: &Path, content: &[u8], flush: Flush) -> Result<(), Fil
 /// Any [`FileError`] but `Exposed`.
 pub fn read_marker(path: &Path) -> Result<String, FileError> {
     let mut file = File::open(path).map_err(|error| io_error(path, &error))?;
-    // Where there are no locks, nobody writes in place.
+    // On file systems without locks, writers do not overwrite in place.
     let _ = file.lock_shared();
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(|error| io_error(path, &error))?;
     String::from_utf8(bytes).map_err(|_| FileError::NotText { path: path.to_owned() })
 }
 
-/// The file, locked, if so many bytes replace all of it within one sector and nobody reads it.
+/// Opens and locks the file if it can be overwritten in place: it has exactly `length` bytes, fits in one sector and
+/// has no reader.
 fn open_in_place(path: &Path, length: usize) -> Option<File> {
     let found = std::fs::symlink_metadata(path).ok()?;
-    // A copy that was made by a link has to stay as it is.
+    // A hard-linked copy must not change.
     #[cfg(unix)]
     if std::os::unix::fs::MetadataExt::nlink(&found) != 1 {
         return None;
@@ -75,7 +76,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (path, copy) = (root.path().join("head"), root.path().join("copy"));
         let write = |text: &str| {
-            // Kept open, so that a new file cannot get its number.
+            // Keep the file open so that a new file cannot reuse its inode number.
             let before = File::open(&path).unwrap();
             write_marker(&path, text.as_bytes(), Flush::Now).unwrap();
             assert_eq!(read_marker(&path).unwrap(), text);

@@ -1,4 +1,4 @@
-//! A large file that comes in pieces.
+//! Atomic creation of a large file that is written in chunks.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::{FileError, PENDING, create, io_error, rename, sync, with_suffix};
 
-/// A file of which nothing is in its place before all of it is there. Dropped before that it leaves nothing.
+/// A file that appears at its final path only when it is finished. Dropping it earlier deletes the temporary file.
 #[derive(Debug)]
 pub struct PartialFile {
     path: PathBuf,
@@ -16,7 +16,7 @@ pub struct PartialFile {
 }
 
 impl PartialFile {
-    /// Begins one beside `path`, readable by others.
+    /// Creates a world-readable temporary file next to `path`.
     ///
     /// # Errors
     /// [`FileError::Io`].
@@ -34,7 +34,7 @@ impl PartialFile {
         self.file.write_all(piece).map_err(|e| io_error(&self.pending, &e))
     }
 
-    /// Puts it in its place, in one step.
+    /// Syncs the file and atomically renames it to its final path.
     ///
     /// # Errors
     /// [`FileError::Io`].
@@ -49,7 +49,7 @@ impl PartialFile {
 impl Drop for PartialFile {
     fn drop(&mut self) {
         if !self.whole {
-            // What cannot be removed is replaced by the next one.
+            // If removal fails, the next attempt replaces the leftover file.
             let _ = fs::remove_file(&self.pending);
         }
     }

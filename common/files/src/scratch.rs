@@ -1,5 +1,5 @@
-//! Files without a name, for what is too long for memory and need not outlive the process. Nothing is synced, and
-//! nothing is left after a crash. Knows nothing of what they hold.
+//! Anonymous temporary files for data that does not fit in memory. They are never synced, and disappear when the
+//! process ends or crashes.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Lends out files on the disk of one folder. One that comes back is lent again: writing over pages that the system
-/// has cached costs less than new ones. Their room is free at [`ScratchFolder::close_idle`], or once this and all
-/// of them are dropped.
+/// A pool of scratch files on one directory's file system. Returned files are reused, because overwriting cached pages
+/// is cheaper than allocating new ones. Space is freed by [`ScratchFolder::close_idle`], or when the pool and all its
+/// files are dropped.
 #[derive(Debug)]
 pub struct ScratchFolder {
     folder: PathBuf,
@@ -17,29 +17,29 @@ pub struct ScratchFolder {
     idle: Arc<Mutex<Vec<Arc<File>>>>,
 }
 
-/// A lent file, with whatever its last user left in it and wherever that one stopped.
+/// A file borrowed from the pool. It retains the contents and position from its previous use.
 #[derive(Debug)]
 pub struct ScratchFile {
     file: Arc<File>,
     report: fn(&io::Error),
-    /// Whether an access has failed: then it is not lent again.
+    /// Whether an operation has failed, in which case the file is not reused.
     failed: bool,
     idle: Arc<Mutex<Vec<Arc<File>>>>,
 }
 
 impl ScratchFolder {
-    /// Makes no file yet. `report` hears of the first error of each.
+    /// Creates an empty pool. `report` is called with the first error of each file.
     #[must_use]
     pub fn new(folder: &Path, report: fn(&io::Error)) -> Self {
         Self { folder: folder.to_owned(), report, idle: Arc::default() }
     }
 
-    /// Gives the room of those back to the disk that nobody has.
+    /// Closes the idle files to free their disk space.
     pub fn close_idle(&self) {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    /// A file that nobody else has.
+    /// Borrows a file for exclusive use.
     ///
     /// # Errors
     /// From the file system.
@@ -60,7 +60,7 @@ impl ScratchFolder {
 }
 
 impl ScratchFile {
-    /// Notes an error. The disk may be full: it gets back what nobody needs.
+    /// Reports the file's first error and closes the idle files, since the disk may be full.
     fn watch<T>(&mut self, done: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &done
             && error.kind() != io::ErrorKind::Interrupted

@@ -1,4 +1,4 @@
-//! Secret files: read only where nobody else could have.
+//! Reads secret files after checking their permissions.
 
 use std::fs::{File, Metadata};
 use std::io;
@@ -8,9 +8,11 @@ use zeroize::Zeroizing;
 
 use super::{FileError, io_error};
 
-/// Reads a secret text file, and refuses one that others may read or write (on Unix). A group may read it where that is
-/// how the file was handed over: systemd shows its credentials with mode 0440, and Kubernetes gives secrets to the group
-/// of a container (`fsGroup`). Both belong to the superuser or to us, and to a group of ours.
+/// Reads a secret text file. On Unix, rejects a file that other users can read or write.
+///
+/// Group read access is allowed if the file belongs to root or this process's user, and to root's group or one of this
+/// process's groups. systemd provides credentials with mode 0440, and Kubernetes assigns secrets to the container's
+/// group (`fsGroup`).
 ///
 /// # Errors
 /// Any [`FileError`].
@@ -18,7 +20,7 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, FileError> {
     let file = File::open(path).map_err(|e| io_error(path, &e))?;
     let about = file.metadata().map_err(|e| io_error(path, &e))?;
     refuse_exposed(path, &about)?;
-    // Reserved in full: growing would leave copies of the secret behind.
+    // Preallocate, because reallocation would leave copies of the secret in memory.
     let length = usize::try_from(about.len()).unwrap_or(0);
     let mut bytes = Zeroizing::new(Vec::with_capacity(length + 1));
     io::Read::read_to_end(&mut &file, &mut bytes).map_err(|e| io_error(path, &e))?;
@@ -43,8 +45,8 @@ fn refuse_exposed(_path: &Path, _about: &Metadata) -> Result<(), FileError> {
     Ok(())
 }
 
-/// Whether a file belongs to the superuser or this process's user, and to the superuser's group or one of this
-/// process's. `false` where the system does not say who we are.
+/// Whether a file belongs to root or this process's user, and to root's group or one of this process's groups. Returns
+/// `false` if the process's IDs cannot be read.
 #[cfg(unix)]
 fn is_ours(user: u32, group: u32) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -52,7 +54,7 @@ fn is_ours(user: u32, group: u32) -> bool {
         let line = status.lines().find_map(|line| line.strip_prefix(name));
         line.unwrap_or_default().split_whitespace().filter_map(|n| n.parse().ok()).collect()
     };
-    // Each line has the real one, the effective one and two more.
+    // Each line lists the real, effective, saved and file system IDs.
     let (users, groups) = (numbers("Uid:"), numbers("Gid:"));
     let (Some(own), Some(first)) = (users.get(1), groups.get(1)) else { return false };
     let is_member = group == 0 || group == *first || numbers("Groups:").contains(&group);
@@ -80,10 +82,10 @@ mod tests {
         }
         for mode in [0o444, 0o604, 0o620, 0o644, 0o660, 0o450] {
             let exposed = FileError::Exposed { path: path.clone(), mode };
-            // Who owns a file may read it whatever its mode says of others.
+            // The owner can open the file in all these modes, so only the check rejects it.
             assert_eq!(read(mode), Err(exposed), "{mode:o}");
         }
-        // The superuser alone can give a file away.
+        // Only root can change a file's owner.
         for (user, group) in [(None, Some(54_321)), (Some(54_321), Some(0))] {
             if chown(&path, user, group).is_ok() {
                 assert!(

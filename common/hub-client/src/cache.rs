@@ -1,11 +1,11 @@
-//! The folder in which Hugging Face's own software keeps models: whoever has used one there need not fetch it again.
+//! Reads the Hugging Face cache, so that models downloaded by other tools need not be downloaded again.
 
 use std::path::{Path, PathBuf};
 
 use crate::settings::cache_folder;
 use crate::{Model, is_complete};
 
-/// A model of which that cache has all files: at the commit `revision`, or else the one that `main` was there.
+/// Returns a completely cached model at `revision`, or by default at the cached commit of `main`.
 pub(crate) fn cached(name: &str, revision: Option<&str>) -> Option<Model> {
     let folder = of_model(name)?;
     let main = || Some(std::fs::read_to_string(folder.join("refs/main")).ok()?.trim().to_owned());
@@ -18,18 +18,18 @@ pub(crate) fn cached(name: &str, revision: Option<&str>) -> Option<Model> {
     })
 }
 
-/// A file of a model at a commit, where that cache has it.
+/// Returns the path of a model's file at a commit, if it is cached.
 pub fn cached_file(name: &str, revision: &str, file: &str) -> Option<PathBuf> {
     let path = of_model(name)?.join("snapshots").join(revision).join(file);
     path.is_file().then_some(path)
 }
 
-/// The folder of a model there.
+/// Returns a model's directory in the cache.
 fn of_model(name: &str) -> Option<PathBuf> {
     Some(cache_folder()?.join(format!("models--{}", name.replace('/', "--"))))
 }
 
-/// The licence that a model's card begins with.
+/// Reads the licence from the model card's front matter.
 pub(crate) fn licence(folder: &Path) -> Option<String> {
     let card = std::fs::read_to_string(folder.join("README.md")).ok()?;
     let mut lines = card.lines().take(500);

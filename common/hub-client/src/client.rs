@@ -14,16 +14,16 @@ use crate::{
     weights,
 };
 
-/// Longest file with weights, bytes.
+/// Maximum size of a weights file, in bytes.
 const MAX_WEIGHTS: u64 = 1 << 40;
 
 /// In a model's folder, records the commit that `main` was last; in a commit's folder, that all its files are there.
 const RECORD: &str = "last.json";
 
-/// Retries in a row that bring no new bytes.
+/// Maximum number of consecutive retries without progress.
 const MAX_RETRIES: u32 = 5;
 
-/// The hub's rate limits are counted over five minutes.
+/// Maximum retry delay. The hub's rate limits use five-minute windows.
 const MAX_PAUSE: Duration = Duration::from_secs(310);
 
 /// Bytes between two progress messages.
@@ -50,7 +50,7 @@ impl Client {
         Self::with_settings(Settings::from_env())
     }
 
-    /// For the hub at this address, whatever the environment says about address, token and offline mode.
+    /// Creates a client for `endpoint`, ignoring the environment's endpoint, token and offline mode.
     ///
     /// # Errors
     /// As [`Client::from_env`].
@@ -260,7 +260,7 @@ impl Client {
 /// One attempt at a request; its argument reports progress.
 type Attempt<'a> = dyn FnMut(&mut dyn FnMut(&str)) -> Result<(), Failure> + 'a;
 
-/// The complete download below `kept` that the record in `place` names.
+/// Returns the complete download under `model_dir` that the record in `record_dir` names.
 fn recorded(kept: &Path, place: &Path) -> Option<Model> {
     let record = read_json(&place.join(RECORD)).ok()?;
     let text = |field: &str| record.get(field).and_then(Value::as_str).map(str::to_owned);

@@ -18,14 +18,14 @@ const MAX_REDIRECTS: usize = 10;
 
 const CHUNK_BYTES: usize = 1 << 18;
 
-/// Why a request failed.
+/// The classification of a failed request.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// No connection was made.
     Unreachable(String),
-    /// A repetition may succeed, after the pause that the server asked for, if any.
+    /// A retry may succeed, after the delay that the server requested, if any.
     Transient(String, Option<Duration>),
-    /// A repetition would fail in the same way.
+    /// A retry would fail in the same way.
     Permanent(HubError),
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Body {
 }
 
 impl Body {
-    /// Reads on a thread, because ureq can limit the time of a whole body but not a silence within it.
+    /// Reads the body on a separate thread, because ureq has a total timeout but no idle timeout.
     fn new(mut reader: impl Read + Send + 'static, offset: u64, timeout: Duration) -> Self {
         let (sender, chunks) = mpsc::sync_channel(4);
         std::thread::spawn(move || {

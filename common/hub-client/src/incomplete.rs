@@ -9,7 +9,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 
 const INCOMPLETE_SUFFIX: &str = ".incomplete";
 
-/// What a file must satisfy: its greatest length in bytes, and its SHA-256 if that is known.
+/// A file's maximum length in bytes, and its SHA-256 if known.
 pub type Expected<'a> = (u64, Option<&'a str>);
 
 /// The bytes received so far. They stay on disk after a failure, so that a later download resumes.
@@ -23,7 +23,7 @@ pub(crate) struct IncompleteFile<'a> {
 }
 
 impl<'a> IncompleteFile<'a> {
-    /// Opens the partial file for `target`, with what an earlier attempt left there.
+    /// Opens the partial file for `target`, keeping any content from an earlier attempt.
     pub fn open(target: &'a Path, expected: Expected<'a>) -> io::Result<Self> {
         let mut path = target.as_os_str().to_owned();
         path.push(INCOMPLETE_SUFFIX);
@@ -53,7 +53,7 @@ impl<'a> IncompleteFile<'a> {
         let (max_length, _) = self.expected;
         if self.length + bytes.len() as u64 > max_length {
             return Err(
-                self.reject(format!("is longer than the {max_length} bytes that it may have"))
+                self.reject(format!("is longer than the limit of {max_length} bytes"))
             );
         }
         self.file.write_all(bytes)?;
@@ -62,12 +62,12 @@ impl<'a> IncompleteFile<'a> {
         Ok(())
     }
 
-    /// Checks the hash and gives the file its name.
+    /// Checks the hash and renames the file to its target.
     pub fn finish(&self) -> io::Result<()> {
         let digest = self.hash.clone().finish();
         let found: String = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         if let Some(sha256) = self.expected.1.filter(|sha256| *sha256 != found) {
-            return Err(self.reject(format!("has the SHA-256 {found}, and {sha256} was asked for")));
+            return Err(self.reject(format!("has the SHA-256 {found}, but {sha256} was expected")));
         }
         self.file.sync_all()?;
         fs::rename(&self.path, self.target)
@@ -99,7 +99,7 @@ pub fn copy(source: impl Read, target: &Path, expected: Expected<'_>) -> io::Res
     file.finish()
 }
 
-/// Opens a file for this process alone, after any other that is writing it.
+/// Opens a file with an exclusive lock, waiting for any other process that is writing it.
 fn open_locked(path: &Path) -> io::Result<File> {
     loop {
         let file = OpenOptions::new().read(true).append(true).create(true).open(path)?;

@@ -1,10 +1,9 @@
-//! Pretrained models by the names that people know them by: looked for in a folder, in the cache that Hugging Face's own software
-//! keeps, and at the model hub or a mirror.
+//! Locates pretrained models by name: in a local directory, in the Hugging Face cache, or on the model hub or a mirror.
 //!
-//! Only commands that a person has typed come here; no daemon does. A download is checked against its SHA-256 wherever the
-//! caller knows it.
+//! Only interactive commands use this crate; daemons never do. A download is checked against its SHA-256 whenever the
+//! caller supplies one.
 //!
-//! The hub's own Rust client, `hf-hub` 1.0, is built on tokio, which the simulator's library must not link.
+//! The official Rust client, `hf-hub` 1.0, depends on tokio, which the simulator's library must not link.
 
 mod cache;
 mod client;
@@ -20,43 +19,43 @@ pub use cache::cached_file;
 pub use client::Client;
 pub use incomplete::{Expected, copy};
 
-/// What says how a model is built.
+/// The file with a model's architecture settings.
 pub const CONFIG: &str = "config.json";
 
-/// Its tokenizer.
+/// The tokenizer file.
 pub const TOKENIZER: &str = "tokenizer.json";
 
-/// Its weights in one piece.
+/// The weights file of an unsharded model.
 pub const WEIGHTS: &str = "model.safetensors";
 
-/// Which parts its weights come in.
+/// The index that lists a sharded model's weight files.
 const INDEX: &str = "model.safetensors.index.json";
 
-/// The names of its special tokens, and often its chat template.
+/// The file with the special tokens, and often the chat template.
 pub const TOKENIZER_CONFIG: &str = "tokenizer_config.json";
 
-/// Its chat template, as newer models store it.
+/// The file in which newer models store their chat template.
 pub const CHAT_TEMPLATE: &str = "chat_template.jinja";
 
-/// Its settings for generation, among them the tokens that end a text.
+/// The file with generation settings, including the end-of-text tokens.
 pub const GENERATION_CONFIG: &str = "generation_config.json";
 
 /// The tokens of a model without a [`TOKENIZER`], one in each line.
 pub const VOCABULARY: &str = "vocab.txt";
 
-/// How a model of images expects them.
+/// The file with an image model's preprocessing settings.
 pub const PREPROCESSOR_CONFIG: &str = "preprocessor_config.json";
 
 /// Files that not every model has.
 const OPTIONAL_FILES: [&str; 3] = [TOKENIZER_CONFIG, CHAT_TEMPLATE, GENERATION_CONFIG];
 
-/// Largest file of settings that is read.
+/// Maximum size of a configuration file, in bytes.
 const MAX_SETTINGS: u64 = 64 << 20;
 
-/// Why a model cannot be had.
+/// An error in locating or downloading a model.
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
-    /// The name is none.
+    /// The name is neither a valid model name nor a directory.
     #[error("{0:?} is not the name of a model, such as distilbert/distilgpt2, nor a folder here")]
     Name(String),
     /// The hub does not have a file.
@@ -64,13 +63,13 @@ pub enum HubError {
         "{url}: not found (HTTP status 404); check the model's name, and that it has this file"
     )]
     Missing {
-        /// What was requested.
+        /// The requested URL.
         url: String,
     },
     /// The model is private or gated. The hub answers in the same way if it does not exist.
     #[error("{url}: access denied (HTTP status {status}); check the model's name. {}", access_advice(*has_token))]
     Denied {
-        /// What was requested.
+        /// The requested URL.
         url: String,
         /// 401 or 403.
         status: u16,
@@ -83,23 +82,23 @@ pub enum HubError {
          the model's files"
     )]
     Offline {
-        /// What would have been requested.
+        /// The URL that would have been requested.
         url: String,
     },
-    /// The hub has said no, or could not be reached.
+    /// The hub returned an error or is unreachable.
     #[error("{url}: {problem}")]
     Http {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// What came of it, and what to do.
+        /// The failure and its remedy.
         problem: String,
     },
-    /// A file is not the one that was asked for.
+    /// A file is inaccessible or does not have the expected content.
     #[error("{path}: {problem}")]
     File {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
 }
@@ -118,20 +117,20 @@ impl HubError {
     }
 }
 
-/// A model whose files are here.
+/// A model whose files are available locally.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Model {
-    /// The folder with all of them.
+    /// The directory that contains the files.
     pub folder: PathBuf,
-    /// The commit on the hub, if it is from there.
+    /// The hub commit, for a model from the hub.
     pub revision: Option<String>,
-    /// Its licence, as its card has it.
+    /// The licence stated in the model card.
     pub licence: Option<String>,
 }
 
-/// Finds a model: a folder, what the usual cache has, or what the hub gives, which is kept in `store` then. `check` sees a model's
-/// settings before its weights are fetched; `tell` hears what is fetched. `revision` is a commit; without one, a model from
-/// the hub is the newest.
+/// Finds a model in a local directory or the Hugging Face cache, or downloads it into `store`. `check` validates its
+/// configuration before the weights are downloaded, and `on_progress` receives progress messages. `revision` is a
+/// commit; without one, the newest is downloaded.
 ///
 /// # Errors
 /// [`HubError`].
@@ -166,7 +165,7 @@ pub fn find(
         match Client::from_env().and_then(|client| client.describe(name, commit, tell)) {
             Ok((_, licence)) => model.licence = licence,
             Err(_) => tell(&format!(
-                "the licence of {name} is unknown, because the hub could not be asked"
+                "the licence of {name} is unknown, because the hub could not be queried"
             )),
         }
     }
@@ -184,7 +183,8 @@ fn is_complete(folder: &Path) -> bool {
     has_weights && read_json(&folder.join(CONFIG)).is_ok_and(|config| is_there(input_file(&config)))
 }
 
-/// The file that says how a model's inputs are made: its tokenizer, its amino acids, or its image preprocessor.
+/// Returns the name of the file that defines a model's inputs: the tokenizer, amino acid vocabulary or image
+/// preprocessor.
 pub fn input_file(config: &Value) -> &'static str {
     let reads_images = config.get("vocab_size").is_none()
         && ["image_size", "num_channels"].iter().any(|key| config.get(key).is_some());
@@ -195,7 +195,8 @@ pub fn input_file(config: &Value) -> &'static str {
     }
 }
 
-/// Whether this is the name of a model on the hub: a letter or digit at either end of both parts.
+/// Whether `name` is a valid hub model name, `model` or `owner/model`. Each part starts and ends with a letter, digit
+/// or underscore.
 pub fn is_name(name: &str) -> bool {
     let is_part = |part: &str| {
         let fits = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
@@ -210,7 +211,7 @@ pub fn is_name(name: &str) -> bool {
     }
 }
 
-/// The files with weights of a model in a folder: one, or the parts that its index names.
+/// Lists a model's weight files: the single file, or the shards named in its index.
 ///
 /// # Errors
 /// If there are none, or the index cannot be read.
@@ -230,7 +231,7 @@ pub fn weights(folder: &Path) -> Result<Vec<String>, HubError> {
     }
 }
 
-/// The parts that an index names, each once.
+/// Returns the distinct shard names in an index.
 fn parts(index: &Value) -> Option<Vec<String>> {
     let map = index.get("weight_map")?.as_object()?;
     let names: std::collections::BTreeSet<&str> = map.values().filter_map(Value::as_str).collect();
@@ -239,15 +240,15 @@ fn parts(index: &Value) -> Option<Vec<String>> {
         .then(|| names.into_iter().map(str::to_owned).collect())
 }
 
-/// Reads a file of settings.
+/// Reads a JSON configuration file.
 ///
 /// # Errors
-/// If it is not there, far too large, or no JSON.
+/// If the file is missing, too large or not valid JSON.
 pub fn read_json(path: &Path) -> Result<Value, HubError> {
     let refuse = |problem: &dyn ToString| HubError::file(path, problem.to_string());
     let length = path.metadata().map_err(|e| refuse(&e))?.len();
     if length > MAX_SETTINGS {
-        return Err(refuse(&"is too long for settings"));
+        return Err(refuse(&"is too long for a configuration file"));
     }
     let text = std::fs::read(path).map_err(|e| refuse(&e))?;
     serde_json::from_slice(&text).map_err(|e| refuse(&e))

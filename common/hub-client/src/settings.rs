@@ -7,7 +7,7 @@ const DEFAULT_ENDPOINT: &str = "https://huggingface.co";
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How the hub is reached.
+/// Connection settings for the hub.
 #[derive(Clone)]
 pub(crate) struct Settings {
     /// The hub or a mirror, without a final slash.
@@ -15,7 +15,7 @@ pub(crate) struct Settings {
     pub token: Option<String>,
     /// Whether all requests are forbidden.
     pub is_offline: bool,
-    /// The longest silence of a connection.
+    /// The idle timeout of a connection.
     pub timeout: Duration,
     /// The pause before the first retry; it doubles with each further one.
     pub first_pause: Duration,

@@ -12,7 +12,7 @@ use crate::settings::Settings;
 const COMMIT: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 const CONTENT: &str = "0123456789";
 
-/// What the mock does instead of a normal answer.
+/// A fault that the mock injects instead of a normal response.
 #[derive(Clone)]
 enum Fault {
     Status(u16),

@@ -1,4 +1,4 @@
-//! A model from a hub of the test's own: what is taken, what is checked, and what is left where something is wrong.
+//! Tests of downloads from a mock hub: file selection, verification and cleanup after failures.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -10,7 +10,7 @@ use tributary_hub_client::Client;
 
 const COMMIT: &str = "0123456789012345678901234567890123456789";
 
-/// Answers with these files for the model `a/b`, one request after the other.
+/// Starts a mock that serves these files for the model `a/b`, one request at a time.
 fn hub(files: &[(&str, &str)]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
@@ -66,7 +66,7 @@ fn a_model_comes_in_parts_with_its_commit_and_licence() {
     );
 }
 
-/// Of settings nothing is known before they come.
+/// The size of a configuration file is unknown before it is downloaded.
 #[test]
 fn settings_without_an_end_are_not_kept() {
     let endless = " ".repeat((64 << 20) + 1);
@@ -86,7 +86,7 @@ fn without_the_hub_what_was_fetched_last_will_do() {
         let client = Client::new(endpoint, None).unwrap();
         client.download(("a/b", None), store.path(), &no_check, &mut |_| ())
     };
-    // Nobody listens there any more.
+    // An address whose listener has been closed.
     let gone = || {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         format!("http://{}", listener.local_addr().unwrap())
@@ -116,7 +116,7 @@ fn a_file_is_the_one_that_was_asked_for_or_not_there() {
     let abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let to = store.path().join("w");
     let fetch = |name, known| client.fetch(("a/b", COMMIT, name), &to, known, &mut |_| ());
-    for (known, said) in [((3, "00"), "was asked for"), ((2, abc), "longer")] {
+    for (known, said) in [((3, "00"), "was expected"), ((2, abc), "longer")] {
         let refused = fetch("w", Some(known)).unwrap_err().to_string();
         assert!(refused.contains(said), "{refused}");
         assert_eq!(std::fs::read_dir(store.path()).unwrap().count(), 0);

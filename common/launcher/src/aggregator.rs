@@ -1,4 +1,4 @@
-//! The aggregator by its command line: set up, serve, tokens, jobs.
+//! Controls the aggregator through its command line: setup, serving, tokens and jobs.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::Deref;
@@ -11,10 +11,10 @@ use serde_json::Value;
 
 use crate::{Daemon, Process};
 
-/// How long the aggregator may take until it accepts connections.
+/// Time limit for the aggregator to start accepting connections.
 const READY: Duration = Duration::from_secs(30);
 
-/// An aggregator that is set up.
+/// An aggregator's data directory and listen address.
 #[derive(Debug)]
 pub struct Aggregator {
     daemon: Daemon,
@@ -30,25 +30,25 @@ impl Deref for Aggregator {
 }
 
 impl Aggregator {
-    /// Sets up a new one in `below/aggregator`, on a free loopback port.
+    /// Initialises an aggregator in `parent_dir/aggregator`, on a free loopback port.
     pub fn init(program: &Path, below: &Path, logs: &Path) -> Result<Self> {
         let new = Self::at(program, below, logs, "aggregator")?;
         new.call(&["init", "--listen", &new.address.to_string(), "--name", "demo"])?;
         Ok(new)
     }
 
-    /// One that is not set up yet, in `below/name`.
+    /// Describes an aggregator in `parent_dir/name` without initialising it.
     pub(crate) fn at(program: &Path, below: &Path, logs: &Path, name: &str) -> Result<Self> {
         let daemon = Daemon::new(&format!("the {name}"), program, below.join(name), logs, name);
         Ok(Self { daemon, address: free_address()? })
     }
 
-    /// Where it listens.
+    /// Returns the listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The address as nodes are told it.
+    /// Returns the URL to which nodes connect.
     pub fn url(&self) -> String {
         format!("https://{}", self.address)
     }
@@ -64,7 +64,7 @@ impl Aggregator {
         Ok(process)
     }
 
-    /// A one-time token for an agency.
+    /// Creates a one-time enrolment token for an agency.
     pub fn token(&self, agency: &str) -> Result<String> {
         self.made(&["enrol", "token", "--agency", agency])
     }
@@ -74,25 +74,25 @@ impl Aggregator {
         self.made(&["job", "submit", &job.to_string_lossy()])
     }
 
-    /// What `aggregator job status --json` says.
+    /// Returns the output of `aggregator job status --json`.
     pub fn status(&self, job: &str) -> Result<Value> {
         self.json(&["job", "status", job])
     }
 
-    /// Writes everything a job released, and its record, into a folder.
+    /// Exports a job's results and its job log to a directory.
     pub fn export(&self, job: &str, out: &Path) -> Result<()> {
         self.call(&["job", "export", job, "--out", &out.to_string_lossy()]).map(drop)
     }
 }
 
-/// A loopback address that was free a moment ago, outside the range from which the system takes ports
-/// for outgoing connections: an aggregator that was killed finds it free when it comes back.
+/// Finds a currently free loopback port outside the ephemeral range, so that outgoing connections cannot take it while
+/// a killed aggregator restarts.
 ///
 /// # Errors
 /// If none is free.
 pub fn free_address() -> Result<SocketAddr> {
-    // Programs that run side by side, and the calls of each, begin elsewhere: what another one has found is not
-    // bound yet.
+    // Start at a different port for each process and call, because a port that another caller chose may not be bound
+    // yet.
     static CALLS: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id() % 600 * 16 + CALLS.fetch_add(1, Ordering::Relaxed);
     let ports = (first..first + 10_000).map(|port| 20_000 + (port % 10_000) as u16);

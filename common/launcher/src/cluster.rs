@@ -1,4 +1,4 @@
-//! Several processes of one aggregator on one PostgreSQL, each with a data directory of its own.
+//! A cluster of aggregator processes that share one PostgreSQL database. Each has its own data directory.
 
 use std::fs;
 use std::path::Path;
@@ -11,23 +11,23 @@ use nix::sys::signal::Signal;
 use crate::aggregator::free_address;
 use crate::{Aggregator, Postgres};
 
-/// For a process to begin, and to end.
+/// Time limit for a process to start or stop.
 const SOON: Duration = Duration::from_secs(30);
 
-/// The processes, set up and not started.
+/// An initialised cluster. The caller starts its processes.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Their database's server.
+    /// The database server.
     pub postgres: Postgres,
-    /// Their data directories.
+    /// The members, each with its own data directory.
     pub members: Vec<Aggregator>,
-    /// What they are called: their addresses under `[cluster]`.
+    /// The members' names, which are their addresses under `[cluster]`.
     pub names: Vec<String>,
 }
 
 impl Cluster {
-    /// Sets up so many below `root`, with further settings that continue `[store]`, and one directory more that never
-    /// serves: commands on that one answer whatever happens to the processes.
+    /// Initialises `count` members under `root`, with extra settings appended after `[store]`. Also returns an
+    /// aggregator that is left stopped, whose commands work regardless of the members' state.
     pub(crate) fn init(
         program: &Path,
         (root, logs): (&Path, &Path),
@@ -48,7 +48,7 @@ impl Cluster {
             (Aggregator::at(program, root, logs, "aggregator")?, root.join("settings.toml"));
         settings(&first, &file)?;
         first.call(&["init", "--settings", &file.to_string_lossy()])?;
-        // The first start makes the key for releases, which the others must have.
+        // The first start generates the release key, which all members must share.
         let mut process = first.serve()?;
         // The process records its start once it handles signals.
         let has_started = |record: String| record.contains("\"service-started\"");
@@ -70,7 +70,7 @@ impl Cluster {
         Ok((first, Self { postgres, members, names }))
     }
 
-    /// All addresses as a node is told them, beginning with one of them.
+    /// Returns the members' URLs as a comma-separated list for a node, starting with member `first`.
     pub fn urls(&self, first: usize) -> String {
         let mut urls: Vec<String> = self.members.iter().map(Aggregator::url).collect();
         urls.rotate_left(first % self.members.len().max(1));

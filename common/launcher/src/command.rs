@@ -1,11 +1,11 @@
-//! Commands and logs in words: what a person would type, and the end of what was written.
+//! Formats command lines and log excerpts for messages.
 
 use std::ffi::OsStr;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The command line as a person would type it.
+/// Formats a command as a shell command line.
 pub fn describe(command: &Command) -> String {
     let set = command.get_envs().filter_map(|(key, value)| {
         value.map(|value| format!("{}={}", key.to_string_lossy(), quoted(value)))
@@ -16,7 +16,7 @@ pub fn describe(command: &Command) -> String {
     set.chain(words).collect::<Vec<_>>().join(" ")
 }
 
-/// A log file's path and its last lines, indented; a sentence instead if it cannot be read.
+/// Returns a log's path and its last lines, indented, or a note if it is empty or unreadable.
 pub fn log_tail(path: &Path, lines: usize) -> String {
     match fs::read(path) {
         Ok(bytes) if bytes.is_empty() => format!("    ({} is empty)", path.display()),

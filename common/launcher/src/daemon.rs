@@ -1,4 +1,4 @@
-//! What aggregator and node have in common: a program, a data directory, and logs of what it says.
+//! The parts common to the aggregator and node wrappers: a program, a data directory and log files.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -11,10 +11,10 @@ use serde_json::Value;
 
 use crate::process::{Process, call};
 
-/// A daemon by its command line.
+/// A daemon controlled through its command line.
 #[derive(Debug)]
 pub struct Daemon {
-    /// As errors call it.
+    /// The name used in error messages.
     name: String,
     program: PathBuf,
     /// The option that names the directory.
@@ -24,14 +24,15 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// The service writes `logs/short.log`, other commands `logs/short-cli.log`.
+    /// Creates a wrapper. In `logs`, the service writes to `{log_name}.log` and other commands to `{log_name}-cli.log`.
     pub(crate) fn new(name: &str, program: &Path, dir: PathBuf, logs: &Path, short: &str) -> Self {
         let log = logs.join(format!("{short}.log"));
         let (name, program) = (name.to_owned(), program.to_owned());
         Self { name, program, option: "--data-dir", dir, log }
     }
 
-    /// The same program on a machine that has an identity in `dir` and no data directory.
+    /// Returns a wrapper for the same program as a remote client, with an identity in `dir` instead of a data
+    /// directory.
     pub(crate) fn elsewhere(&self, name: &str, dir: PathBuf, short: &str) -> Self {
         let (program, log) =
             (self.program.clone(), self.log.with_file_name(format!("{short}.log")));
@@ -43,11 +44,11 @@ impl Daemon {
         &self.dir
     }
 
-    /// A command on the data directory.
+    /// Builds a command that operates on the data directory.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command.args(args).arg(self.option).arg(&self.dir);
-        // Those name other daemons of the person at this machine.
+        // These variables may point to the user's own daemons.
         command.env_remove("TRIBUTARY_AGGREGATOR_DIR").env_remove("TRIBUTARY_NODE_DIR");
         command
     }
@@ -55,41 +56,42 @@ impl Daemon {
     /// Runs a command on the data directory; returns what it wrote to standard output.
     ///
     /// # Errors
-    /// If it fails, with the end of what it said.
+    /// If the command fails. The error includes the end of its log.
     pub fn call(&self, args: &[&str]) -> Result<String> {
         self.logged(&mut self.command(args))
     }
 
-    /// As [`Daemon::call`], for commands that make something and name it in their last line.
+    /// Like [`Daemon::call`], but returns only the last non-empty line, where commands print the identifier, token or
+    /// link that they created.
     pub fn made(&self, args: &[&str]) -> Result<String> {
         let said = self.call(args)?;
         let line = said.lines().rev().map(str::trim).find(|line| !line.is_empty());
         line.map(str::to_owned).with_context(|| format!("`{}` names nothing", args.join(" ")))
     }
 
-    /// As [`Daemon::call`], for commands that say it as JSON, too.
+    /// Like [`Daemon::call`], but adds `--json` and parses the output.
     pub fn json(&self, args: &[&str]) -> Result<Value> {
         let said = self.call(&[args, &["--json"]].concat())?;
-        serde_json::from_str(&said).with_context(|| format!("this is no JSON: {}", said.trim()))
+        serde_json::from_str(&said).with_context(|| format!("invalid JSON: {}", said.trim()))
     }
 
-    /// What the program says without a data directory.
+    /// Runs the program without a data directory and returns its output.
     pub(crate) fn say(&self, args: &[&str]) -> Result<String> {
         self.logged(Command::new(&self.program).args(args))
     }
 
-    /// Starts a command that serves, and does not wait until it does.
+    /// Starts a long-running command without waiting until it is ready.
     pub fn start(&self, command: &mut Command) -> Result<Process> {
         Process::spawn(&self.name, command, &self.log)
     }
 
-    /// Starts another command that serves, beside the daemon and with a log of its own.
+    /// Starts an additional long-running command with its own log.
     pub(crate) fn start_beside(&self, what: &str, args: &[&str]) -> Result<Process> {
         let log = self.beside(what);
         Process::spawn(&format!("the {what} of {}", self.name), &mut self.command(args), &log)
     }
 
-    /// A log beside that of the daemon.
+    /// Returns the path of an additional log next to the daemon's.
     fn beside(&self, what: &str) -> PathBuf {
         let short = self.log.file_stem().unwrap_or_default().to_string_lossy();
         self.log.with_file_name(format!("{short}-{what}.log"))
@@ -111,10 +113,10 @@ pub(crate) fn write_secret(path: &Path, text: &str) -> Result<()> {
     written.with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Changes a configuration file: each first text, which must be there, into the second.
+/// Applies `(from, to)` text replacements to a configuration file.
 ///
 /// # Errors
-/// If one is not there, or the file cannot be read or written.
+/// If a `from` text is missing, or the file cannot be read or written.
 pub fn edit(path: &Path, changes: &[(&str, &str)]) -> Result<()> {
     let at = || format!("configuring {}", path.display());
     let mut text = fs::read_to_string(path).with_context(at)?;

@@ -1,4 +1,4 @@
-//! One aggregator and its nodes as processes: set up, killed, started again, stopped. For the demos and for chaos.
+//! Sets up, kills, restarts and stops an aggregator and its nodes as processes, for the demos and chaos tests.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,14 +15,14 @@ use crate::{Aggregator, Cluster, JobStatus, Node, Postgres, Process, edit};
 /// How long a process may take to end after SIGTERM.
 const GRACE: Duration = Duration::from_secs(30);
 
-/// Whose process.
+/// Identifies a process of the federation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
-    /// The aggregator's.
+    /// The single aggregator process.
     Aggregator,
-    /// One of several of the aggregator, by its position.
+    /// A member of an aggregator cluster, by index.
     Member(usize),
-    /// A node's, by its position.
+    /// A node, by index.
     Node(usize),
 }
 
@@ -31,7 +31,7 @@ pub enum Who {
 pub struct Federation {
     /// The aggregator.
     pub aggregator: Aggregator,
-    /// Its processes, where it has several. It does not serve itself then.
+    /// The aggregator cluster, if any. In that case `aggregator` only runs commands.
     pub cluster: Option<Cluster>,
     /// The nodes, in the order in which they enrolled.
     pub nodes: Vec<Node>,
@@ -43,7 +43,7 @@ pub struct Federation {
 }
 
 impl Federation {
-    /// Sets up an aggregator below `root`, changes its configuration as in [`edit`], and lets it serve.
+    /// Initialises an aggregator under `root`, applies `changes` with [`edit`], and starts it.
     pub fn begin(
         programs: &Path,
         root: &Path,
@@ -60,7 +60,7 @@ impl Federation {
         Ok(Self { aggregator, cluster, nodes, running, programs, root, logs, trainer })
     }
 
-    /// The same with so many processes on a database of this server, and further sections of their settings.
+    /// Initialises and starts an aggregator cluster on `postgres`, given the number of members and extra settings.
     pub fn cluster(
         programs: &Path,
         (root, logs): (&Path, &Path),
@@ -85,7 +85,7 @@ impl Federation {
         Ok(())
     }
 
-    /// The same for several agencies side by side, which takes less time: each is on its own.
+    /// Enrols several agencies in parallel.
     pub fn enrol_all(
         &mut self,
         agencies: &[&str],
@@ -96,10 +96,10 @@ impl Federation {
             let begun = agencies
                 .iter()
                 .map(|agency| scope.spawn(move || federation.enrolled(agency, set_up)));
-            // All of them before the first is waited for.
+            // Spawn all threads before joining the first.
             let begun: Vec<_> = begun.collect();
             let ended = begun.into_iter().map(thread::ScopedJoinHandle::join);
-            ended.map(|node| node.map_err(|_| anyhow!("setting up a node broke"))?).collect()
+            ended.map(|node| node.map_err(|_| anyhow!("setting up a node panicked"))?).collect()
         });
         self.nodes.extend(nodes?);
         Ok(())
@@ -109,7 +109,7 @@ impl Federation {
         let program = self.programs.join("agency-node");
         let node = Node::new(agency, &program, &self.root.join("nodes"), &self.logs);
         let token = self.aggregator.token(agency)?;
-        // Nodes begin with one process or another, by their names.
+        // The agency's name determines which cluster member its node tries first.
         let urls = self.cluster.as_ref().map(|all| all.urls(agency.bytes().map(usize::from).sum()));
         node.enrol(&urls.unwrap_or_else(|| self.aggregator.url()), &token)
             .and_then(|()| set_up(&node))
@@ -123,7 +123,7 @@ impl Federation {
         (0..self.nodes.len()).try_for_each(|i| self.start(Who::Node(i)))
     }
 
-    /// Starts a process on the state that it left, and does not wait until it serves.
+    /// Starts a process with its existing state, without waiting until it is ready.
     pub fn start(&mut self, who: Who) -> Result<()> {
         let process = match who {
             Who::Aggregator => self.aggregator.start(&mut self.aggregator.command(&["serve"]))?,
@@ -146,21 +146,21 @@ impl Federation {
         self.running.remove(&who).map_or(Ok(false), |process| process.kill().map(|()| true))
     }
 
-    /// Stops a process without its noticing (SIGSTOP), or lets it go on.
+    /// Suspends a process with SIGSTOP, or resumes it with SIGCONT.
     pub fn freeze(&mut self, who: Who, is_frozen: bool) -> Result<()> {
         let process = self.running.get_mut(&who).context("no such process runs")?;
         process.signal(if is_frozen { Signal::SIGSTOP } else { Signal::SIGCONT })
     }
 
-    /// A process's number at the operating system, while it runs.
+    /// Returns the process ID of a running participant.
     pub fn id(&self, who: Who) -> Option<u32> {
         self.running.get(&who).map(Process::id)
     }
 
-    /// Which of several processes has a job.
+    /// Returns the cluster member that owns a job.
     pub fn owner(&self, job: &str) -> Result<Option<Who>> {
         let Some(cluster) = &self.cluster else { return Ok(None) };
-        // It fails while no process serves.
+        // The command fails while no member is serving.
         let Ok(status) = self.aggregator.json(&["status"]) else { return Ok(None) };
         let processes = status["processes"].as_array().context("status names no processes")?;
         let has_it = |jobs: &Vec<Value>| jobs.iter().any(|id| id == job);
@@ -175,12 +175,12 @@ impl Federation {
         position.map(Who::Node).with_context(|| format!("no node of {agency}"))
     }
 
-    /// Fails if a process has ended that nobody stopped.
+    /// Fails if any process has exited unexpectedly.
     pub fn expect_running(&mut self) -> Result<()> {
         self.running.values_mut().try_for_each(Process::expect_running)
     }
 
-    /// Where a job stands; reads the database, so the aggregator may be dead.
+    /// Returns a job's status. It is read from the database, so the aggregator need not be running.
     pub fn status(&self, job: &str) -> Result<JobStatus> {
         let status = self.aggregator.status(job)?;
         serde_json::from_value(status).context("cannot read the status of the job")
@@ -194,7 +194,7 @@ impl Federation {
         }
     }
 
-    /// Asks every process to end, the aggregator last, and expects each to do so with exit code 0.
+    /// Sends SIGTERM to all processes, the aggregator last, and requires exit code 0 from each.
     pub fn stop(&mut self) -> Result<()> {
         let nodes = self.running.split_off(&Who::Node(0));
         for processes in [nodes, std::mem::take(&mut self.running)] {

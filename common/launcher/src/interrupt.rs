@@ -1,7 +1,7 @@
-//! Ctrl-C and SIGTERM: remembered in one flag, so that loops end in order and guards clean up.
+//! Records Ctrl-C and SIGTERM in a flag, so that loops exit cleanly and drop guards run.
 //!
-//! Nothing is killed from the signal handler: the waiting code asks [`check`] and returns an
-//! error, and dropping the running processes stops them.
+//! The signal handler kills nothing. Waiting code calls [`check`] and returns an error, which drops and thereby stops
+//! the child processes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 static INSTALLED: AtomicBool = AtomicBool::new(false);
 static RAISED: AtomicBool = AtomicBool::new(false);
 
-/// The person asked to stop.
+/// The error returned after Ctrl-C or SIGTERM.
 #[derive(Debug)]
 pub struct Interrupted;
 
@@ -35,23 +35,23 @@ pub fn install() -> Result<()> {
     Ok(())
 }
 
-/// Whether this program ends its children by itself when the person asks to stop.
+/// Whether the handler is installed, in which case this program stops its own children on an interrupt.
 pub(crate) fn is_installed() -> bool {
     INSTALLED.load(Ordering::SeqCst)
 }
 
-/// Asks whether to go on.
+/// Checks for an interrupt.
 ///
 /// # Errors
-/// [`Interrupted`] once the person has asked to stop.
+/// [`Interrupted`] after Ctrl-C or SIGTERM.
 pub fn check() -> Result<()> {
     if RAISED.load(Ordering::SeqCst) { Err(Interrupted.into()) } else { Ok(()) }
 }
 
-/// Sleeps, but wakes within 50 ms when the person asks to stop.
+/// Sleeps, but returns within 50 ms of an interrupt.
 ///
 /// # Errors
-/// [`Interrupted`] then.
+/// [`Interrupted`] after Ctrl-C or SIGTERM.
 pub fn sleep(duration: Duration) -> Result<()> {
     let end = Instant::now() + duration;
     loop {

@@ -1,29 +1,29 @@
-//! The job that tests and chaos run: a tiny network over the columns of [`crate::table`].
+//! The job used by end-to-end and chaos tests: a tiny network over the columns of [`crate::table`].
 
-/// A job file to be.
+/// The settings from which a test job file is generated.
 #[derive(Debug, Clone)]
 pub struct Job {
-    /// Its name.
+    /// The job's name.
     pub name: String,
     /// The roster.
     pub agencies: Vec<String>,
     /// The dataset's name at every agency.
     pub dataset: String,
-    /// Training rounds; the statistics round comes on top.
+    /// Number of training rounds, excluding the statistics round.
     pub rounds: u32,
-    /// Epsilon of the whole job, as it is in the file.
+    /// Epsilon of the whole job, as TOML text.
     pub epsilon: String,
     /// Name of the first numeric column.
     pub column: String,
-    /// Smallest survivor set.
+    /// Minimum number of survivors.
     pub min_survivors: usize,
-    /// Widths of the hidden layers, as they are in the file.
+    /// Widths of the hidden layers, as TOML text.
     pub hidden: String,
 }
 
 impl Job {
-    /// A job of all these agencies over the dataset `toy`. The smallest survivor set is the least
-    /// that the protocol allows: 3 of 3, 4 of 5.
+    /// Creates a job for these agencies on the dataset `toy`, with the lowest `min_survivors` that the protocol allows,
+    /// such as 3 of 3 or 4 of 5.
     pub fn new<'a>(agencies: impl IntoIterator<Item = &'a str>, rounds: u32) -> Self {
         let agencies: Vec<String> = agencies.into_iter().map(str::to_owned).collect();
         Self {
@@ -98,8 +98,8 @@ spare_attempts = 10
     }
 }
 
-/// The least survivors that the protocol allows at fractions of 0.2: a quorum of which any two
-/// share an honest agency, and four fifths.
+/// Returns the lowest `min_survivors` allowed when the corrupt and dropout fractions are 0.2: the larger of a quorum
+/// and four fifths of the agencies.
 pub fn least_survivors(agencies: usize) -> usize {
     let corrupt = agencies.div_ceil(5);
     let quorum = (agencies + corrupt) / 2 + 1;

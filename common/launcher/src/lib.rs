@@ -1,9 +1,9 @@
-//! The aggregator and its nodes as processes, by the command lines that operators use: set up, enrol, serve,
-//! SIGTERM, SIGKILL, and on again. For the end-to-end tests, `cargo xtask chaos` and the demos.
+//! Runs the aggregator and nodes as child processes through their command lines: setup, enrolment, serving, SIGTERM,
+//! SIGKILL and restart. The end-to-end tests, `cargo xtask chaos` and the demos use it.
 //!
-//! It knows the command lines of the programs and none of their code, and nothing else of the workspace. It does not
-//! build them. What runs when and what is good is for its users to decide, but for the one federation that several of
-//! them show ([`showcase`]). Whatever fails comes back as an error that shows the end of the log.
+//! This crate neither links nor builds the programs, and depends on no other workspace crate. Callers define their own
+//! scenarios and checks, apart from the shared demo federation ([`showcase`]). Errors include the end of the relevant
+//! log.
 
 mod aggregator;
 mod cluster;
@@ -34,7 +34,7 @@ pub use s3::S3;
 pub use showcase::Showcase;
 pub use status::{JobStatus, State};
 
-/// What the aggregator's service unit tells glibc, for benchmarks: one heap for all threads.
+/// The glibc allocator settings of the aggregator's service unit, for benchmarks: one heap for all threads.
 pub const AGGREGATOR_ALLOCATOR: (&str, &str) = (
     "GLIBC_TUNABLES",
     "glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=67108864",

@@ -1,4 +1,4 @@
-//! An agency's node by its command line: enrol, policy, keys of the others, data, budget.
+//! Controls a node through its command line: enrolment, policy, peer keys, datasets and budget.
 
 use std::fs;
 use std::ops::Deref;
@@ -11,10 +11,10 @@ use serde_json::Value;
 use crate::daemon::write_secret;
 use crate::{Daemon, Process, edit};
 
-/// How long the desk may take until it is open.
+/// Time limit for the desk to start.
 const READY: Duration = Duration::from_secs(30);
 
-/// A node, set up or not.
+/// A node, which may not be enrolled yet.
 #[derive(Debug)]
 pub struct Node {
     daemon: Daemon,
@@ -30,7 +30,7 @@ impl Deref for Node {
 }
 
 impl Node {
-    /// A node that is not set up yet; its data directory will be `below/agency`.
+    /// Describes a node with the data directory `parent_dir/agency`, without enrolling it.
     pub fn new(agency: &str, program: &Path, below: &Path, logs: &Path) -> Self {
         let (name, short) = (format!("the node of {agency}"), format!("node-{agency}"));
         let daemon = Daemon::new(&name, program, below.join(agency), logs, &short);
@@ -47,7 +47,7 @@ impl Node {
         self.enrol_by(aggregator, token, |args| self.call(args))?.map(drop)
     }
 
-    /// Lets `run` carry out what enrols this node, with a token in a file that only this user can read.
+    /// Writes the token to a private file and calls `run` with the arguments of the enrolment command.
     pub fn enrol_by<T>(
         &self,
         aggregator: &str,
@@ -58,18 +58,18 @@ impl Node {
         write_secret(&path, token)?;
         let file = path.to_string_lossy();
         let outcome = run(&["enrol", "--aggregator", aggregator, "--token-file", &file]);
-        // A used-up token is worth nothing, but there is no reason to leave it lying about.
+        // Remove the file, although a used token is no longer valid.
         fs::remove_file(&path).with_context(|| format!("a token in {}", path.display()))?;
         Ok(outcome)
     }
 
-    /// Sets short pauses between attempts to connect.
+    /// Shortens the delay between connection attempts.
     pub fn hurry(&self) -> Result<()> {
         let short = ("max_backoff_seconds = 30", "max_backoff_seconds = 1");
         edit(&self.dir().join("node.toml"), &[short])
     }
 
-    /// Puts the example policy in place, changed as in [`edit`].
+    /// Writes the example policy with `changes` applied by [`edit`].
     pub fn write_policy(&self, changes: &[(&str, &str)]) -> Result<()> {
         let path = self.dir().join("policy.toml");
         fs::write(&path, self.say(&["policy", "example"])?)
@@ -77,8 +77,8 @@ impl Node {
         edit(&path, changes)
     }
 
-    /// Writes a policy for these datasets and this floor of survivors that sets hardly a bound for a year, asks
-    /// nobody, and believes the aggregator which keys the other agencies have.
+    /// Writes a policy for these datasets and `min_survivors` that has a very high yearly epsilon limit, requires no
+    /// approval, and trusts the aggregator's roster.
     pub fn allow(&self, datasets: &[&str], min_survivors: usize) -> Result<()> {
         self.write_policy(&[
             ("datasets = [\"flights\"]", &format!("datasets = {datasets:?}")),
@@ -90,8 +90,7 @@ impl Node {
         ])
     }
 
-    /// Each agency tells the others its fingerprint, as they would by telephone, and pins theirs: the
-    /// aggregator cannot invent an agency.
+    /// Exchanges and pins all nodes' fingerprints out of band, so that the aggregator cannot invent an agency.
     pub fn exchange_fingerprints(nodes: &[Self], file: &Path) -> Result<()> {
         let lines: Result<String> =
             nodes.iter().map(|node| node.call(&["peers", "fingerprint"])).collect();
@@ -100,8 +99,8 @@ impl Node {
         nodes.iter().try_for_each(|node| node.call(&["peers", "import", &file]).map(drop))
     }
 
-    /// Registers a table under a name; `terms` are further options. The rows of a file are declared as they are: these are
-    /// public or made up, and results are compared with those of simulations.
+    /// Registers a table as a dataset, with `terms` as additional options. By default the exact row count is declared,
+    /// because the data is public or synthetic and results are compared with simulations.
     pub fn add_dataset(&self, name: &str, table: &Path, terms: &[&str]) -> Result<()> {
         let lines = fs::read(table).map(|text| text.iter().filter(|byte| **byte == b'\n').count());
         let rows = lines.unwrap_or_default().saturating_sub(1).to_string();
@@ -113,7 +112,7 @@ impl Node {
         self.call(&args).map(drop)
     }
 
-    /// Publishes a card for a dataset: what others are told about it.
+    /// Publishes a dataset card.
     pub fn publish_card(&self, dataset: &str, card: &str) -> Result<()> {
         let file = self.dir().with_extension("card.toml");
         fs::write(&file, card).with_context(|| format!("cannot write {}", file.display()))?;
@@ -132,7 +131,7 @@ impl Node {
         self.call(&["requests", "approve", hash, "--key", &self.steward_key()]).map(drop)
     }
 
-    /// Opens that steward's desk; returns it with the link that leads in, once.
+    /// Starts the data steward's desk, and returns the process and its one-time sign-in link.
     pub fn open_desk(&self) -> Result<(Process, String)> {
         let key = self.steward_key();
         let mut desk = self.start_beside("desk", &["desk", "--no-open", "--key", &key])?;
@@ -151,12 +150,12 @@ impl Node {
         self.dir().with_extension("steward").to_string_lossy().into_owned()
     }
 
-    /// What `agency-node budget show --json` says about a dataset.
+    /// Returns a dataset's entry in the output of `agency-node budget show --json`.
     pub fn budget(&self, dataset: &str) -> Result<Value> {
         Ok(self.json(&["budget", "show"])?[dataset].clone())
     }
 
-    /// The budget book, one entry a line, after `budget verify` has found it whole.
+    /// Verifies the budget ledger and exports it, one entry per line.
     pub fn book(&self) -> Result<String> {
         self.call(&["budget", "verify"])?;
         self.call(&["budget", "export"])

@@ -1,4 +1,4 @@
-//! A person with a role at the aggregator, by the commands that they use on a machine of their own.
+//! Runs commands as a remote user who has a role at the aggregator.
 
 use std::fs;
 use std::ops::Deref;
@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use crate::daemon::write_secret;
 use crate::{Aggregator, Daemon};
 
-/// Somebody who has joined. Calls are made with their identity.
+/// An enrolled user. Commands run with the user's identity.
 #[derive(Debug)]
 pub struct Person(Daemon);
 
@@ -22,7 +22,7 @@ impl Deref for Person {
 }
 
 impl Person {
-    /// Gives a person a role with a one-time token. Their identity will be `below/name`.
+    /// Enrols a user in a role with a one-time token, and stores the identity in `parent_dir/name`.
     pub fn join(aggregator: &Aggregator, role: &str, name: &str, below: &Path) -> Result<Self> {
         let token = aggregator.made(&["role", "token", "--role", role, "--name", name])?;
         let who = format!("{role}/{name}");

@@ -1,6 +1,6 @@
-//! This machine's own PostgreSQL, started in a temporary folder and thrown away.
+//! A disposable PostgreSQL server, run from the local installation in a temporary directory.
 //!
-//! It is reached through a socket in that folder, and its user `owner` needs no password there.
+//! Clients connect through a socket in that directory as the user `owner`, without a password.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::command::{describe, log_tail};
 
-/// For the names of folders and databases.
+/// Makes directory and database names unique.
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
 /// A running server.
@@ -23,7 +23,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Starts one. `None`, with the word "skipped", where PostgreSQL is not installed.
+    /// Starts a server. If PostgreSQL is not installed, prints "skipped" and returns `None`.
     ///
     /// # Errors
     /// If it does not start, or is missing while `TRIBUTARY_REQUIRE_POSTGRES` is set.
@@ -31,7 +31,7 @@ impl Postgres {
         Self::start_with("")
     }
 
-    /// The same with further lines of `postgresql.conf`.
+    /// Starts a server with additional lines in `postgresql.conf`.
     ///
     /// # Errors
     /// As [`Postgres::start`].
@@ -39,7 +39,7 @@ impl Postgres {
         let Some(programs) = programs() else {
             return Self::missing("no PostgreSQL server programs (initdb, pg_ctl) on this machine");
         };
-        // A socket's path is short, and the server's user must get there.
+        // Use `/tmp`, because socket paths must be short and accessible to the server's user.
         let folder = Path::new("/tmp").join(format!("tributary-postgres-{}", unique()));
         fs::create_dir(&folder).with_context(|| format!("making {}", folder.display()))?;
         let server = Self { folder, programs };
@@ -54,7 +54,8 @@ impl Postgres {
         Ok(Some(server))
     }
 
-    /// The one that tests of this program have at the moment; for those that only need a database of their own.
+    /// Returns the server shared by this process's tests, starting it if necessary. It suits tests that need only a
+    /// separate database.
     ///
     /// # Errors
     /// As [`Postgres::start`].
@@ -69,7 +70,7 @@ impl Postgres {
         Ok(server)
     }
 
-    /// Says that a test is skipped for what is missing.
+    /// Reports that a test is skipped because a prerequisite is missing.
     ///
     /// # Errors
     /// If `TRIBUTARY_REQUIRE_POSTGRES` is set.
@@ -79,8 +80,8 @@ impl Postgres {
         Ok(None)
     }
 
-    /// Makes an empty database, and returns its address as `[store] database` takes it. Where the server can, it sorts
-    /// texts as people do and not by their bytes, like most databases in use.
+    /// Creates an empty database and returns its URL for `[store] database`. If the server supports ICU, the database
+    /// uses a linguistic collation instead of byte order, like most production databases.
     ///
     /// # Errors
     /// If the server refuses.
@@ -92,15 +93,15 @@ impl Postgres {
         Ok(format!("postgres://owner@localhost/{name}?host={}", self.folder.display()))
     }
 
-    /// Runs statements in a database, named or by its address, and returns their rows.
+    /// Runs statements in a database, given by name or URL, and returns the rows.
     ///
     /// # Errors
-    /// What the server says.
+    /// If the server reports an error.
     pub fn sql(&self, database: &str, statements: &str) -> Result<String> {
         run(self.psql(&self.folder, 5432, database).args(["-c", statements]))
     }
 
-    /// `psql` for a socket in some folder, which may be a pool's.
+    /// Builds a `psql` command for a socket directory, which may belong to a connection pooler.
     pub fn psql(&self, socket: &Path, port: u16, database: &str) -> Command {
         let mut psql = self.program("psql");
         psql.arg("-h").arg(socket).args(["-p", &port.to_string(), "-U", "owner", "-d", database]);
@@ -108,12 +109,12 @@ impl Postgres {
         psql
     }
 
-    /// A path in the server's folder, where its socket and its `log` are, too.
+    /// Returns a path in the server's directory, which also contains its socket and `log`.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }
 
-    /// Ends it as a crash does.
+    /// Stops the server immediately, as in a crash.
     ///
     /// # Errors
     /// If it does not run.
@@ -121,20 +122,21 @@ impl Postgres {
         run(self.control().args(["-m", "immediate", "stop"])).map(drop)
     }
 
-    /// Starts it again.
+    /// Starts the stopped server.
     ///
     /// # Errors
-    /// With the end of its log.
+    /// If it does not start. The error includes the end of its log.
     pub fn go_on(&self) -> Result<()> {
         let log = self.path("log");
         let started = run(self.control().arg("-l").arg(&log).arg("start"));
         started.map(drop).with_context(|| log_tail(&log, 10))
     }
 
-    /// Copies this server's data into the empty place of a stopped server, which then starts as its streaming standby.
+    /// Copies this server's data into the empty data directory of a stopped server, which then starts as its streaming
+    /// standby.
     ///
     /// # Errors
-    /// What `pg_basebackup` says.
+    /// If `pg_basebackup` fails.
     pub fn back_up_as_standby(&self, standby: &Self) -> Result<()> {
         let mut copy = self.program("pg_basebackup");
         copy.args(["-U", "owner", "--write-recovery-conf", "--checkpoint=fast", "--no-sync", "-h"]);
@@ -144,7 +146,7 @@ impl Postgres {
         Ok(fs::write(&file, fs::read_to_string(&file)? + &socket)?)
     }
 
-    /// A program as the server's user: PostgreSQL does not run as root.
+    /// Builds a command that runs as the server's user, because PostgreSQL refuses to run as root.
     pub fn as_its_user(program: &Path) -> Command {
         let mut command = Command::new(if is_root() { Path::new("setpriv") } else { program });
         if is_root() {
@@ -154,7 +156,7 @@ impl Postgres {
         command
     }
 
-    /// Makes a file or folder that user's.
+    /// Makes the server's user the owner of a file or directory.
     ///
     /// # Errors
     /// If there is no such user.
@@ -165,7 +167,8 @@ impl Postgres {
         Ok(())
     }
 
-    /// Makes its data directory. Copying is several times as fast, so the first one is kept beside the running program.
+    /// Creates the data directory. Copying is several times faster than `initdb`, so the first one is cached next to
+    /// the current executable.
     fn initialise(&self) -> Result<()> {
         let copy = |from: &Path, to: &Path| run(Command::new("cp").arg("-a").arg(from).arg(to));
         let version = run(self.program("initdb").arg("--version"))?;
@@ -178,7 +181,8 @@ impl Postgres {
         let how =
             ["-A", "trust", "-U", "owner", "-E", "UTF8", "--locale=C", "--wal-segsize=1", "-N"];
         run(self.program("initdb").args(how).arg("-D").arg(&data))?;
-        // Whole or not at all. Another test may be faster, or the folder closed.
+        // Cache it atomically. Failure is harmless: another test may have been first, or the directory may be
+        // read-only.
         let partial = kept.with_extension(unique());
         if copy(&data, &partial).is_err() || fs::rename(&partial, &kept).is_err() {
             let _ = fs::remove_dir_all(&partial);
@@ -210,7 +214,7 @@ fn unique() -> String {
     format!("{}-{}-{nanos}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// What it prints.
+/// Runs a command and returns its standard output.
 fn run(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| describe(command))?;
     let said = String::from_utf8_lossy(&output.stderr);
@@ -224,7 +228,7 @@ fn is_root() -> bool {
     *IS
 }
 
-/// Where `initdb`, `pg_ctl` and `psql` are.
+/// Finds the directory that contains `initdb`, `pg_ctl` and `psql`.
 fn programs() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let of_versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();

@@ -1,4 +1,4 @@
-//! A child process: what it says goes to a log, and it is gone when dropped.
+//! A child process whose output goes to a log file, and which is killed on drop.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read};
@@ -15,10 +15,10 @@ use nix::unistd::Pid;
 use crate::command::{describe, log_tail};
 use crate::interrupt;
 
-/// Lines of a log that an error shows.
+/// Number of log lines included in an error.
 const SHOWN: usize = 15;
 
-/// Between two looks whether a process has ended, and whether it has come so far as it should.
+/// Polling intervals when waiting for an exit and for a condition, respectively.
 const PAUSES: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(20)];
 
 /// A running process.
@@ -27,17 +27,17 @@ pub struct Process {
     name: String,
     child: Child,
     log: PathBuf,
-    /// Length of the log when it started.
+    /// Length of the log when the process started.
     from: u64,
 }
 
 impl Process {
-    /// Starts a command; everything it writes is appended to `log`. Errors call it by `name`.
+    /// Starts a command and appends its output to `log`. `name` identifies it in errors.
     pub fn spawn(name: &str, command: &mut Command, log: &Path) -> Result<Self> {
         Self::start(name, command, log, None)
     }
 
-    /// As [`Process::spawn`], with another place for standard output.
+    /// Like [`Process::spawn`], but can redirect standard output.
     fn start(name: &str, command: &mut Command, log: &Path, out: Option<Stdio>) -> Result<Self> {
         interrupt::check()?;
         let open = || -> io::Result<_> {
@@ -46,7 +46,7 @@ impl Process {
         };
         let (from, second, file) =
             open().with_context(|| format!("cannot write {}", log.display()))?;
-        // Ctrl-C at a terminal reaches the whole group. Who hears it alone ends the others in order.
+        // Ctrl-C reaches the whole process group. A separate group lets this program stop its children in order.
         if interrupt::is_installed() {
             command.process_group(0);
         }
@@ -56,28 +56,28 @@ impl Process {
         Ok(Self { name: name.to_owned(), child, log: log.to_owned(), from })
     }
 
-    /// Its number at the operating system.
+    /// Returns the process ID.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// What it has written to its log since it started.
+    /// Returns the log output since the process started.
     pub fn log(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
         let own = bytes.get(self.from as usize..).unwrap_or_default();
         String::from_utf8_lossy(own).into_owned()
     }
 
-    /// How it ended, if it has.
+    /// Returns the exit status, or `None` if the process is running.
     pub fn ended(&mut self) -> Option<ExitStatus> {
-        // A child that nobody else waits for can always be asked.
+        // `try_wait` does not fail, because no other code reaps this child.
         self.child.try_wait().unwrap_or_default()
     }
 
-    /// Expects that it has not ended by itself.
+    /// Checks that the process is still running.
     ///
     /// # Errors
-    /// If it has, with the end of its log.
+    /// If it has exited. The error includes the end of its log.
     pub fn expect_running(&mut self) -> Result<()> {
         match self.ended() {
             None => Ok(()),
@@ -85,10 +85,10 @@ impl Process {
         }
     }
 
-    /// Waits until it is so far; `what` completes the sentence "it does not ...".
+    /// Waits until `condition` holds. In the error, `what` completes the sentence "it does not ...".
     ///
     /// # Errors
-    /// If it is not in time, or ends before.
+    /// If the timeout expires or the process exits first.
     pub fn wait_until(
         &mut self,
         what: &str,
@@ -106,7 +106,7 @@ impl Process {
         Ok(())
     }
 
-    /// Waits until it has ended.
+    /// Waits for the process to exit.
     pub fn wait(&mut self, within: Duration) -> Result<ExitStatus> {
         let start = Instant::now();
         loop {
@@ -120,7 +120,7 @@ impl Process {
         }
     }
 
-    /// Sends a signal: SIGTERM asks it to end.
+    /// Sends a signal to the process.
     pub fn signal(&mut self, signal: Signal) -> Result<()> {
         self.expect_running()?;
         let id = i32::try_from(self.id()).context("process id out of range")?;
@@ -128,7 +128,7 @@ impl Process {
             .with_context(|| format!("cannot send {signal} to {}", self.name))
     }
 
-    /// SIGKILL: no chance to clean up.
+    /// Kills the process with SIGKILL, so that it cannot clean up.
     ///
     /// # Errors
     /// If it had ended by itself before.
@@ -137,10 +137,10 @@ impl Process {
         self.child.wait().with_context(|| format!("cannot wait for {}", self.name)).map(drop)
     }
 
-    /// Waits until it has ended in order, after SIGTERM.
+    /// Waits for a clean exit after SIGTERM.
     ///
     /// # Errors
-    /// If it does not in time, or with an exit code that is not 0.
+    /// If the timeout expires or the exit code is not 0.
     pub fn expect_end(mut self, within: Duration) -> Result<()> {
         let status = self.wait(within)?;
         if status.success() {
@@ -149,7 +149,7 @@ impl Process {
         Err(self.failure(&format!("was asked to end and did not do so cleanly ({status})")))
     }
 
-    /// An error about it, with the end of its log.
+    /// Builds an error that names the process and includes the end of its log.
     pub fn failure(&self, what: &str) -> anyhow::Error {
         anyhow!("{} {what}. The end of its log, {}", self.name, log_tail(&self.log, SHOWN))
     }
@@ -157,16 +157,16 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing to do about a failure here: it is gone, or cannot be killed.
+        // Ignore failures: the process has already exited or cannot be killed.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// How a command ended, and what it wrote.
+/// The exit status and output of a finished command.
 #[derive(Debug)]
 pub struct Ran {
-    /// How it ended.
+    /// The exit status.
     pub status: ExitStatus,
     /// Standard output.
     pub stdout: String,
@@ -192,10 +192,10 @@ pub fn run(command: &mut Command, log: &Path, within: Duration) -> Result<Ran> {
     Ok(Ran { status, stdout, stderr: process.log(), process })
 }
 
-/// Runs a command that has to succeed, however long it takes; returns its standard output.
+/// Runs a command without a timeout and returns its standard output. Standard error is appended to `log`.
 ///
 /// # Errors
-/// If it does not, with the end of `log`, which gets its standard error.
+/// If the command fails. The error includes the end of `log`.
 pub fn call(command: &mut Command, log: &Path) -> Result<String> {
     let ran = run(command, log, Duration::MAX)?;
     if ran.status.success() {
@@ -204,7 +204,8 @@ pub fn call(command: &mut Command, log: &Path) -> Result<String> {
     Err(ran.process.failure(&format!("failed ({})", ran.status)))
 }
 
-/// Command lines of all processes that name a folder, for whoever expects that none is left. None off Linux.
+/// Returns the command lines that mention `folder`, to detect leftover processes. The list is empty on systems other
+/// than Linux.
 pub fn running_below(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let lines = entries.filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
@@ -224,7 +225,7 @@ mod tests {
         command
     }
 
-    /// A process that does something on SIGTERM, once it is ready for that.
+    /// Starts a process that runs `action` on SIGTERM, and waits until its handler is installed.
     fn on_term(log: &Path, action: &str) -> Process {
         let script = format!("trap '{action}' TERM; echo ready; while :; do sleep 0.02; done");
         let mut process = Process::spawn("child", &mut shell(&script), log).unwrap();

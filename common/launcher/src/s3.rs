@@ -1,5 +1,5 @@
-//! SeaweedFS as a server that speaks S3, on the loopback, with the bucket `tributary`: started in a temporary folder and
-//! thrown away. In its first 15 seconds it takes one object, and keeps the next one waiting.
+//! A disposable S3 server (SeaweedFS) on the loopback interface, with the bucket `tributary`. During its first 15
+//! seconds it accepts one object and delays the next.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::Process;
 use crate::aggregator::free_address;
 
-/// Its parts, each with a port for HTTP and one for gRPC.
+/// The SeaweedFS components, each with an HTTP port and a gRPC port.
 const PARTS: [&str; 4] = ["s3", "filer", "master", "volume"];
 
 /// A running server.
@@ -23,18 +23,18 @@ const PARTS: [&str; 4] = ["s3", "filer", "master", "volume"];
 pub struct S3 {
     process: Option<Process>,
     folder: PathBuf,
-    /// In the order of the parts.
+    /// The HTTP and gRPC ports, in the order of the components.
     ports: Vec<[u16; 2]>,
 }
 
 impl S3 {
-    /// The one access key that it knows.
+    /// The server's only access key.
     pub const KEY: &str = "tributary-test";
-    /// Its secret.
+    /// The secret of the access key.
     pub const SECRET: &str = "only-for-this-server";
 
-    /// Starts one. `None`, with the word "skipped", unless `weed` is on the `PATH`, or `cargo xtask test --all` has
-    /// brought it and runs.
+    /// Starts a server if `weed` is on the `PATH` or was installed by the running `cargo xtask test --all`. Otherwise
+    /// prints "skipped" and returns `None`.
     ///
     /// # Errors
     /// If it does not start.
@@ -48,7 +48,7 @@ impl S3 {
         Self::launch(&program).map(Some)
     }
 
-    /// Starts one if `weed` is on the `PATH` or in `target/tools/bin`.
+    /// Starts a server if `weed` is on the `PATH` or in `target/tools/bin`.
     ///
     /// # Errors
     /// If it does not start.
@@ -95,12 +95,12 @@ impl S3 {
         Ok(server)
     }
 
-    /// Its address.
+    /// Returns the S3 endpoint URL.
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.ports[0][0])
     }
 
-    /// Kills it.
+    /// Kills the server.
     pub fn stop(&mut self) {
         self.process = None;
     }
@@ -109,7 +109,7 @@ impl S3 {
 impl Drop for S3 {
     fn drop(&mut self) {
         self.stop();
-        // What is left is only untidy. No option moves these sockets.
+        // Cleanup is best effort. SeaweedFS has no option to relocate these sockets.
         let _ = fs::remove_dir_all(&self.folder);
         for (part, [_, grpc]) in PARTS.iter().zip(&self.ports) {
             let _ = fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{grpc}.sock"));

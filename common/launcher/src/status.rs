@@ -1,28 +1,28 @@
-//! What `aggregator job status --json` says, as far as the demos and chaos read it.
+//! The fields of `aggregator job status --json` that the demos and chaos tests use.
 
 use serde::Deserialize;
 
 /// A job's status.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct JobStatus {
-    /// Where the job stands.
+    /// The job's state.
     pub state: State,
-    /// The hash by which agencies know it, hex; `None` before it begins.
+    /// The manifest hash in hex, or `None` before the job starts.
     #[serde(default)]
     pub hash: Option<String>,
     /// Rounds done.
     #[serde(default)]
     pub round: u32,
-    /// Rounds in all, that of the statistics included; 0 before the job has begun.
+    /// Total number of rounds, including the statistics round. Zero before the job starts.
     #[serde(default)]
     pub rounds: u32,
-    /// Attempt of the round at work, from 0.
+    /// The zero-based attempt of the current round.
     #[serde(default)]
     pub attempt: u32,
-    /// Agencies whose vectors are in the last opened sum.
+    /// Agencies whose vectors are in the last unmasked sum.
     #[serde(default)]
     pub survivors_last: Vec<String>,
-    /// Agencies that somebody waits for.
+    /// Agencies for which the job is waiting.
     #[serde(default)]
     pub waiting_for: Vec<String>,
     /// Agencies that are not connected.
@@ -33,17 +33,17 @@ pub struct JobStatus {
     pub reason: String,
 }
 
-/// Where a job stands.
+/// The state of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// For agencies to connect or to approve.
+    /// The job is waiting for agencies to connect or approve.
     Waiting,
-    /// Rounds run.
+    /// Rounds are running.
     Training,
     /// All rounds are done.
     Done,
-    /// It stopped for a reason.
+    /// The job failed.
     Failed,
 }
 

@@ -1,4 +1,4 @@
-//! Small made-up tables: the same at every run, different for every agency.
+//! Small synthetic tables that are deterministic and differ between agencies.
 
 use std::fmt::Write;
 

@@ -1,7 +1,7 @@
-//! The account of the operating system that runs this process.
+//! The operating system account that runs this process.
 
-/// Who runs this process, for records of commands: the account as the system knows it, and before it the one that has
-/// logged in, where that is another, as with `sudo`. Nothing of it is taken from the environment, which anybody can set.
+/// Describes the account that runs this process, for audit events. The login account comes first if it differs, as with
+/// `sudo`. Environment variables are not used, because any user can set them.
 pub fn operator() -> String {
     #[cfg(unix)]
     {
@@ -15,17 +15,17 @@ pub fn operator() -> String {
     "unknown".to_owned()
 }
 
-/// Number of the user as whom this process runs.
+/// Returns the effective user ID.
 #[cfg(unix)]
 pub fn user() -> u32 {
     nix::unistd::geteuid().as_raw()
 }
 
-/// Who has logged in, if this system notes it (Linux, with the audit module of PAM).
+/// Returns the login user ID, if the system records it (Linux with PAM's audit module).
 #[cfg(unix)]
 fn login_uid() -> Option<u32> {
     let text = std::fs::read_to_string("/proc/self/loginuid").ok()?;
-    // What the kernel says where nobody has.
+    // The kernel reports `u32::MAX` if there was no login.
     text.trim().parse().ok().filter(|uid| *uid != u32::MAX)
 }
 

@@ -1,24 +1,25 @@
-//! The browser of the person at this machine.
+//! Opens pages in the user's browser.
 //!
-//! Everybody there can see with which arguments a program was started. So a browser never gets a link that signs in, but a
-//! file that only this person can read, and which leads on to the link.
+//! All local users can see a program's arguments, so a sign-in link is never passed directly. The browser instead opens
+//! a private file that redirects to the link.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// In this time a browser reads the file that it was started with.
+/// Time allowed for a browser to start and read its file.
 pub const STARTS: Duration = Duration::from_secs(10);
 
-/// Lies in the person's home, and is not hidden there: a browser in a sandbox, as Ubuntu has it, reads no other files.
+/// Name of the redirect file. It is a non-hidden file in the home directory, because sandboxed browsers, such as
+/// Ubuntu's, can read no others.
 const PAGE: &str = "tributary-sign-in.html";
 
-/// The file that leads to a link. It goes when this is dropped: keep it until the browser has read it ([`STARTS`]).
+/// A file that redirects to a link. It is deleted on drop, so keep it until the browser has read it ([`STARTS`]).
 #[derive(Debug)]
 pub struct LinkPage(PathBuf);
 
-/// Shows a file in the person's browser.
+/// Opens a file in the user's browser.
 ///
 /// # Errors
 /// If the system has no browser to open.
@@ -32,10 +33,10 @@ pub fn open(file: impl AsRef<OsStr>) -> Result<(), String> {
     }
 }
 
-/// Shows the page of a link that signs in.
+/// Opens a sign-in link through a private redirect file.
 ///
 /// # Errors
-/// If the person has no home that can be written to, or the system no browser to open.
+/// If the home directory is not writable or no browser can be opened.
 pub fn open_link(link: &str) -> Result<LinkPage, String> {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
     let home = home.ok_or("the variable HOME names no folder")?;
@@ -58,7 +59,7 @@ impl LinkPage {
 
 impl Drop for LinkPage {
     fn drop(&mut self) {
-        // Its link works once, and the next one takes its place.
+        // A leftover file is harmless: its link works only once, and the next file replaces it.
         let _ = std::fs::remove_file(&self.0);
     }
 }
@@ -72,7 +73,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(PAGE);
         let page = LinkPage::write(path.clone(), "https://a.example/enter/0\"><b>&1").unwrap();
-        // Refuses what others may read.
+        // `read_secret` fails if other users can read the file.
         let html = tributary_files::read_secret(&path).unwrap();
         let leads_on = "content=\"0; url=https://a.example/enter/0&quot;><b>&amp;1\">\n";
         assert!(html.contains(leads_on), "{}", *html);

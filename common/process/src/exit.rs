@@ -1,9 +1,9 @@
-//! How a command ends: the text of its error, and a quiet exit when its output is closed.
+//! Error formatting for commands, and a quiet exit when standard output is closed.
 
 use std::error::Error;
 use std::panic::PanicHookInfo;
 
-/// An error with its causes, but for those whose words it has already.
+/// Formats an error and its causes, omitting causes whose text already appears.
 pub fn told(error: &(dyn Error + Send + Sync)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
@@ -17,15 +17,15 @@ pub fn told(error: &(dyn Error + Send + Sync)) -> String {
     text
 }
 
-/// `command | head` closes the pipe before the command has said everything. `println!` panics then;
-/// with this the process ends quietly, as other tools do. Call it first in `main`.
+/// Makes the process exit quietly when its output pipe is closed, as in `command | head`, where `println!` would panic.
+/// Call it first in `main`.
 ///
-/// The signal itself (SIGPIPE) stays ignored: a daemon must not end because a peer hangs up.
+/// SIGPIPE itself stays ignored, because a daemon must survive a peer that disconnects.
 pub fn exit_on_closed_pipe() {
     let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         if is_closed_pipe(info) {
-            // What shells expect of a process that SIGPIPE has ended.
+            // The exit code that shells report for SIGPIPE.
             std::process::exit(141);
         }
         default(info);

@@ -1,7 +1,7 @@
-//! What every command-line program needs of its process and its terminal: error texts, memory, the user's account,
-//! shell quoting, prompts and the browser.
+//! Process and terminal helpers for command-line programs: error formatting, memory, the user's account, shell quoting,
+//! prompts and the browser.
 //!
-//! It must not depend on an asynchronous runtime, a network or any other crate of the workspace but `tributary-files`.
+//! This crate must not depend on an async runtime, networking, or any workspace crate except `tributary-files`.
 
 mod account;
 pub mod browser;

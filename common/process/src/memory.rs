@@ -1,16 +1,15 @@
 //! The memory of this process: the settings of the allocator, and the resident set size.
 
-/// The variable that tells glibc to keep the memory of long vectors, to take it in large steps and to ask for
-/// huge pages; the service units set it, too. Training decoders takes a quarter less time with it.
+/// The environment variable that makes glibc retain the memory of large vectors, grow the heap in large steps and use
+/// huge pages. The service units also set it. It cuts decoder training time by a quarter.
 pub const ALLOCATOR: (&str, &str) = (
     "GLIBC_TUNABLES",
     "glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:\
      glibc.malloc.trim_threshold=268435456:glibc.malloc.top_pad=67108864",
 );
 
-/// Puts this program once more in its own place with [`ALLOCATOR`] set, which glibc reads only when a process
-/// starts. Does nothing where the variable has a value already, and where it cannot be done the program goes on
-/// as it is. Call it before anything else is begun.
+/// Re-executes this program with [`ALLOCATOR`] set, because glibc reads it only at startup. Does nothing if the
+/// variable is already set or `exec` fails. Call it before starting any other work.
 pub fn keep_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if std::env::var_os(ALLOCATOR.0).is_none()
@@ -22,23 +21,22 @@ pub fn keep_memory() {
         if let Some(name) = arguments.next() {
             command.arg0(name);
         }
-        // Comes back only with an error.
+        // `exec` returns only on failure.
         let _ = command.args(arguments).env(ALLOCATOR.0, ALLOCATOR.1).exec();
     }
 }
 
-/// Bytes of memory that this process has in use (resident set); `None` where the system does not
-/// say.
+/// Returns the resident set size in bytes, or `None` if the system does not report it.
 pub fn resident_bytes() -> Option<u64> {
     field("VmRSS:")
 }
 
-/// The most bytes that [`resident_bytes`] has ever been.
+/// Returns the peak of [`resident_bytes`].
 pub fn peak_resident_bytes() -> Option<u64> {
     field("VmHWM:")
 }
 
-/// A line of `/proc/self/status` in kibibytes, as bytes.
+/// Reads a field of `/proc/self/status` and converts it from kibibytes to bytes.
 fn field(name: &str) -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;

@@ -1,8 +1,8 @@
-//! Words of the commands that messages tell people to type. Knows no command.
+//! Shell quoting for the commands that messages suggest.
 
 use std::ffi::OsStr;
 
-/// A word that a shell takes as it is: a path may have spaces, or signs that mean something there.
+/// Quotes an argument if it is empty or contains spaces or other characters that are special to a shell.
 pub fn quoted(word: impl AsRef<OsStr>) -> String {
     let word = word.as_ref().to_string_lossy();
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_=:,./".contains(c);

@@ -9,10 +9,10 @@ use zeroize::Zeroizing;
 /// The port of an `http://` proxy that names none, as in curl (`CURLOPT_PROXYPORT`).
 const DEFAULT_PORT: u16 = 1080;
 
-/// The same for an `https://` proxy.
+/// The default port of an `https://` proxy.
 const DEFAULT_TLS_PORT: u16 = 443;
 
-/// A proxy that is asked with `CONNECT`.
+/// An HTTP proxy that supports `CONNECT`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ProxyAddress {
     /// The variable or setting that names it.
@@ -27,7 +27,7 @@ pub struct ProxyAddress {
     pub credentials: Option<Zeroizing<Vec<u8>>>,
 }
 
-/// Why a proxy's address is refused.
+/// An invalid or unsupported proxy address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the proxy named by {from} cannot be used: {problem}; write http://[user:password@]host:port"
@@ -46,7 +46,7 @@ impl ProxyAddress {
         Self::parse_with_default_port(text, source, DEFAULT_PORT)
     }
 
-    /// The same, with the port of an `http://` proxy that names none.
+    /// Parses a proxy address, using `default_port` for an `http://` proxy without a port.
     pub(crate) fn parse_with_default_port(
         text: &str,
         source: &'static str,
@@ -70,7 +70,7 @@ impl ProxyAddress {
         let port = match address.strip_prefix(host).unwrap_or_default().trim_start_matches(':') {
             "" if uses_tls => DEFAULT_TLS_PORT,
             "" => default_port,
-            port => port.parse().map_err(|_| refuse("its port is not one from 1 to 65535"))?,
+            port => port.parse().map_err(|_| refuse("its port is not between 1 and 65535"))?,
         };
         let credentials = user.map(|user| Zeroizing::new(percent_decode_str(user).collect()));
         let host = host.trim_matches(['[', ']']).to_owned();

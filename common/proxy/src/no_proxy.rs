@@ -45,10 +45,10 @@ fn matches_wildcard(entry: &str, host: &str) -> bool {
     prefix.is_some_and(|prefix| host.starts_with(prefix))
 }
 
-/// An entry without its port, unless it names another one.
+/// Removes the port from an entry, or returns `None` if the entry is for a different port.
 fn at_port(entry: &str, port: Option<u16>) -> Option<&str> {
     match entry.rsplit_once(':') {
-        // The colons of an IPv6 address without brackets are its own.
+        // Colons in an unbracketed IPv6 address do not introduce a port.
         Some((name, only)) if !name.contains(':') || name.contains(']') => {
             (only.parse::<u16>().ok()? == port?).then_some(name)
         }

@@ -1,4 +1,4 @@
-//! Which environment variable names the proxy for a destination.
+//! Selects the environment variable that names the proxy for a destination.
 
 use std::fmt;
 use std::sync::Once;
@@ -33,7 +33,7 @@ const HTTP_CLIENT_DEFAULT_PORT: u16 = 80;
 /// The proxy variables of an environment.
 #[derive(Clone)]
 pub struct ProxyVariables {
-    /// Those that are set and not empty.
+    /// The variables that are set and not empty.
     variables: Vec<Variable>,
     no_proxy: NoProxy,
 }
@@ -44,7 +44,7 @@ impl ProxyVariables {
         Self::from_lookup(|name| std::env::var(name).ok())
     }
 
-    /// Reads the variables that `lookup` returns. An empty value is none.
+    /// Reads the variables that `lookup` returns. An empty value counts as unset.
     pub fn from_lookup(lookup: impl Fn(&str) -> Option<String>) -> Self {
         let names = [HTTPS_PROXY, HTTP_PROXY, ALL_PROXY, NO_PROXY].into_iter().flatten();
         let set = names.filter_map(|name| Some((name, Zeroizing::new(lookup(name)?))));

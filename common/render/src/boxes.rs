@@ -1,14 +1,15 @@
-//! A few things to choose from, all of them in sight: what stands in a list that opens is cut off in a narrow window.
+//! Groups of checkboxes and radio buttons. They keep all options visible, whereas a drop-down list is cut off in a
+//! narrow window.
 
 use maud::{Markup, html};
 
-/// Boxes under one legend, any of which can be ticked: value, words, and whether it is. The form has the name once for
-/// each that is.
+/// Renders checkboxes under one legend. Each choice is `(value, label, is_checked)`. The form submits `name` once for
+/// each checked box.
 pub fn boxes(name: &str, legend: &str, hint: &str, choices: &[(&str, &str, bool)]) -> Markup {
     group("checkbox", (name, legend, hint), choices)
 }
 
-/// The same, of which one is chosen.
+/// Renders radio buttons under one legend. Each choice is `(value, label, is_checked)`.
 pub fn one_of(name: &str, legend: &str, hint: &str, choices: &[(&str, &str, bool)]) -> Markup {
     group("radio", (name, legend, hint), choices)
 }

@@ -1,7 +1,7 @@
-//! What is told about something, once: facts, sentences, lists, warnings and tables under headings, which are drawn here for
-//! a terminal, as Markdown and as HTML.
+//! Format-independent report sections with facts, paragraphs, lists, warnings and tables. They can be rendered for a
+//! terminal, as Markdown and as HTML.
 //!
-//! Whoever describes says what there is and not how it looks. Texts may be anybody's, and stay texts in every drawing.
+//! Callers specify content, not appearance. Text may be untrusted, and is escaped in every format.
 
 use std::fmt;
 use std::ops::Range;
@@ -12,11 +12,11 @@ use tributary_value::terminal::{aligned, printable};
 use crate::table::{Column, scrolling, table};
 use crate::text::{Text, literal};
 
-/// What stands under one heading.
+/// A heading and its content.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Section {
     title: String,
-    /// Of what it tells; may be empty.
+    /// A line that identifies the section's subject. May be empty.
     subject: String,
     parts: Vec<Part>,
 }
@@ -32,27 +32,27 @@ enum Part {
     Drawing(String, String),
 }
 
-/// Rows of cells under their headings.
+/// A table with column headings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Table {
-    /// What it shows.
+    /// The caption.
     pub title: String,
-    /// What stands above each column.
+    /// The column headings.
     pub headings: Vec<String>,
-    /// Columns that have numbers. Others have words.
+    /// The columns that contain numbers. The others contain text.
     pub numbers: Range<usize>,
-    /// At most as many cells in each row.
+    /// The rows, each with at most one cell per heading.
     pub rows: Vec<Vec<Text>>,
 }
 
 impl Section {
-    /// An empty one.
+    /// Creates an empty section.
     pub fn new(title: impl Into<String>) -> Self {
         Self { title: title.into(), ..Self::default() }
     }
 
-    /// The same about one thing among others of its kind: a line with its name and state. A terminal has it, as it is
-    /// written, in the place of the title.
+    /// Sets a line that identifies the subject, such as its name and state. A terminal shows it verbatim instead of the
+    /// title.
     #[must_use]
     pub fn about(self, subject: &str) -> Self {
         Self { subject: printable(subject), ..self }
@@ -63,7 +63,7 @@ impl Section {
         self
     }
 
-    /// Words, each with what it says. Those that say nothing are left out.
+    /// Adds label-value pairs, omitting those with an empty value.
     #[must_use]
     pub fn facts<W: Into<String>, T: Into<Text>>(
         self,
@@ -73,53 +73,53 @@ impl Section {
         self.with(Part::Facts(facts.filter(|(_, text)| !text.is_empty()).collect()))
     }
 
-    /// A paragraph; nothing if it is empty.
+    /// Adds a paragraph, unless it is empty.
     #[must_use]
     pub fn say(self, text: impl Into<Text>) -> Self {
         let text = text.into();
         if text.is_empty() { self } else { self.with(Part::Sentence(text)) }
     }
 
-    /// A paragraph for each of these.
+    /// Adds one paragraph for each text.
     #[must_use]
     pub fn say_all<T: Into<Text>>(self, texts: impl IntoIterator<Item = T>) -> Self {
         texts.into_iter().fold(self, Self::say)
     }
 
-    /// Points, each by itself; nothing where there are none.
+    /// Adds a bulleted list, unless it is empty.
     #[must_use]
     pub fn list<T: Into<Text>>(self, points: impl IntoIterator<Item = T>) -> Self {
         let points: Vec<Text> = points.into_iter().map(Into::into).collect();
         if points.is_empty() { self } else { self.with(Part::List(points)) }
     }
 
-    /// What nobody should miss.
+    /// Adds highlighted warnings.
     #[must_use]
     pub fn warn<T: Into<Text>>(self, warnings: impl IntoIterator<Item = T>) -> Self {
         let warnings = warnings.into_iter().map(|text| Part::Warning(text.into()));
         Self { parts: self.parts.into_iter().chain(warnings).collect(), ..self }
     }
 
-    /// A command to run.
+    /// Adds a command for the reader to run.
     #[must_use]
     pub fn command(self, line: impl Into<String>) -> Self {
         self.with(Part::Command(line.into()))
     }
 
-    /// A table; nothing if it has no rows.
+    /// Adds a table, unless it has no rows.
     #[must_use]
     pub fn table(self, table: Table) -> Self {
         if table.rows.is_empty() { self } else { self.with(Part::Table(table)) }
     }
 
-    /// Drawings (SVG), each with its label. Pages alone have them: the same is said in words or in a table.
+    /// Adds `(label, SVG)` drawings. They appear only in HTML, so the text or a table must give the same information.
     #[must_use]
     pub fn drawings(self, drawings: impl IntoIterator<Item = (String, String)>) -> Self {
         let drawings = drawings.into_iter().map(|(label, svg)| Part::Drawing(label, svg));
         Self { parts: self.parts.into_iter().chain(drawings).collect(), ..self }
     }
 
-    /// As Markdown, with a heading of the second level.
+    /// Renders the section as Markdown, under a level-2 heading.
     pub fn markdown(&self) -> String {
         let is_drawing = |part: &&Part| matches!(part, Part::Drawing(..));
         let parts = self.parts.iter().filter(|part| !is_drawing(part)).map(|part| match part {
@@ -143,12 +143,12 @@ impl Section {
     }
 }
 
-/// Sections for a terminal, with a blank line between two.
+/// Formats sections for a terminal, separated by blank lines.
 pub fn in_lines(sections: &[Section]) -> String {
     sections.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
-/// For a terminal.
+/// Formats the section for a terminal.
 impl fmt::Display for Section {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.subject.as_str() {
@@ -180,7 +180,7 @@ impl fmt::Display for Section {
     }
 }
 
-/// For a page.
+/// Renders the section as HTML.
 impl Render for Section {
     fn render(&self) -> Markup {
         html! {
@@ -204,7 +204,7 @@ impl Render for Section {
 }
 
 impl Table {
-    /// One of words.
+    /// Creates an empty table of text columns.
     pub fn of_words<H: Into<String>>(
         title: impl Into<String>,
         headings: impl IntoIterator<Item = H>,
@@ -213,7 +213,7 @@ impl Table {
         Self { title: printable(&title.into()), headings, numbers: 0..0, rows: Vec::new() }
     }
 
-    /// One of numbers, beside the names in the first column.
+    /// Creates an empty table with names in the first column and numbers in the others.
     pub fn of_numbers<H: Into<String>>(
         title: impl Into<String>,
         headings: impl IntoIterator<Item = H>,
@@ -222,7 +222,7 @@ impl Table {
         Self { numbers: 1..table.headings.len(), ..table }
     }
 
-    /// The same with these rows.
+    /// Sets the rows.
     #[must_use]
     pub fn rows<R: IntoIterator<Item = T>, T: Into<Text>>(
         self,
@@ -232,19 +232,19 @@ impl Table {
         Self { rows: rows.into_iter().map(row).collect(), ..self }
     }
 
-    /// For a terminal: headings and rows, with their cells below each other.
+    /// Formats the headings and rows as aligned lines for a terminal.
     pub fn lines(&self) -> Vec<String> {
         let rows = self.rows.iter().map(|row| row.iter().map(ToString::to_string).collect());
         let rows: Vec<Vec<String>> = std::iter::once(self.headings.clone()).chain(rows).collect();
         aligned(&rows, |at| self.numbers.contains(&at))
     }
 
-    /// As Markdown.
+    /// Renders the table as Markdown.
     pub fn markdown(&self) -> String {
         let headings: Vec<Text> = self.headings.iter().map(Into::into).collect();
         let row = |cells: &Vec<Text>| {
             let all = cells.iter().map(|cell| format!("| {} ", cell.markdown()));
-            // A row that ends early has nothing to say about the rest.
+            // Pad short rows with empty cells.
             let rest = "| ".repeat(self.headings.len() - cells.len().min(self.headings.len()));
             all.collect::<String>() + &rest + "|\n"
         };
@@ -253,7 +253,7 @@ impl Table {
     }
 }
 
-/// For a page.
+/// Renders the table as HTML.
 impl Render for Table {
     fn render(&self) -> Markup {
         let headings = self.headings.iter().enumerate();

@@ -1,21 +1,21 @@
-//! Forms: every field with its label, every form that changes something with the session's token.
+//! HTML forms. Every field has a label, and every state-changing form carries the session's CSRF token.
 
 use maud::{Markup, html};
 
-/// What a field asks for.
+/// A form field.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Field<'a> {
-    /// Its name in the form, and its identifier on the page: once a page.
+    /// The field's name and element ID, which must be unique on the page.
     pub name: &'a str,
-    /// Its label.
+    /// The visible label.
     pub label: &'a str,
-    /// What helps to fill it in; may be empty.
+    /// Help text. May be empty.
     pub hint: &'a str,
-    /// What stands in it.
+    /// The current value.
     pub value: &'a str,
 }
 
-/// A form that changes something: `token` is that of the session.
+/// Renders a POST form with the session's CSRF `token`.
 pub fn post(action: &str, token: &str, fields: &Markup, button: &str) -> Markup {
     html! {
         form method="post" action=(action) {
@@ -26,7 +26,7 @@ pub fn post(action: &str, token: &str, fields: &Markup, button: &str) -> Markup 
     }
 }
 
-/// A form that looks for something: its fields become a part of the address.
+/// Renders a search form, whose fields are submitted in the URL.
 pub fn search(action: &str, fields: &Markup, button: &str) -> Markup {
     html! {
         form.search role="search" action=(action) {
@@ -37,12 +37,12 @@ pub fn search(action: &str, fields: &Markup, button: &str) -> Markup {
 }
 
 impl Field<'_> {
-    /// One line.
+    /// Renders a single-line text input.
     pub fn line(&self) -> Markup {
         self.one_line(None)
     }
 
-    /// One line of at most so many characters.
+    /// Renders a single-line text input with a length limit.
     pub fn short_line(&self, most: usize) -> Markup {
         self.one_line(Some(most))
     }
@@ -54,7 +54,7 @@ impl Field<'_> {
         })
     }
 
-    /// One line that nobody can read over a shoulder, and that no browser keeps.
+    /// Renders a masked input with autocomplete disabled.
     pub fn secret(&self) -> Markup {
         self.around(&html! {
             input type="password" id=(self.name) name=(self.name) autocomplete="off"
@@ -62,12 +62,12 @@ impl Field<'_> {
         })
     }
 
-    /// So many lines.
+    /// Renders a text area with `lines` rows.
     pub fn lines(&self, lines: u32) -> Markup {
         self.text(lines, None)
     }
 
-    /// So many lines of at most so many characters together, for what becomes a part of the address.
+    /// Renders a text area with a length limit, for input that is submitted in the URL.
     pub fn short_lines(&self, lines: u32, most: u32) -> Markup {
         self.text(lines, Some(most))
     }
@@ -80,7 +80,7 @@ impl Field<'_> {
         })
     }
 
-    /// One of these: value and words of each.
+    /// Renders a drop-down list of `(value, label)` options.
     pub fn choice(&self, choices: &[(&str, &str)]) -> Markup {
         self.around(&html! {
             select id=(self.name) name=(self.name) aria-describedby=[self.described()] {

@@ -1,49 +1,49 @@
-//! What is taken in at a glance: a few large numbers, how far something has come, and a state in a word.
+//! Status indicators: number tiles, badges, progress bars and step lists.
 //!
-//! Colour never says anything that the words do not say.
+//! Colour is never the only way in which information is conveyed.
 
 use maud::{Markup, html};
 
-/// A large number with what it is.
+/// A prominent number with a label.
 #[derive(Debug, Clone, Default)]
 pub struct Tile {
-    /// The number, as it is written.
+    /// The formatted number.
     pub number: String,
-    /// What it is.
+    /// The label.
     pub words: String,
-    /// Where there is more about it; may be empty.
+    /// URL of a page with details. May be empty.
     pub address: String,
 }
 
-/// What kind of news a state is.
+/// The colour category of a status badge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tone {
-    /// Nothing to think about.
+    /// Neutral.
     Plain,
-    /// It is going on.
+    /// In progress.
     Busy,
-    /// It has gone well.
+    /// Successful.
     Good,
-    /// It waits for somebody.
+    /// Waiting for an action.
     Waits,
-    /// It has gone wrong.
+    /// Failed.
     Bad,
 }
 
-/// How it is with one of several steps.
+/// The state of one step in a sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// It is behind.
+    /// The step is complete.
     Done,
-    /// It is going on.
+    /// The step is in progress.
     Now,
-    /// Here it ended.
+    /// The sequence ended at this step.
     Failed,
-    /// It is yet to come, or never came.
+    /// The step has not been reached.
     Ahead,
 }
 
-/// Large numbers beside each other.
+/// Renders a row of tiles.
 pub fn tiles(tiles: &[Tile]) -> Markup {
     html! {
         div.tiles {
@@ -55,7 +55,7 @@ pub fn tiles(tiles: &[Tile]) -> Markup {
     }
 }
 
-/// A state in a word or two.
+/// Renders a short status badge.
 pub fn badge(tone: Tone, words: &str) -> Markup {
     let class = match tone {
         Tone::Plain => "badge",
@@ -67,7 +67,7 @@ pub fn badge(tone: Tone, words: &str) -> Markup {
     html! { span class=(class) { (words) } }
 }
 
-/// A bar that is filled by `done` of `all`, with the same in words.
+/// Renders a labelled progress bar for the fraction `done / all`.
 pub fn progress(words: &str, done: f64, all: f64) -> Markup {
     let share = if all > 0.0 && done > 0.0 { (done / all).min(1.0) } else { 0.0 };
     html! {
@@ -75,7 +75,7 @@ pub fn progress(words: &str, done: f64, all: f64) -> Markup {
     }
 }
 
-/// Steps in their order, each with how it is.
+/// Renders an ordered list of steps with their states.
 pub fn steps(label: &str, steps: &[(&str, Step)]) -> Markup {
     html! {
         ol.steps aria-label=(label) {

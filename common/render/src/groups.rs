@@ -1,16 +1,14 @@
-//! A figure of several groups as bars, each with the interval in which the true one lies.
-//!
-//! Knows plain numbers, not where they come from.
+//! A bar chart of one metric by group, with confidence intervals.
 
 use crate::chart::{Chart, Mark};
 use crate::svg::escape;
 
-/// A group's figure with its interval.
+/// One group's value and confidence interval.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Bar<'a> {
-    /// What the group is called.
+    /// The group's name.
     pub name: &'a str,
-    /// The figure.
+    /// The metric's value.
     pub value: f64,
     /// Lower end of its interval.
     pub low: f64,
@@ -18,7 +16,8 @@ pub struct Bar<'a> {
     pub high: f64,
 }
 
-/// Bars below each other; empty without any. `id` must be unique on the page, and `figure` says what is shown.
+/// Renders horizontal bars, or an empty string if there are none. `id` must be unique on the page, and `figure` names
+/// the metric.
 pub fn bars(id: &str, figure: &str, bars: &[Bar<'_>]) -> String {
     let mark = |bar: &Bar<'_>| Mark {
         within: Some((bar.low, bar.high)),

@@ -1,29 +1,27 @@
-//! Curves over days: what was spent of a budget, and what was reserved, against its limit.
-//!
-//! Knows plain numbers, not where they come from. What a day is called is its caller's to say.
+//! A chart of the spent and reserved privacy budget by day, compared with its limit.
 
 use crate::chart::{Chart, Mark};
 
-/// How a budget stood at the end of a day.
+/// The state of a budget at the end of a day.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Level {
-    /// The day, counted from any other one.
+    /// The day number, from an arbitrary origin.
     pub day: i32,
-    /// Spent by then.
+    /// The total spent.
     pub spent: f64,
-    /// The same with what was reserved.
+    /// The total spent or reserved.
     pub committed: f64,
 }
 
-/// A budget over days, the earliest first; empty without any. `id` must be unique on the page, and `name` is what a day
-/// is called.
+/// Renders the chart from `levels` in chronological order, or an empty string if there are none. `id` must be unique on
+/// the page, and `name` formats a day number.
 pub fn budget(id: &str, levels: &[Level], limit: f64, name: impl Fn(i32) -> String) -> String {
     let line = |value: fn(&Level) -> f64| {
         let point = |day: i32, of: &Level| (f64::from(day), Mark::new(name(day), value(of), 3));
         let mut points: Vec<_> =
             levels.iter().take(1).map(|first| point(first.day, first)).collect();
         for (before, level) in levels.iter().zip(levels.iter().skip(1)) {
-            // Between two days nothing changes.
+            // The values stay constant between recorded days.
             points.extend((before.day + 1 < level.day).then(|| point(level.day - 1, before)));
             points.push(point(level.day, level));
         }

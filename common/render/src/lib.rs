@@ -1,8 +1,8 @@
-//! What people see: descriptions, drawn alike for terminals and pages; and of web pages the frame, forms, tables, drawings
-//! and their style.
+//! Rendering for terminals, Markdown and web pages: report sections, page layout, forms, tables, charts and
+//! stylesheets.
 //!
-//! Text becomes HTML here and is escaped on the way. A page has no scripts and loads nothing but its style. Must not
-//! know: jobs, stores, connections, and who may see what.
+//! Text is escaped when it becomes HTML. The pages contain no scripts and load only their stylesheet. This crate is
+//! independent of jobs, stores, connections and access control.
 
 mod boxes;
 pub mod chart;
@@ -24,8 +24,8 @@ pub use page::{Page, Reload, STYLE_PATH, Visitor};
 pub use table::{Column, facts, scrolling, table, whole};
 pub use text::{Text, literal};
 
-/// Style of a page that stands alone, such as a report: colours, text, tables and drawings.
+/// The stylesheet of a standalone page, such as a report: colours, text, tables and charts.
 pub const STYLE: &str = include_str!("../style.css");
 
-/// Style of the pages of a site, which have forms and a way around besides.
+/// The stylesheet of a site, which adds forms and navigation.
 pub const SITE_STYLE: &str = concat!(include_str!("../style.css"), include_str!("../site.css"));

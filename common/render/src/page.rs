@@ -1,49 +1,49 @@
-//! The frame around a page of a site: title, way around, who is signed in, and the one main part.
+//! The shared page layout of a site: title, navigation, signed-in user and main content.
 
 use maud::{DOCTYPE, Markup, html};
 
-/// Where a site has its style ([`SITE_STYLE`](crate::SITE_STYLE)).
+/// The URL path of a site's stylesheet ([`SITE_STYLE`](crate::SITE_STYLE)).
 pub const STYLE_PATH: &str = "/style.css";
 
-/// A page. Its main part begins with headings of the second level: the title is the one of the first.
+/// A complete page. The title is its level-1 heading, so headings in the content start at level 2.
 pub struct Page<'a> {
-    /// What it is about.
+    /// The page title.
     pub title: &'a str,
-    /// What the site is called.
+    /// The site's name.
     pub site: &'a str,
-    /// The site's sections: words and address of each.
+    /// The navigation entries, as `(label, URL)`.
     pub sections: &'a [(&'a str, &'a str)],
     /// Address of the section that the page belongs to.
     pub section: &'a str,
-    /// Who is signed in.
+    /// The signed-in user, if any.
     pub visitor: Option<Visitor<'a>>,
-    /// That the page is read again by itself.
+    /// Set if the page reloads automatically.
     pub reload: Option<Reload<'a>>,
-    /// What it says.
+    /// The main content.
     pub main: &'a Markup,
 }
 
-/// Who is signed in, with the form that signs out.
+/// The signed-in user and the sign-out form.
 pub struct Visitor<'a> {
-    /// The person.
+    /// The user's display name.
     pub name: &'a str,
-    /// Where the form goes.
+    /// The action URL of the sign-out form.
     pub leave: &'a str,
-    /// What forms of this session carry.
+    /// The session's CSRF token.
     pub token: &'a str,
 }
 
-/// A page that is read again after a while, and says so. The header `refresh` of the answer does it, since an element
-/// in the page counts as a barrier.
+/// The notice on a page that reloads automatically. The `Refresh` response header triggers the reload, because a `meta`
+/// refresh element counts as an accessibility barrier.
 pub struct Reload<'a> {
-    /// After so many seconds.
+    /// The reload interval.
     pub seconds: u32,
-    /// Where the same page stays as it is.
+    /// URL of the same page without automatic reloading.
     pub still: &'a str,
 }
 
 impl Page<'_> {
-    /// The section that a page belongs to by its address; empty if there is none.
+    /// Returns the section that contains a page's address, or an empty string.
     pub fn section_of<'s>(sections: &[(&str, &'s str)], address: &str) -> &'s str {
         let holds = |section: &str| {
             let below = address.strip_prefix(section);
@@ -75,9 +75,9 @@ impl Page<'_> {
                         h1 { (self.title) }
                         @if let Some(reload) = &self.reload {
                             p.note {
-                                "This page is read again every "
+                                "This page reloads every "
                                 @if reload.seconds == 1 { "second. " } @else { (reload.seconds) " seconds. " }
-                                a href=(reload.still) { "Keep it as it is" }
+                                a href=(reload.still) { "Stop reloading" }
                             }
                         }
                         (self.main)

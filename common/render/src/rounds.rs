@@ -1,18 +1,16 @@
-//! Curves over the secure rounds of a job: privacy spent, and what evaluations have said.
-//!
-//! Knows plain numbers, not where they come from.
+//! Charts over a job's rounds: privacy budget spent, and evaluation results.
 
 use crate::chart::{Chart, Mark};
 
-/// About so many rounds of a long job are drawn: what is spent grows smoothly.
+/// Approximate number of rounds plotted for a long job. A subset suffices because spending grows smoothly.
 const POINTS: usize = 200;
 
-/// What one evaluation has said, with a 95 % interval.
+/// The result of one evaluation, with its 95 % confidence interval.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Reading {
-    /// Secure rounds up to it, itself included.
+    /// Number of secure aggregation rounds up to and including the evaluation.
     pub round: u32,
-    /// The figure.
+    /// The metric's value.
     pub value: f64,
     /// Lower end of its interval.
     pub low: f64,
@@ -27,12 +25,12 @@ pub fn chart(title: impl Into<String>) -> Chart {
     Chart { is_numbered: true, ..Chart::new(title, "secure rounds") }
 }
 
-/// A point of its line: a figure after so many rounds.
+/// Creates the chart point for a value after `round` rounds.
 pub fn after(round: u32, value: f64) -> (f64, Mark) {
     (f64::from(round), Mark::new(format!("after round {round}"), value, 3))
 }
 
-/// Epsilon after each round, below what was reserved.
+/// Charts the epsilon spent after each round, with the reservation as a reference line.
 pub fn spent(by_round: &[f64], reserved: f64) -> Chart {
     let (every, last) = (by_round.len().div_ceil(POINTS).max(1), by_round.len());
     let is_drawn = |round: usize| round.is_multiple_of(every) || [1, last].contains(&round);
@@ -42,7 +40,7 @@ pub fn spent(by_round: &[f64], reserved: f64) -> Chart {
     Chart { levels: vec![Mark::new("reserved", reserved, 3)], ..chart }
 }
 
-/// What evaluations have said, with their intervals.
+/// Charts the evaluation results with their confidence intervals.
 pub fn held_out(readings: &[Reading], measure: &str) -> Chart {
     let point = |&Reading { round, value, low, high, released }: &Reading| {
         let (at, mark) = after(round, value);
@@ -55,7 +53,7 @@ pub fn held_out(readings: &[Reading], measure: &str) -> Chart {
     chart
 }
 
-/// A figure and how far the true one may be away.
+/// Formats a value with the larger distance to its interval's ends as a plus-or-minus margin.
 pub fn within(value: f64, low: f64, high: f64) -> String {
     let half = (high - value).max(value - low);
     format!("{value:.4} \u{b1} {half:.4}")

@@ -1,14 +1,13 @@
-//! Drawing primitives: scales, ticks, escaped text, an SVG with a title for those who cannot see it.
+//! SVG primitives: scales, ticks, escaped text, and titles for screen readers.
 //!
-//! Knows nothing of runs. Colours come from the page's style sheet by class, so that light and dark
-//! need no second drawing.
+//! Colours come from stylesheet classes, so one drawing serves both light and dark themes.
 
 use std::fmt::Write as _;
 
-/// Decimals of numbers beside an axis: nobody reads more.
+/// Maximum number of decimals in axis labels.
 const MOST_DECIMALS: usize = 6;
 
-/// Around a drawing that is a file of its own.
+/// Margin around a standalone SVG file.
 const MARGIN: f64 = 20.0;
 
 /// Maps values to coordinates, linearly.
@@ -19,14 +18,14 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// From a range of values (made non-empty if need be) to a range of coordinates.
+    /// Creates a scale from a value range, widened if it is empty, to a coordinate range.
     pub fn new(values: (f64, f64), pixels: (f64, f64)) -> Self {
         let (low, high) = values;
         let high = if high > low { high } else { low + 1.0 };
         Self { values: (low, high), pixels }
     }
 
-    /// Where a value lies; values outside lie on the edge.
+    /// Returns a value's coordinate, clamped to the range.
     pub fn at(&self, value: f64) -> f64 {
         let (low, high) = self.values;
         let share = ((value - low) / (high - low)).clamp(0.0, 1.0);
@@ -42,7 +41,7 @@ impl Scale {
         (first..=last).map(|i| i as f64 * step).collect()
     }
 
-    /// Decimals with which these round values are written as they are.
+    /// Returns the number of decimals needed to print the ticks for `count` exactly.
     pub fn decimals(&self, count: usize) -> usize {
         let (low, high) = self.values;
         let step = nice_step((high - low) / count.max(1) as f64);
@@ -66,12 +65,12 @@ pub struct Svg {
 }
 
 impl Svg {
-    /// An empty drawing of so many units.
+    /// Creates an empty drawing with the given size in SVG units.
     pub fn new(width: f64, height: f64) -> Self {
         Self { body: String::new(), width, height }
     }
 
-    /// The same, as high as it has turned out to be.
+    /// Sets the final height.
     #[must_use]
     pub fn with_height(self, height: f64) -> Self {
         Self { height, ..self }
@@ -129,8 +128,8 @@ impl Svg {
         );
     }
 
-    /// The drawing in an element of this class, with a title and a description that are read aloud. `id` must be unique on
-    /// the page.
+    /// Returns the SVG inside an element of `class`, with a title and description for screen readers. `id` must be
+    /// unique on the page.
     pub fn finish(self, class: &str, id: &str, title: &str, description: &str) -> String {
         format!(
             r#"<div class="{class}"><svg viewBox="0 0 {} {}" role="img" aria-labelledby="{id}-t {id}-d"><title id="{id}-t">{}</title><desc id="{id}-d">{}</desc>{}</svg></div>"#,
@@ -142,10 +141,10 @@ impl Svg {
         )
     }
 
-    /// The drawing as a file of its own, on a sheet of the class `paper`, with its style sheet.
+    /// Returns a standalone SVG file with an embedded stylesheet and a background of class `paper`.
     pub fn standalone(self, title: &str, description: &str, style: &str) -> String {
         let (width, height) = (self.width + 2.0 * MARGIN, self.height + 2.0 * MARGIN);
-        // A sheet has a size: else browsers shrink a long one until it fits their window.
+        // Without an explicit size, browsers shrink a tall drawing to fit the window.
         let size = format!(r#"width="{width}" height="{height}""#);
         format!(
             r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="-{MARGIN} -{MARGIN} {width} {height}" {size} role="img"><title>{}</title><desc>{}</desc><style>{style}</style><rect class="paper" x="-{MARGIN}" y="-{MARGIN}" {size}/>
@@ -158,7 +157,7 @@ impl Svg {
     }
 }
 
-/// Text that is safe in HTML, in attributes too.
+/// Escapes text for HTML content and attributes.
 pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")

@@ -1,18 +1,18 @@
-//! Tables that can be read in a narrow window, and pairs of words and what they say.
+//! Responsive HTML tables and label-value lists.
 
 use maud::{Markup, html};
 
-/// Longest name that has to stand in one line, bytes.
+/// Maximum length of a name that is kept on one line, in bytes.
 const MOST_WHOLE: usize = 32;
 
-/// A column by its heading.
+/// A column's type and heading.
 #[derive(Debug, Clone, Copy)]
 pub enum Column<'a> {
-    /// Words.
+    /// Text that may wrap.
     Words(&'a str),
-    /// Numbers, which stand below each other.
+    /// Right-aligned numbers.
     Number(&'a str),
-    /// Names, which no line breaks in their middle.
+    /// Names that do not wrap.
     Name(&'a str),
 }
 
@@ -27,7 +27,7 @@ impl Column<'_> {
         matches!(self, Self::Number(_))
     }
 
-    /// How its cells are styled.
+    /// Returns the CSS class of the column's cells.
     fn class(&self) -> Option<&'static str> {
         match self {
             Self::Words(_) => None,
@@ -37,8 +37,8 @@ impl Column<'_> {
     }
 }
 
-/// A table. In a narrow window each row becomes a list of its own, in which every cell has its heading; the roles keep
-/// it a table for whoever has it read aloud.
+/// Renders a table. In a narrow window, each row becomes a list of labelled cells. ARIA roles preserve the table
+/// structure for screen readers.
 pub fn table(caption: &str, columns: &[Column<'_>], rows: &[Vec<Markup>]) -> Markup {
     html! {
         table.cells role="table" {
@@ -63,12 +63,12 @@ pub fn table(caption: &str, columns: &[Column<'_>], rows: &[Vec<Markup>]) -> Mar
     }
 }
 
-/// A name that no line breaks in its middle, also not after a hyphen, unless it is longer than any column.
+/// Renders a name that does not wrap, even at hyphens, unless it is too long for a column.
 pub fn whole(name: &str) -> Markup {
     html! { span.whole[name.len() <= MOST_WHOLE] { (name) } }
 }
 
-/// Words, each with what it says; those that say nothing are left out.
+/// Renders label-value pairs, omitting those with an empty value.
 pub fn facts<T: AsRef<str>>(facts: &[(&str, T)]) -> Markup {
     html! {
         dl {
@@ -79,7 +79,7 @@ pub fn facts<T: AsRef<str>>(facts: &[(&str, T)]) -> Markup {
     }
 }
 
-/// Something wide, such as a drawing: it moves within the page, by keyboard too.
+/// Wraps wide content, such as a chart, in a keyboard-accessible scrolling region.
 pub fn scrolling(label: &str, wide: &Markup) -> Markup {
     html! { div.scroll role="region" aria-label=(label) tabindex="0" { (wide) } }
 }

@@ -1,19 +1,19 @@
-//! A text with what matters in it marked, as Markdown marks it: drawn for a terminal, as Markdown and as HTML.
+//! Inline text with bold and code spans, rendered for a terminal, as Markdown or as HTML.
 
 use std::fmt;
 
 use maud::{Markup, Render, html};
 use tributary_value::terminal::printable;
 
-/// A text. What it is made from stays as it is, whoever wrote it; only [`Text::marked`] has marks.
+/// Inline text. Conversion from a string escapes all markup; only [`Text::marked`] interprets it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Text {
     markdown: String,
-    /// Where it leads on a page; empty if it leads nowhere.
+    /// The link target in HTML, or an empty string.
     address: String,
 }
 
-/// How a piece of it is marked.
+/// The style of a span of text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mark {
     Plain,
@@ -28,28 +28,27 @@ impl<T: AsRef<str>> From<T> for Text {
 }
 
 impl Text {
-    /// Markdown of our own: `**this**` matters, and what stands in backquotes is typed. Texts of others go into it as
-    /// [`literal`].
+    /// Wraps trusted Markdown with `**bold**` and code spans. Untrusted text in it must be escaped with [`literal`].
     pub fn marked(markdown: impl Into<String>) -> Self {
         Self { markdown: markdown.into(), address: String::new() }
     }
 
-    /// A text that matters.
+    /// Creates bold text.
     pub fn strong(text: &str) -> Self {
         Self::marked(format!("**{}**", literal(&printable(text))))
     }
 
-    /// A text that leads somewhere on pages.
+    /// Creates text that is a link in HTML.
     pub fn link(text: &str, address: impl Into<String>) -> Self {
         Self { address: address.into(), ..Self::from(text) }
     }
 
-    /// Whether it says nothing.
+    /// Whether the text is empty.
     pub fn is_empty(&self) -> bool {
         self.markdown.is_empty()
     }
 
-    /// As Markdown.
+    /// Returns the Markdown source.
     pub fn markdown(&self) -> &str {
         &self.markdown
     }
@@ -75,7 +74,7 @@ impl Text {
     }
 }
 
-/// For a terminal: one line, in which what matters is in capitals.
+/// Formats the text as one terminal line, with bold spans in upper case.
 impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.pieces().iter().try_for_each(|(mark, text)| match mark {
@@ -86,7 +85,7 @@ impl fmt::Display for Text {
     }
 }
 
-/// For a page.
+/// Renders the text as HTML.
 impl Render for Text {
     fn render(&self) -> Markup {
         let text = html! {
@@ -105,7 +104,7 @@ impl Render for Text {
     }
 }
 
-/// Somebody's words as they are: nothing in them is Markdown or HTML.
+/// Escapes text so that it is not interpreted as Markdown or HTML.
 pub fn literal(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {

@@ -1,7 +1,6 @@
-//! Reads a file of settings into its type and, where the file does not fit, says all that is wrong with
-//! it at once.
+//! Parses TOML settings files into typed values, and reports all structural errors in a file at once.
 //!
-//! Knows no particular file and no bounds: those are the type's to check.
+//! This crate is independent of any particular file. Each type validates its own value ranges.
 
 pub mod nearest;
 pub mod reference;
@@ -16,33 +15,33 @@ use crate::nearest::nearest;
 
 pub use shape::{expects_list, nearest_alternative};
 
-/// The `field` of a mistake that belongs to no field.
+/// The `field` of an error that concerns the whole file.
 const WHOLE_FILE: &str = "the file";
 
-/// One thing that is wrong with a file.
+/// One error in a settings file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct Mistake {
-    /// Where: the dotted path of a field, or a line.
+    /// The location: a field's dotted path, or a line number.
     pub field: String,
-    /// What is wrong, and what is allowed.
+    /// The problem and the allowed values.
     pub problem: String,
 }
 
-/// How the `field` of a mistake begins that the parser could only place by its line.
+/// Prefix of `field` for an error that is located only by its line.
 pub const LINE_FIELD: &str = "line ";
 
-/// Why a file cannot be read: everything that is wrong with its form.
+/// All structural errors of a settings file.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{}", lines(.mistakes))]
 pub struct SettingsError {
-    /// At least one.
+    /// The errors. Never empty.
     pub mistakes: Vec<Mistake>,
-    /// What can be read of it, with slips put right: to look for further mistakes in, and for nothing else.
+    /// The readable part of the file, with typos corrected. Use it only to find further errors.
     pub rest: Table,
 }
 
-/// One mistake as it is; several with their number first and a line for each.
+/// Formats a single error on its own, or several as a count followed by one line each.
 pub fn lines(mistakes: &[Mistake]) -> String {
     match mistakes {
         [one] => one.to_string(),
@@ -53,11 +52,11 @@ pub fn lines(mistakes: &[Mistake]) -> String {
     }
 }
 
-/// Reads a file whose type describes itself.
+/// Parses a file into a type that has a JSON schema.
 ///
 /// # Errors
-/// All mistakes of the file's form: fields and words that are not known, each with the nearest one that is,
-/// fields that are missing, and values of another kind.
+/// All structural errors: unknown fields and variants with suggested corrections, missing fields, and values of the
+/// wrong type.
 pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, SettingsError> {
     let error = match toml::from_str::<T>(text) {
         Ok(value) => return Ok(value),
@@ -70,7 +69,7 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
     })
 }
 
-/// Parses TOML without a type. Dates become texts, because people leave their quotation marks out.
+/// Parses untyped TOML. Dates become strings, because users often omit the quotation marks.
 fn parse_table(text: &str) -> Result<Table, SettingsError> {
     let no_toml = |error| SettingsError { mistakes: vec![said(text, &error)], rest: Table::new() };
     let mut table = toml::from_str::<Table>(text).map_err(no_toml)?;
@@ -78,7 +77,7 @@ fn parse_table(text: &str) -> Result<Table, SettingsError> {
     Ok(table)
 }
 
-/// Finds all mistakes of a table that its type has refused with `first`. `check` reads a table into that type again.
+/// Finds all errors in a table whose deserialization failed with `first`. `check` retries the deserialization.
 fn diagnose(
     mut rest: Table,
     schema: &schemars::Schema,
@@ -89,7 +88,7 @@ fn diagnose(
     if mistakes.is_empty() {
         mistakes.push(first);
     } else if whole {
-        // With every slip put right the type may still say no, for a reason that no schema holds.
+        // After all typos are corrected, deserialization may still fail for a reason that the schema cannot express.
         mistakes.extend(check(&rest));
     }
     SettingsError { mistakes, rest }
@@ -100,13 +99,13 @@ fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, Mistake> {
     let mistake = |text: String| Mistake { field: WHOLE_FILE.to_owned(), problem: one_line(&text) };
     let text = toml::to_string(table).map_err(|error| mistake(error.to_string()))?;
     toml::from_str(&text).map_err(|mut error: toml::de::Error| {
-        // Its lines are none of the file: the path of the field is told instead.
+        // Line numbers would refer to the regenerated text, so report the field's path instead.
         error.set_input(None);
         mistake(error.to_string())
     })
 }
 
-/// Writes every day and time as the text that it is.
+/// Recursively converts dates and times to strings.
 fn as_texts(value: &mut toml::Value) {
     match value {
         toml::Value::Datetime(date) => *value = toml::Value::String(date.to_string()),
@@ -116,7 +115,7 @@ fn as_texts(value: &mut toml::Value) {
     }
 }
 
-/// Reads a file whose type does not describe itself.
+/// Parses a file into a type that has no JSON schema.
 ///
 /// # Errors
 /// The first mistake, with its line.
@@ -124,7 +123,7 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
     toml::from_str(text).map_err(|error| said(text, &error))
 }
 
-/// What the parser says, with its line.
+/// Converts a parser error, with its line number.
 fn said(text: &str, error: &toml::de::Error) -> Mistake {
     let before = error.span().and_then(|span| text.get(..span.start));
     let field = match before {
@@ -138,19 +137,19 @@ fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// What the parser says of `[section]` where `[[section]]` is meant.
+/// The parser's message for `[section]` where `[[section]]` is expected.
 const ALONE: &str = "invalid type: map, expected a sequence";
 
-/// The parser lists all words that it knows; the nearest one says more.
+/// Replaces the parser's list of all valid names with the closest one, if there is a close match.
 fn with_nearest(message: &str) -> String {
     if message.starts_with(ALONE) {
-        return "there may be several of this section: its name has two pairs of brackets, like [[this]]".into();
+        return "this section can be repeated, so its name needs two pairs of brackets, like [[this]]".into();
     }
     let what = ["unknown field", "unknown variant"].into_iter().find(|w| message.starts_with(w));
     let mut quoted = message.split('`').skip(1).step_by(2);
     let meant = what.zip(quoted.next()).and_then(|(what, word)| {
         let meant = nearest(word, quoted)?;
-        Some(format!("{what} `{word}`, is `{meant}` meant?"))
+        Some(format!("{what} `{word}`, did you mean `{meant}`?"))
     });
     meant.unwrap_or_else(|| message.to_owned())
 }
@@ -170,7 +169,7 @@ mod tests {
             rounds: Option<u32>,
         }
         let error = read::<Small>("rounds = 3\nsed = 4").unwrap_err().to_string();
-        assert_eq!(error, "line 2: unknown field `sed`, is `seed` meant?");
+        assert_eq!(error, "line 2: unknown field `sed`, did you mean `seed`?");
         assert!(read::<Small>("other = 4").is_err() && read::<Small>("seed = 4").is_ok());
     }
 

@@ -1,13 +1,11 @@
-//! The name that a mistyped one was probably meant to be.
-//!
-//! Knows only text.
+//! Suggests corrections for mistyped names.
 
-/// Names with fewer letters than this often become another word by one of them.
+/// In names shorter than this, a single edit often produces an unrelated word.
 const SHORT: usize = 4;
 
-/// The candidate at the smallest edit distance from `wanted`, ignoring case, if it is close enough
-/// to be a plausible slip (at most a third of the longer name, and at least one). The first letter of a short name has
-/// to be right: people rarely miss that one.
+/// Returns the candidate with the smallest case-insensitive edit distance from `wanted`, if it is a plausible typo:
+/// within one edit or a third of the longer name. For short names the first letter must match, because it is rarely
+/// mistyped.
 pub fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let wanted = wanted.to_lowercase();
     let slips =
@@ -15,7 +13,7 @@ pub fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) 
     candidates.into_iter().filter_map(slips).min_by_key(|(slips, _)| *slips).map(|(_, name)| name)
 }
 
-/// Edit distance in which two neighbours that changed places are one slip; `None` if it is not plausible.
+/// Returns the edit distance, counting a transposition as one edit, or `None` if it is too large for a typo.
 fn distance(a: &str, b: &str) -> Option<usize> {
     let (of_a, of_b) = (a.chars().count(), b.chars().count());
     let is_other = of_a.min(of_b) < SHORT && a.chars().next() != b.chars().next();

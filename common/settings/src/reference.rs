@@ -1,7 +1,7 @@
-//! What a settings file may hold, in Markdown, read off the type that parses it.
+//! Generates the Markdown reference of a settings file from the type that parses it.
 //!
-//! The words are those of the types' own documentation, the defaults those that parsing fills in. Knows
-//! JSON schemas (draft 2020-12, as `schemars` writes them) and no particular file.
+//! Descriptions come from doc comments, and defaults from the deserializer. The input is any JSON schema of draft
+//! 2020-12 as written by `schemars`.
 
 use std::fmt::Write;
 
@@ -14,7 +14,7 @@ pub fn markdown<T: JsonSchema>(level: usize) -> String {
     of_schema(&schemars::schema_for!(T), level)
 }
 
-/// The same for a schema; see [`markdown`].
+/// Like [`markdown`], for an existing schema.
 pub fn of_schema(schema: &Schema, level: usize) -> String {
     let root = schema.as_value();
     let page = Page { definitions: root.get("$defs"), heading: "#".repeat(level.clamp(1, 6)) };
@@ -36,7 +36,7 @@ enum Form {
     Named,
 }
 
-/// One kind of a tagged choice: the tag, its value, the whole schema of the kind.
+/// One variant of an internally tagged enum: the tag's name and value, and the variant's schema.
 pub(crate) struct Kind<'a> {
     pub(crate) tag: &'a str,
     pub(crate) value: &'a str,
@@ -57,7 +57,7 @@ impl<'a> Page<'a> {
             };
             let _ = writeln!(out, "{} {title}\n", self.heading);
         }
-        // The file as a whole is introduced by whoever shows this.
+        // The caller writes the introduction to the whole file.
         if let Some(text) = description(schema).filter(|_| !path.is_empty()) {
             let _ = writeln!(out, "{}\n", line(text));
         }
@@ -116,7 +116,7 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// The section that a setting is, if it is one.
+    /// Returns a setting's section form and schema, or `None` if it is a plain value.
     fn below(&self, schema: &'a Value) -> Option<(Form, &'a Value)> {
         let is_section = |s: &Value| s.get("properties").is_some() || kinds(s).is_some();
         let within = |key: &str| schema.get(key).map(|inner| self.resolve(inner));
@@ -129,7 +129,7 @@ impl<'a> Page<'a> {
         within("additionalProperties").filter(|s| is_section(s)).map(|s| (Form::Named, s))
     }
 
-    /// What kind of value a setting takes, in a word or two.
+    /// Briefly describes a setting's type.
     fn value(&self, path: &str, name: &str, schema: &'a Value) -> String {
         let dot = if path.is_empty() { "" } else { "." };
         match self.below(schema) {
@@ -164,7 +164,7 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// The words that a setting may be, each with what it means.
+    /// Lists a setting's allowed string values with their descriptions.
     fn values(&self, schema: &'a Value) -> String {
         let items = schema.get("items").map(|items| self.resolve(items));
         let mut out = String::new();
@@ -178,7 +178,7 @@ impl<'a> Page<'a> {
     }
 }
 
-/// The forms of a choice each of which is a table with one setting, such as `{ fill = 0.5 }`: the setting and its schema.
+/// Returns each variant's key and schema for an enum whose variants are single-key tables, such as `{ fill = 0.5 }`.
 fn single(schema: &Value) -> Option<Vec<(&str, &Value)>> {
     let form = |schema| {
         let settings = Value::as_object(Value::get(schema, "properties")?)?;
@@ -188,7 +188,7 @@ fn single(schema: &Value) -> Option<Vec<(&str, &Value)>> {
     schema.get("oneOf")?.as_array()?.iter().map(form).collect()
 }
 
-/// The definition behind a reference, and what an optional setting holds if it is there.
+/// Follows `$ref` and unwraps optional types.
 pub(crate) fn resolve<'a>(definitions: Option<&'a Value>, schema: &'a Value) -> &'a Value {
     let named = schema.get("$ref").and_then(Value::as_str).and_then(|r| r.rsplit('/').next());
     if let Some(found) = named.and_then(|name| definitions?.get(name)) {
@@ -199,12 +199,12 @@ pub(crate) fn resolve<'a>(definitions: Option<&'a Value>, schema: &'a Value) -> 
     let mut some = some.into_iter().flatten().filter(|s| !null(s));
     match (some.next(), some.next()) {
         (Some(inner), None) => resolve(definitions, inner),
-        // None, or several forms, of which any may be there.
+        // The schema is not a union, or has several non-null alternatives.
         _ => schema,
     }
 }
 
-/// The JSON type of a value that is there.
+/// Returns a schema's JSON type, ignoring `null`.
 pub(crate) fn kind_of(schema: &Value) -> Option<&str> {
     match schema.get("type") {
         Some(Value::Array(types)) => types.iter().find_map(|t| t.as_str().filter(|t| *t != "null")),
@@ -216,7 +216,7 @@ fn description(schema: &Value) -> Option<&str> {
     schema.get("description").and_then(Value::as_str)
 }
 
-/// The kinds of a choice whose tag is a constant of every kind.
+/// Returns the variants of an internally tagged enum.
 pub(crate) fn kinds(schema: &Value) -> Option<Vec<Kind<'_>>> {
     let kind = |schema| {
         let settings = Value::as_object(Value::get(schema, "properties")?)?;
@@ -227,7 +227,7 @@ pub(crate) fn kinds(schema: &Value) -> Option<Vec<Kind<'_>>> {
     schema.get("oneOf")?.as_array()?.iter().map(kind).collect()
 }
 
-/// The words of a choice without further settings.
+/// Returns the values and descriptions of a string enum.
 pub(crate) fn choices(schema: &Value) -> Vec<(&str, Option<&str>)> {
     let listed = |schema| {
         let words = Value::get(schema, "enum").and_then(Value::as_array);
@@ -243,13 +243,13 @@ pub(crate) fn choices(schema: &Value) -> Vec<(&str, Option<&str>)> {
     found
 }
 
-/// A default as it would be written in the file; nothing for a whole section.
+/// Formats a default as it would appear in the file. Returns `None` for a section.
 fn plain(value: &Value) -> Option<String> {
     match value {
         Value::Object(entries) if entries.is_empty() => Some("none".to_owned()),
         Value::Object(_) => None,
         Value::Array(items) if items.is_empty() => Some("none".to_owned()),
-        // A 32-bit number as it was written, not as its nearest 64-bit one.
+        // Print an `f32` in its own shortest form, not that of the widened `f64`.
         Value::Number(number) if number.is_f64() => {
             let exact = number.as_f64()?;
             let short = exact as f32;
@@ -263,7 +263,7 @@ fn plain(value: &Value) -> Option<String> {
     }
 }
 
-/// One line, without links to code.
+/// Joins a description into one line and removes rustdoc link brackets.
 fn line(text: &str) -> String {
     let joined = text.split_whitespace().collect::<Vec<_>>().join(" ");
     joined.replace("[`", "`").replace("`]", "`")

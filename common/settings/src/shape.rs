@@ -1,8 +1,7 @@
-//! Checks a file against the schema of its type: which fields and words it does not know, which are missing,
-//! which values are of another kind.
+//! Checks a file against its type's schema for unknown fields and variants, missing fields and wrong types.
 //!
-//! Asked only where the type itself has refused the file, so it may know less than the type. Slips are put
-//! right on the way, so that one does not hide the next.
+//! It runs only after deserialization has failed, so it need not detect every error. Typos are corrected along the way,
+//! so that they do not hide later errors.
 
 use serde_json::{Map, Value};
 
@@ -10,8 +9,7 @@ use super::Mistake;
 use crate::nearest::nearest;
 use crate::reference::{Kind, choices, kind_of, kinds, resolve};
 
-/// Words that files may have beside those of a schema, which names no aliases: the other spelling of a
-/// word, and what an earlier configuration said.
+/// Accepted aliases, which schemas do not list: alternative spellings, and names from earlier releases.
 const ALIASES: [(&str, &str); 5] = [
     ("answer", "column"),
     ("defense", "defence"),
@@ -20,10 +18,10 @@ const ALIASES: [(&str, &str); 5] = [
     ("torch", "auto"),
 ];
 
-/// Keys that say which entry of a list is meant.
+/// Keys whose value identifies a list entry in error paths.
 const NAMES: [&str; 4] = ["column", "prefix", "agency", "name"];
 
-/// All mistakes, and whether every one could be put right in the table.
+/// Returns all errors, and whether all of them could be corrected in `table`.
 pub(super) fn check(schema: &Value, table: &mut toml::Table) -> (Vec<Mistake>, bool) {
     let mut shape = Shape { definitions: schema.get("$defs"), found: Vec::new(), whole: true };
     shape.table("", schema, table);
@@ -41,7 +39,7 @@ impl<'a> Shape<'a> {
         self.found.push(Mistake { field, problem });
     }
 
-    /// Notes what cannot be put right.
+    /// Reports an error that cannot be corrected.
     fn lose(&mut self, field: String, problem: String) {
         self.whole = false;
         self.note(field, problem);
@@ -94,7 +92,7 @@ impl<'a> Shape<'a> {
         }
     }
 
-    /// A section whose settings depend on one of them, as a model's on its family.
+    /// Checks a section whose fields depend on a tag, as a model's depend on its family.
     fn tagged(&mut self, path: &str, kinds: &[Kind<'a>], table: &mut toml::Table) {
         let Some(tag) = kinds.first().map(|kind| kind.tag) else { return };
         if !table.contains_key(tag) {
@@ -148,7 +146,7 @@ impl<'a> Shape<'a> {
 
     fn table(&mut self, path: &str, schema: &'a Value, table: &mut toml::Table) {
         let Some(known) = schema.get("properties").and_then(Value::as_object) else {
-            // Entries by names that the file chooses.
+            // A map with user-chosen keys.
             if let Some(each) = schema.get("additionalProperties").filter(|each| each.is_object()) {
                 for (name, value) in table.iter_mut() {
                     self.value(&below(path, name), each, value);
@@ -170,7 +168,7 @@ impl<'a> Shape<'a> {
         }
     }
 
-    /// Fields that are not known become the nearest one that is still free, or go.
+    /// Reports unknown fields, and renames each to the closest unused field or removes it.
     fn names(&mut self, path: &str, known: &'a Map<String, Value>, table: &mut toml::Table) {
         let names: Vec<&str> = known.keys().map(String::as_str).collect();
         let foreign = table.keys().filter(|key| !names.contains(&key.as_str()));
@@ -181,7 +179,7 @@ impl<'a> Shape<'a> {
             if let Some(ours) = alias(&key).filter(|ours| names.contains(ours)) {
                 if table.contains_key(ours) {
                     let problem =
-                        format!("is `{ours}` by another name, which is there too: leave one out");
+                        format!("is an alias of `{ours}`, which is also set: leave one out");
                     self.note(field, problem);
                 } else {
                     table.insert(ours.to_owned(), value);
@@ -203,7 +201,7 @@ fn settings(schema: &Value) -> impl Iterator<Item = &str> {
     known.into_iter().flat_map(|known| known.keys().map(String::as_str))
 }
 
-/// What a section of this kind cannot do without, to be filled in.
+/// Builds an example of a variant with placeholders for its required fields.
 fn example(kind: &Kind<'_>) -> String {
     let required = kind.schema.get("required").and_then(Value::as_array).into_iter().flatten();
     let others = required.filter_map(Value::as_str).filter(|name| *name != kind.tag);
@@ -217,21 +215,21 @@ fn alias(word: &str) -> Option<&'static str> {
 
 fn unknown(what: &str, word: &str, meant: Option<&str>, known: &[&str]) -> String {
     match meant {
-        Some(meant) => format!("unknown {what} `{word}`, is `{meant}` meant?"),
+        Some(meant) => format!("unknown {what} `{word}`, did you mean `{meant}`?"),
         None => format!("unknown {what} `{word}`{ALTERNATIVES}{}", list(known)),
     }
 }
 
-/// What introduces the list of known words after an unknown one.
+/// The text that introduces the valid names in an error message.
 const ALTERNATIVES: &str = ", there are ";
 
-/// The known word that is nearest to the unknown one, for a problem that lists the known words without suggesting one.
+/// Returns the valid name closest to the unknown one, for an error message that lists valid names without a suggestion.
 pub fn nearest_alternative(problem: &str) -> Option<&str> {
     let (before, known) = problem.split_once(ALTERNATIVES)?;
     nearest(before.rsplit('`').nth(1)?, known.split('`').skip(1).step_by(2))
 }
 
-/// Whether a problem says that a list is expected.
+/// Whether an error message reports that a list was expected.
 pub fn expects_list(problem: &str) -> bool {
     problem.ends_with(&expectation("array"))
 }
@@ -240,7 +238,7 @@ fn list(words: &[&str]) -> String {
     words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
 }
 
-/// How a problem ends that names the expected type of the JSON schema.
+/// Builds the end of an error message, which names the expected type.
 fn expectation(wanted: &str) -> String {
     let wanted = match wanted {
         "object" => "a section",

@@ -11,10 +11,10 @@ use toml::de::{DeTable, DeValue};
 
 use crate::{Mistake, SettingsError, WHOLE_FILE, diagnose, parse_table, with_nearest};
 
-/// Like [`crate::parse`], but a mistake is always named by its field, and by its line only if the text is no TOML.
+/// Like [`crate::parse`], but locates errors by field. Line numbers are used only for TOML syntax errors.
 ///
 /// # Errors
-/// All mistakes of the file's form.
+/// All structural errors of the file.
 pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, SettingsError> {
     from_text(text).or_else(|first| {
         let check = |rest: &Table| from_table::<T>(rest).err();
@@ -166,7 +166,7 @@ mod tests {
         let hosts = "hosts = [{ address = '10.0.0.1', weight = 1 }, { address = 'x', weight = 1 }]";
         assert_eq!(message(hosts), "hosts.2.address: invalid IPv4 address syntax");
         assert_eq!(message("rate = nan"), "rate: must be a finite number");
-        assert_eq!(message("sed = 1"), "sed: unknown field `sed`, is `seed` meant?");
+        assert_eq!(message("sed = 1"), "sed: unknown field `sed`, did you mean `seed`?");
         assert!(message("\nseed = = 1").starts_with("line 2: "));
     }
 }

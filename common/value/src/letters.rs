@@ -1,10 +1,10 @@
-//! Letters without what only their writing makes: case, blanks, accents, and how Unicode stores them.
+//! Normalises case, whitespace, accents and Unicode representation.
 
 use std::borrow::Cow;
 
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
-/// A text with its accents and blanks stored in one way (NFKC).
+/// Applies Unicode NFKC normalisation.
 pub fn composed(text: &str) -> Cow<'_, str> {
     match text.is_ascii() {
         true => Cow::Borrowed(text),
@@ -12,7 +12,7 @@ pub fn composed(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Letters that nobody sees: marks of byte order, and what is left of texts of a fixed width.
+/// Whether a character is invisible: a byte order mark, a zero-width space, or NUL padding from a fixed-width field.
 fn is_unseen(letter: char) -> bool {
     matches!(letter, '\0' | '\u{feff}' | '\u{200b}')
 }
@@ -23,8 +23,7 @@ pub(crate) fn look_alike(one: &str, other: &str) -> bool {
     one.chars().filter(|c| !is_unseen(*c)).eq(other.chars().filter(|c| !is_unseen(*c)))
 }
 
-/// A text without differences that only its writing makes: letters' case, blanks, forms of quotation marks and dashes,
-/// and how Unicode stores it (NFKC).
+/// Normalises text for comparison: case, whitespace, typographic quotes and dashes, and Unicode representation (NFKC).
 pub fn fold(text: &str) -> String {
     let normal = composed(text);
     let (mut folded, mut blank) = (String::with_capacity(normal.len()), false);
@@ -48,8 +47,8 @@ pub fn fold(text: &str) -> String {
     folded
 }
 
-/// A text as [`fold`] gives it, with plain letters in the place of those that people without such a keyboard write so:
-/// for searches, as two values may differ by an accent alone.
+/// Like [`fold`], but also removes accents and transliterates special Latin letters. Use it only for searches, because
+/// distinct values may differ by an accent alone.
 pub fn unaccented(text: &str) -> String {
     let folded = fold(text);
     if folded.is_ascii() {
@@ -58,7 +57,7 @@ pub fn unaccented(text: &str) -> String {
     let mut plain = String::with_capacity(folded.len());
     for letter in DecomposingNormalizerBorrowed::new_nfd().normalize(&folded).chars() {
         match letter {
-            // Accents, which stand behind their letters now.
+            // Drop the combining accents that decomposition has separated.
             '\u{300}'..='\u{36f}' => {}
             'ß' => plain.push_str("ss"),
             'æ' => plain.push_str("ae"),

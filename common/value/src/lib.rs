@@ -1,9 +1,8 @@
-//! What a text means: a number, a day or moment, or a code; and when two texts mean the same.
+//! Parses text as numbers, dates, times and codes, and decides when two spellings denote the same value.
 //!
-//! Cells of a table, values on a card and constants of a question are all read here, so that one spelling never counts
-//! as another value in one of these places than in the others. Reads one text at a time, and knows no table, card or
-//! question: how a column is written, where a text alone does not say, is for whoever knows the column. [`terminal`] is the
-//! way back, from texts to people.
+//! Table cells, values on dataset cards and query constants are all parsed here, so that they are interpreted
+//! consistently. This crate handles one value at a time; the caller resolves formats that depend on the whole column.
+//! [`terminal`] formats text for display.
 
 pub mod calendar;
 mod letters;

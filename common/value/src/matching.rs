@@ -1,8 +1,8 @@
-//! Which texts mean the same value, however they are written.
+//! Matches different spellings of the same value.
 //!
-//! People, spreadsheets and operating systems change letters' case, blanks, quotation marks and how accents are stored;
-//! statistics packages write `1.0` for 1 and `TRUE` for true. A value that a job lists is found again behind all of
-//! these, unless two listed values would be meant.
+//! People, spreadsheets and operating systems vary case, whitespace, quotation marks and the encoding of accents.
+//! Statistics packages write `1.0` for 1 and `TRUE` for true. A value listed in a job matches all these variants,
+//! unless the match is ambiguous.
 
 use std::collections::HashMap;
 
@@ -10,20 +10,20 @@ use crate::calendar::{Moment, time_of_day};
 pub use crate::letters::{composed, fold, unaccented};
 use crate::number;
 
-/// Texts by which programs say that there is no value.
+/// Common markers for a missing value.
 const MISSING: [&str; 13] = [
     "na", "n/a", "nan", "null", "none", "nil", "<na>", "#n/a", "#null!", "nat", "\\n", "-nan", ".",
 ];
 
-/// Whether a text says that there is no value.
+/// Whether `text` is a missing-value marker.
 pub fn is_missing(text: &[u8]) -> bool {
-    // Most cells are told by their first letter.
+    // Fast path: the first byte rules out most cells.
     let may_be = matches!(text, [b'n' | b'N' | b'<' | b'#' | b'\\' | b'-' | b'.', ..]);
     let is = |word: &&str| word.as_bytes().eq_ignore_ascii_case(text);
     may_be && text.len() <= 6 && MISSING.iter().any(is)
 }
 
-/// Yes or no, as programs write them: with decimals where one of a column is missing.
+/// Parses a boolean. `1.0` and `0.0` are accepted, because programs write them when a column has missing values.
 pub fn truth(text: &[u8]) -> Option<bool> {
     let is_one = |words: &[&str]| words.iter().any(|w| w.as_bytes().eq_ignore_ascii_case(text));
     match is_one(&["true", "t", "yes", "y", "1", "1.0"]) {
@@ -32,23 +32,23 @@ pub fn truth(text: &[u8]) -> Option<bool> {
     }
 }
 
-/// Whether a text is yes or no by its letters, whatever stands beside it in a list.
+/// Whether `text` is yes, no, true, false, y or n, ignoring case.
 pub(crate) fn is_yes_or_no(text: &[u8]) -> bool {
     ["yes", "no", "true", "false", "y", "n"].iter().any(|w| w.as_bytes().eq_ignore_ascii_case(text))
 }
 
-/// Values that a job lists, by number.
+/// Maps the spellings of a job's listed values to their indices.
 #[derive(Debug, Clone, Default)]
 pub struct ValueIndex {
     exact: HashMap<Box<[u8]>, u32>,
-    /// With whether it is written like the number that it is; `None` where two values are written alike.
+    /// By canonical key: the index, and whether the listed spelling is canonical. `None` if the key is ambiguous.
     alike: HashMap<String, Option<(u32, bool)>>,
-    /// Of a list of yes and no, or of yes alone: which is no, which yes.
+    /// The indices of false and true, if the list is boolean or contains only true.
     truths: (Option<u32>, Option<u32>),
 }
 
 impl ValueIndex {
-    /// The values in order; of two that only white space tells apart the later one in `values` is never found.
+    /// Indexes `(index, value)` pairs. If two values differ only in surrounding whitespace, the first wins.
     pub fn new<'a>(values: impl IntoIterator<Item = (u32, &'a str)>) -> Self {
         let mut listed = Self::default();
         for (number, value) in values {
@@ -58,7 +58,7 @@ impl ValueIndex {
             }
             listed.exact.insert(value.as_bytes().into(), number);
             let key = key(value);
-            // Beside `01` another spelling of the number is `1`.
+            // If both `01` and `1` are listed, other spellings of the number match `1`.
             let is_plain = key == value;
             let entry = listed.alike.entry(key);
             let before = entry.or_insert(Some((number, is_plain)));
@@ -77,20 +77,20 @@ impl ValueIndex {
             let first = found.next().map(|(_, number)| *number);
             first.filter(|_| found.next().is_none())
         };
-        // Beside 1 and yes another spelling is that of the word.
+        // If both `1` and `yes` are listed, other spellings of true match the word.
         let number_of = |wanted| only(wanted, |_| true).or_else(|| only(wanted, is_yes_or_no));
         let has_words = || listed.exact.keys().filter(|text| is_yes_or_no(text)).count() == 2;
-        // A list of yes alone leaves no open; one of `f` alone is female as often.
+        // A single true value counts as boolean. A single false value does not, because `f` often means female.
         listed.truths = match (listed.exact.len(), number_of(false), number_of(true)) {
             (2, no @ Some(_), yes @ Some(_)) | (1, no @ None, yes) => (no, yes),
-            // Yes, no and unknown.
+            // A three-valued list: yes, no and unknown.
             (_, no @ Some(_), yes @ Some(_)) if has_words() => (no, yes),
             _ => (None, None),
         };
         listed
     }
 
-    /// The value that a cell's text means.
+    /// Returns the index of the listed value that a cell matches.
     pub fn find(&self, text: &[u8]) -> Option<u32> {
         if let Some(number) = self.exact.get(text) {
             return Some(*number);
@@ -102,7 +102,7 @@ impl ValueIndex {
         if let Some(found) = self.alike.get(&key(text)) {
             return found.map(|(number, _)| number);
         }
-        // What looks like no value is one only where it is listed.
+        // A missing-value marker matches only if it is listed itself.
         if is_missing(text.as_bytes()) {
             return None;
         }
@@ -111,10 +111,10 @@ impl ValueIndex {
     }
 }
 
-/// What two texts have in common that mean one value: the number, or the letters.
+/// Returns a key shared by all spellings of a value: its canonical number, date or time, or the folded text.
 pub fn key(text: &str) -> String {
     match exact_number(text) {
-        // The sum takes the sign off a zero.
+        // Adding zero turns negative zero into zero.
         Some(number) => (number + 0.0).to_string(),
         None => match (day(text), time_of_day(text)) {
             (Some(moment), _) => moment.to_string(),
@@ -124,22 +124,23 @@ pub fn key(text: &str) -> String {
     }
 }
 
-/// The day or moment that a text is. Midnight is how days are written by who has only moments.
+/// Parses a date or timestamp. Midnight counts as a plain date, because systems without a date type write dates that
+/// way.
 pub fn day(text: &str) -> Option<Moment> {
     let is_long = text.len() >= 8 && text.bytes().any(|byte| byte.is_ascii_digit());
     let moment = if is_long { Moment::parse(text)? } else { return None };
     Some(Moment { seconds: moment.seconds.filter(|seconds| *seconds > 0), ..moment })
 }
 
-/// The number that a text is, if no other text with a number of its own is rounded to the same.
+/// Parses a number without an exponent or percent sign, within the range in which `f64` distinguishes all integers.
 pub fn exact_number(text: &str) -> Option<f64> {
     // 12E4 may be a code.
     let number = number::parse(text.as_bytes()).filter(|number| number.abs() < number::EXACT)?;
     (!text.contains(['e', 'E', '%'])).then_some(number)
 }
 
-/// Whether a text is a number by its digits and a code to whoever has written it: `007`, and what has more digits than a
-/// number can tell apart.
+/// Whether a digit string is a code rather than a number: it has leading zeros, like `007`, or is too large for `f64`
+/// to represent exactly.
 pub fn is_coded(text: &str) -> bool {
     let digits = text.trim_start_matches(['-', '+']);
     let is_padded = digits.len() > 1 && digits.starts_with('0') && !digits.starts_with("0.");

@@ -1,16 +1,16 @@
-//! What stands around a number in accounts and reports: a currency, brackets or a sign behind it for less than nothing.
+//! Accounting notation: currencies, and parentheses or a trailing minus for negative amounts.
 
-/// Longest text that is looked at.
+/// Maximum length of an amount, in bytes.
 const LONGEST: usize = 64;
 
-/// Currencies that are written in letters; those with a sign of their own are known by it.
+/// Currency codes and abbreviations. Symbols are recognised separately.
 const CURRENCIES: [&str; 30] = [
     "AUD", "BRL", "CAD", "CHF", "CNY", "CZK", "DKK", "EUR", "GBP", "HKD", "HUF", "INR", "JPY",
     "KRW", "MXN", "NOK", "NZD", "PLN", "SEK", "SGD", "USD", "ZAR", "Fr.", "Kč", "R$", "Rs.", "Rs",
     "US$", "kr", "zł",
 ];
 
-/// Several names of one currency.
+/// Maps symbols and abbreviations to ISO currency codes.
 const SAME: [(&str, &str); 11] = [
     ("$", "USD"),
     ("US$", "USD"),
@@ -25,7 +25,7 @@ const SAME: [(&str, &str); 11] = [
     ("zł", "PLN"),
 ];
 
-/// The currency of an amount, if it says so.
+/// Returns the currency that an amount specifies, if any.
 pub fn currency(text: &str) -> Option<&str> {
     let is_part = |letter: char| {
         !letter.is_ascii_digit() && !" .,'()+-\u{2212}\u{2019}\u{a0}\u{202f}".contains(letter)
@@ -40,7 +40,8 @@ pub fn currency(text: &str) -> Option<&str> {
     is_one.then(|| SAME.iter().find(|(own, _)| *own == name).map_or(name, |(_, usual)| usual))
 }
 
-/// Takes what is around a number off and gives its sign, 1 or -1; `None` if nothing is around it, or it has two signs.
+/// Strips accounting notation, and returns the sign (1 or -1) and the bare number. Returns `None` if there is no such
+/// notation or more than one sign.
 pub(crate) fn bare(text: &str) -> Option<(f64, String)> {
     let text = text.trim();
     if text.len() > LONGEST || !text.bytes().any(|byte| byte.is_ascii_digit()) {
@@ -65,7 +66,7 @@ pub(crate) fn bare(text: &str) -> Option<(f64, String)> {
     Some((sign, number.unwrap_or_else(|| rest.text.to_owned())))
 }
 
-/// What is left of a text.
+/// The unparsed part of an amount, and the signs found so far.
 struct Rest<'a> {
     text: &'a str,
     signs: u32,
@@ -73,7 +74,7 @@ struct Rest<'a> {
 }
 
 impl<'a> Rest<'a> {
-    /// Goes on with a shorter text, if there is one.
+    /// Continues with `rest` if it is present, and returns whether it was.
     fn take(&mut self, rest: Option<&'a str>) -> bool {
         rest.inspect(|rest| self.text = rest.trim()).is_some()
     }
@@ -87,7 +88,7 @@ impl<'a> Rest<'a> {
     }
 
     fn sign_behind(&mut self) -> bool {
-        // Schools write 2- for a mark that is not quite a 2.
+        // A single digit with a minus, such as 2-, is a school grade.
         let rest = self.text.strip_suffix('-').filter(|rest| rest.len() > 1);
         let found = self.take(rest);
         self.signs += u32::from(found);
@@ -103,7 +104,7 @@ impl<'a> Rest<'a> {
         found
     }
 
-    /// One currency, before or behind.
+    /// Strips one leading or trailing currency.
     fn currency(&mut self) -> bool {
         let text = self.text;
         // Letters belong to a currency only if no others follow.
@@ -116,12 +117,13 @@ impl<'a> Rest<'a> {
     }
 }
 
-/// Signs of currencies: of Latin-1, and Unicode's block for them.
+/// Whether a character is a currency symbol in Latin-1 or Unicode's currency block.
 fn is_currency(letter: char) -> bool {
     matches!(letter, '$' | '\u{a2}'..='\u{a5}' | '\u{20a0}'..='\u{20cf}')
 }
 
-/// A number with an exponent as Fortran writes it, `1.5D+02`, with that of others. Without decimals it may be a code.
+/// Converts a Fortran exponent, as in `1.5D+02`, to `E` notation. A decimal separator is required, because the text may
+/// otherwise be a code.
 fn of_fortran(text: &str) -> Option<String> {
     let (number, exponent) = text.split_once(['D', 'd'])?;
     let digits = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);

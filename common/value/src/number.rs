@@ -1,9 +1,8 @@
-//! Numbers as people and spreadsheets write them.
+//! Parses numbers as people and spreadsheets write them.
 //!
-//! Read alone, a text is a number only if it can mean one: `1,234.50` and `12 %` can, `1,234` may be twelve hundred or
-//! a little more than one. What decides that is how its column is written, which is for whoever knows the column. There
-//! are two ways to read a text: [`parse`] where it may be a code, and [`amount`] in a column of numbers, where `$5` and
-//! `(5)` are some, too.
+//! Without context, only unambiguous text is a number. `1,234.50` and `12 %` are unambiguous, but `1,234` depends on
+//! the column's decimal separator, which the caller must determine. Use [`parse`] where the text may be a code, and
+//! [`amount`] in a numeric column, where `$5` and `(5)` are also numbers.
 
 use std::borrow::Cow;
 
@@ -11,10 +10,10 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 
 use crate::money;
 
-/// From here on floating point has no number of its own for each whole one.
+/// `2^53`, beyond which `f64` cannot represent every integer.
 pub const EXACT: f64 = 9_007_199_254_740_992.0;
 
-/// A written number with commas between thousands, for people.
+/// Formats a number with commas as thousands separators.
 pub fn thousands(number: impl ToString) -> String {
     let number = number.to_string();
     let (whole, rest) = number.split_at(number.find(['.', 'e']).unwrap_or(number.len()));
@@ -29,9 +28,9 @@ pub fn thousands(number: impl ToString) -> String {
     text + rest
 }
 
-/// A finite number. A per cent sign is left out: `12 %` is 12.
+/// Parses a finite number. A percent sign is ignored: `12 %` is 12.
 pub fn parse(text: &[u8]) -> Option<f64> {
-    // Pixels and counts: most cells of wide tables, read without the general parser.
+    // Fast path for small integers such as pixels and counts, which fill most wide tables.
     if matches!(text.len(), 1..=6) && text.iter().all(u8::is_ascii_digit) {
         let value = text.iter().fold(0u32, |value, digit| value * 10 + u32::from(digit - b'0'));
         return Some(f64::from(value));
@@ -46,8 +45,8 @@ pub fn parse(text: &[u8]) -> Option<f64> {
     })
 }
 
-/// A finite number in a column of numbers: as [`parse`], and also an amount of money, `(5)` and `12-` for less than nothing
-/// (`2-` is a mark at school), and an exponent as Fortran writes it.
+/// Parses a cell of a numeric column. In addition to [`parse`], accepts currency amounts, Fortran exponents, and the
+/// negatives `(5)` and `12-` (but not the school grade `2-`).
 pub fn amount(text: &[u8]) -> Option<f64> {
     parse(text).or_else(|| {
         let (sign, number) = money::bare(&cleaned(std::str::from_utf8(text).ok()?))?;
@@ -59,11 +58,11 @@ fn plain(text: &str) -> Option<f64> {
     text.parse().ok().filter(|value: &f64| value.is_finite())
 }
 
-/// Without what a sign of its own stands for: typographic minus signs, digits of East Asian keyboards, per cent.
+/// Normalises typographic minus signs and full-width digits, and removes a percent sign.
 fn cleaned(text: &str) -> Cow<'_, str> {
     let text = match text.is_ascii() {
         true => Cow::Borrowed(text),
-        // A small number above the line is a footnote and no digit.
+        // A superscript is a footnote mark and must not become a digit.
         false if text.contains(['²', '³', '¹']) || text.contains(is_small) => {
             return Cow::Borrowed(text);
         }
@@ -81,27 +80,27 @@ fn cleaned(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Digits above or below the line, or in circles.
+/// Whether a character is a superscript, subscript or circled character.
 fn is_small(letter: char) -> bool {
     matches!(letter, '\u{2070}'..='\u{209f}' | '\u{2460}'..='\u{24ff}')
 }
 
-/// What the commas and points of a number say about its column.
+/// The separator convention that a number implies for its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
-    /// A number that everybody reads alike.
+    /// A plain number without grouping.
     Plain,
-    /// Commas stand between thousands: `1,234.5`.
+    /// A decimal point with thousands separators: `1,234.5`.
     Point,
-    /// A comma stands before the decimals: `1.234,5`, `12,5`.
+    /// A decimal comma: `1.234,5`, `12,5`.
     Comma,
-    /// One or the other: `1,234`.
+    /// Valid in both conventions: `1,234`.
     Either,
-    /// No number.
+    /// Not a number.
     None,
 }
 
-/// The shape of a text in a column that may be one of numbers.
+/// Detects the separator convention of a cell in a possibly numeric column.
 pub fn shape_of(text: &[u8]) -> Shape {
     let Ok(text) = std::str::from_utf8(text) else { return Shape::None };
     let text = cleaned(text);
@@ -124,7 +123,7 @@ fn shape(text: &str) -> Shape {
     let point = grouped(digits, &[',', ' ', '\''], '.');
     let comma = grouped(digits, &['.', ' ', '\''], ',');
     match (point, comma) {
-        // 1 234 has no mark that could be another.
+        // 1 234 has no comma or point, so it is unambiguous.
         (true, true) if !digits.contains([',', '.']) => Shape::Point,
         (true, true) => Shape::Either,
         (true, false) => Shape::Point,
@@ -133,7 +132,7 @@ fn shape(text: &str) -> Shape {
     }
 }
 
-/// Whether digits are a number with these marks between thousands and that one before the decimals.
+/// Whether `digits` is a valid number with these thousands and decimal separators.
 fn grouped(digits: &str, between: &[char], decimals: char) -> bool {
     let all_digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let is_of = |size: usize| move |group: &&str| group.len() == size && all_digits(group);
@@ -145,7 +144,7 @@ fn grouped(digits: &str, between: &[char], decimals: char) -> bool {
     let first = groups.next().unwrap_or_default();
     let rest: Vec<&str> = groups.collect();
     let thousands = rest.is_empty() || (first.len() <= 3 && !first.starts_with('0'));
-    // India counts in hundreds from there on: 1,23,456.
+    // Indian grouping uses pairs of digits above the thousands: 1,23,456.
     let of_india = || match rest.split_last() {
         Some((last, hundreds)) => {
             let is_all = is_of(3)(last) && !hundreds.is_empty() && hundreds.iter().all(is_of(2));
@@ -159,17 +158,17 @@ fn grouped(digits: &str, between: &[char], decimals: char) -> bool {
         && fraction.is_none_or(all_digits)
 }
 
-/// A number of a column that has points before decimals: commas are left out.
+/// Parses a number with a decimal point. Commas, spaces and apostrophes separate thousands.
 pub fn with_point(text: &str) -> Option<f64> {
     grouped_number(&cleaned(text), &[',', ' ', '\''], '.')
 }
 
-/// A number of a column that has commas before decimals: points, blanks and apostrophes are left out.
+/// Parses a number with a decimal comma. Points, spaces and apostrophes separate thousands.
 pub fn with_comma(text: &str) -> Option<f64> {
     grouped_number(&cleaned(text), &['.', ' ', '\''], ',')
 }
 
-/// A number whose marks stand where they may, and perhaps an exponent, or an amount of such.
+/// Parses a correctly grouped number, with an optional exponent or accounting notation.
 fn grouped_number(text: &str, between: &[char], decimals: char) -> Option<f64> {
     let of_amount = || {
         let (sign, number) = money::bare(text)?;

@@ -1,28 +1,28 @@
-//! The values that several lists name together: those of agencies' cards, or of their tables.
+//! Merges the category lists of several agencies' dataset cards or tables.
 //!
-//! `male`, `Male` and `MALE` are one value, and so are `1`, `01` and `1.0`, unless somebody who has two of them tells them
-//! apart. A list that is added in a spelling of its own changes nothing about the values of the others.
+//! `male`, `Male` and `MALE` are one value, as are `1`, `01` and `1.0`, unless the lists themselves distinguish them.
+//! Adding a list with different spellings does not change the other lists' values.
 
 use std::collections::HashMap;
 
 use crate::letters::look_alike;
 use crate::matching::{exact_number, is_yes_or_no, key, truth};
 
-/// A value with the ways in which it is written.
+/// The spellings of one value.
 #[derive(Default)]
 struct Spelled<'a> {
-    /// Each with the number of lists that have it, and the last of these, in the order of appearance.
+    /// In order of appearance: each spelling, the number of lists that contain it, and the last such list.
     ways: Vec<(&'a str, usize, usize)>,
-    /// Lists that have any, and those that have several.
+    /// The numbers of lists with at least one spelling and with several.
     lists: usize,
     together: usize,
-    /// The last of these.
+    /// The last list seen, and the number of spellings in it.
     last: (usize, usize),
 }
 
 impl<'a> Spelled<'a> {
     fn add(&mut self, text: &'a str, list: usize) {
-        // Nobody sees how accents are stored.
+        // Unicode forms that look the same count as one spelling.
         match self.ways.iter_mut().find(|(known, ..)| look_alike(known, text)) {
             Some((_, _, last)) if *last == list => return,
             Some((_, count, last)) => (*count, *last) = (*count + 1, list),
@@ -34,26 +34,26 @@ impl<'a> Spelled<'a> {
         self.together += usize::from(before == 1);
     }
 
-    /// Whether these are several values.
+    /// Whether the spellings denote distinct values.
     fn are_apart(&self) -> bool {
         match self.ways.first() {
-            // 01001 and 1001 in one list are two places. People write `male` and `Male` into one column, so letters that
-            // differ in case alone are told apart only if everybody does.
+            // 01001 and 1001 in one list are different codes. People do mix `male` and `Male` in a column, so text
+            // spellings are distinct only if every list has several.
             Some((text, ..)) if exact_number(text).is_some() => self.together > 0,
             _ => self.together == self.lists,
         }
     }
 }
 
-/// What is yes or no in a list, if it has one of each at most and says so. `alone` tells whether all lists have nothing
-/// else: then 1 is yes, also where no agency's row has a 0.
+/// Returns a list's false and true values, if they are unambiguous. `all_boolean` means that no list has other values,
+/// in which case 1 is true even if no agency has a 0.
 fn truths<'a>(list: &[&'a str], alone: bool) -> [Option<&'a str>; 2] {
     let is_pair = list.len() == 2;
-    // Beside `unknown` both letters together are yes and no; among points of the compass one is missing.
+    // `y` and `n` together are boolean even beside `unknown`. Compass points have `n` but no `y`.
     let has = |letter: &str| list.iter().any(|text| text.eq_ignore_ascii_case(letter));
     let has_letters = list.len() <= 4 && has("y") && has("n");
     let says = |text: &str, wanted: bool| {
-        // `f` by itself is female as often.
+        // A lone `f` often means female.
         let is_word = match text.len() {
             1 if matches!(text, "y" | "Y" | "n" | "N") => alone || has_letters,
             1 => alone && !matches!(text, "f" | "F" | "t" | "T"),
@@ -61,21 +61,21 @@ fn truths<'a>(list: &[&'a str], alone: bool) -> [Option<&'a str>; 2] {
         };
         (is_word || is_pair) && truth(text.as_bytes()) == Some(wanted)
     };
-    // N beside S is north.
+    // A single letter is ambiguous: in a list with "S", "N" means north.
     let is_whole_word = |text: &str| text.len() > 1 && is_yes_or_no(text.as_bytes());
     let found = |wanted| list.iter().copied().filter(move |text| says(text, wanted));
     let [no, yes] = [false, true].map(|wanted| found(wanted).collect::<Vec<_>>());
     match (no.as_slice(), yes.as_slice()) {
         ([no], [yes]) => [Some(*no), Some(*yes)],
-        // Two codes of which one is a word: yes and maybe.
+        // In a pair with only one boolean value, that value must be a whole word, as in "yes" and "maybe".
         ([], [yes]) if !is_pair || is_whole_word(yes) => [None, Some(*yes)],
         ([no], []) if !is_pair || is_whole_word(no) => [Some(*no), None],
         _ => [None; 2],
     }
 }
 
-/// All values of some lists, each in the spelling that most lists have, in the order of their first appearance. Lists of
-/// yes and no alone, in different words, are `false` and `true` together.
+/// Merges value lists in order of first appearance, using each value's most common spelling. Purely boolean lists that
+/// use different words merge to `false` and `true`.
 pub fn merged<'a, L: IntoIterator<Item = &'a str>>(
     lists: impl IntoIterator<Item = L>,
 ) -> Vec<&'a str> {
@@ -114,8 +114,8 @@ pub fn merged<'a, L: IntoIterator<Item = &'a str>>(
         match value.are_apart() {
             true => merged.extend(value.ways.iter().map(|(text, ..)| *text)),
             false => {
-                // Of those that equally many lists have the first.
-                // `1001.0` is how software writes a number that it does not count.
+                // Ties go to the first spelling. Avoid forms like `1001.0`, which are artefacts of floating-point
+                // columns.
                 let rank =
                     |(text, count, _): &&(&str, usize, usize)| (!text.ends_with(".0"), *count);
                 let usual = value.ways.iter().rev().max_by_key(rank);
@@ -154,7 +154,7 @@ mod tests {
                 &["no", "yes", "unknown"],
             ),
             (&[&["0", "1"], &["1", "0"]], &["0", "1"]),
-            // Where nobody says no, yes is the same.
+            // A list that has only a true value still merges with the other boolean lists.
             (&[&["TRUE", "FALSE"], &["yes"], &["1", "0"]], &["false", "true"]),
             (&[&["1"], &["yes", "no"], &["N"]], &["false", "true"]),
             (&[&["yes"], &["no", "yes", "unknown"], &["0", "1"]], &["yes", "no", "unknown"]),

@@ -1,18 +1,18 @@
-//! Texts on their way to a terminal. They may be anybody's: none ends its line, reorders others or steers the terminal.
+//! Sanitises untrusted text for terminals, so that it cannot break lines, reorder text or send control sequences.
 
-/// Whether a letter shows itself and nothing else: marks that reorder or hide text would let a line on a terminal or in a
-/// log say something else than it shows.
+/// Whether a character is safe to display. Control, bidirectional and invisible characters are not, because they can
+/// disguise a terminal or log line.
 pub fn is_printable(letter: char) -> bool {
     let hides = matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
     !letter.is_control() && !hides
 }
 
-/// A text on one line, with a blank in the place of every letter that is not [`is_printable`].
+/// Replaces every character that is not [`is_printable`] with a space, which yields a single line.
 pub fn printable(text: &str) -> String {
     text.replace(|letter: char| !is_printable(letter), " ")
 }
 
-/// Rows of cells as lines, with each column's cells below each other: those of numbers end there, others begin there.
+/// Formats rows as lines, with numeric columns right-aligned and the others left-aligned.
 pub fn aligned(rows: &[Vec<String>], is_number: impl Fn(usize) -> bool) -> Vec<String> {
     let rows: Vec<Vec<String>> =
         rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
@@ -24,7 +24,7 @@ pub fn aligned(rows: &[Vec<String>], is_number: impl Fn(usize) -> bool) -> Vec<S
     let widths: Vec<usize> = (0..most).map(width).collect();
     let line = |row: &Vec<String>| {
         let cells = row.iter().zip(&widths).enumerate().map(|(at, (cell, width))| {
-            // Not by `format!`, which panics at widths above 65,535.
+            // Pad manually, because `format!` panics at widths above 65,535.
             let blanks = " ".repeat(width - cell.chars().count());
             if is_number(at) { blanks + cell } else { format!("{cell}{blanks}") }
         });

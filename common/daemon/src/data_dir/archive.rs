@@ -1,7 +1,7 @@
-//! A backup of a data directory: one tar file with its files and a list of them with hashes.
+//! Backups of a data directory: a tar file that contains the files and a list of their hashes.
 //!
-//! A file is restored in full or not at all, and nothing that is there is overwritten. Knows names and bytes; not
-//! what they mean, nor how a database is copied while it is in use: whoever backs up brings the copy.
+//! Each file is restored atomically, and existing files are never overwritten. This module treats files as opaque
+//! bytes, so the caller supplies a consistent copy of the database.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,105 +17,106 @@ use tributary_value::calendar::utc;
 
 /// Version of the layout.
 const FORMAT: u32 = 1;
-/// The list of contents inside the file.
+/// Name of the list of contents in the archive.
 const LIST: &str = "backup.json";
-/// Files that a backup may hold.
+/// Maximum number of files in a backup.
 const MOST_FILES: usize = 16;
-/// Bytes that its list may have.
+/// Maximum size of the list of contents, in bytes.
 const MOST_LIST: u64 = 1 << 16;
-/// Bytes that are copied at a time.
+/// Size of the copy buffer, in bytes.
 const COPY_BUFFER: usize = 1 << 18;
-/// Bytes of a file that [`read_file`] keeps in memory.
+/// Maximum size in bytes of a file that [`read_file`] loads into memory.
 const MAX_SMALL_FILE: u64 = 1 << 28;
 
-/// What is in a backup.
+/// The list of contents of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Contents {
     /// Version of the layout.
     pub format: u32,
-    /// Version of the software that made it.
+    /// Version of the software that created the backup.
     pub software: String,
-    /// Unix seconds.
+    /// Creation time, in Unix seconds.
     pub made_at: i64,
-    /// Whether the secret keys are in it.
+    /// Whether the backup includes the secret keys.
     pub keys: bool,
     /// The files by name.
     pub files: BTreeMap<String, Item>,
 }
 
 impl Contents {
-    /// When it was made, as people read it.
+    /// Formats the creation time for display.
     pub fn date(&self) -> String {
         utc(self.made_at)
     }
 }
 
-/// A file in a backup.
+/// The size and hash of a file in a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Item {
-    /// Its length.
+    /// File size in bytes.
     pub bytes: u64,
-    /// SHA-256 of its bytes, hex.
+    /// SHA-256 of the file, in hex.
     pub sha256: String,
 }
 
-/// What becomes of a file that is in the directory already when a backup is restored.
+/// How a restore treats a file that already exists in the directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rule {
-    /// The state: nothing is restored beside one.
+    /// The restore fails if the file exists. Used for the state database.
     Absent,
-    /// It wins over the older one.
+    /// The existing file takes precedence over the backup's copy.
     Wins,
-    /// It must be the same, and the directory is of no use without it.
+    /// The file is required, and an existing one must equal the backup's copy.
     Same,
 }
 
-/// A file that a data directory consists of.
+/// A file of a data directory that is backed up and restored.
 #[derive(Debug, Clone)]
 pub struct Part {
-    /// Its name in the backup.
+    /// The file's name in the backup.
     pub name: &'static str,
-    /// Where it lies.
+    /// The file's path on disk.
     pub path: PathBuf,
-    /// What becomes of one that is there.
+    /// How a restore treats an existing file.
     pub rule: Rule,
-    /// Whether it is only in a backup that holds the keys.
+    /// Whether the file is included only in backups with keys.
     pub secret: bool,
 }
 
-/// Why there is no backup, or why none is restored.
+/// An error in creating or restoring a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// Something speaks against it; the sentence says what to do.
+    /// A check failed. The message includes the remedy.
     #[error("{0}")]
     Refused(String),
-    /// The file system.
+    /// A file system operation failed.
     #[error("{doing}: {problem}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         doing: String,
-        /// What the system said.
+        /// The underlying error.
         problem: io::Error,
     },
-    /// A small file.
+    /// Reading or writing a small file, such as a key, failed.
     #[error(transparent)]
     File(#[from] FileError),
 }
 
-/// A folder of one's own beside the backup that is being made, gone when dropped: for the copy of the state.
+/// A private temporary directory next to a new backup, which holds the copy of the state database. It is removed on
+/// drop.
 #[derive(Debug)]
 pub struct StagingFolder(PathBuf);
 
 impl StagingFolder {
-    /// Beside a backup that is not there yet.
+    /// Creates the staging directory next to `out`.
     ///
     /// # Errors
-    /// If it is, or from the file system.
+    /// If `out` already exists or the directory cannot be created.
     pub fn beside(out: &Path) -> Result<Self, ArchiveError> {
         if out.exists() {
-            return refuse(format!("{} is there already; nothing was changed", out.display()));
+            return refuse(format!("{} already exists; nothing was changed", out.display()));
         }
         let Some(name) = out.file_name() else {
             return refuse("--out must name a file".to_owned());
@@ -125,7 +126,7 @@ impl StagingFolder {
         let mut builder = fs::DirBuilder::new();
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder.create(&path).map_err(doing(|| format!("making {}", path.display())))?;
+        builder.create(&path).map_err(doing(|| format!("creating {}", path.display())))?;
         Ok(Self(path))
     }
 
@@ -134,8 +135,8 @@ impl StagingFolder {
         &self.0
     }
 
-    /// Writes the parts that there are into the backup, reads it back, and gives it its name. `state` is the copy that
-    /// stands for the part with [`Rule::Absent`], `keys` whether the secret parts go into it, `now` in Unix seconds.
+    /// Writes the backup, verifies it and renames it to `out`. `state` is the copy to store for the part with
+    /// [`Rule::Absent`], `keys` selects whether secret parts are included, and `now` is in Unix seconds.
     ///
     /// # Errors
     /// If something cannot be read or written; then there is no backup.
@@ -165,11 +166,11 @@ impl StagingFolder {
         let pending = self.0.join("backup.tar");
         let writing = || format!("writing {}; is the disk full?", pending.display());
         write(&pending, &contents, &files).map_err(doing(writing))?;
-        // What was written is read back before anybody relies on it.
+        // Verify the archive before giving it its final name.
         if verify(&pending)? != contents {
             return refuse("the backup does not read back as it was written".to_owned());
         }
-        let making = || format!("making {}", out.display());
+        let making = || format!("creating {}", out.display());
         fs::rename(&pending, out).map_err(doing(making))?;
         sync_folder(out.parent().unwrap_or(Path::new(""))).map_err(doing(making))?;
         Ok(contents)
@@ -178,16 +179,16 @@ impl StagingFolder {
 
 impl Drop for StagingFolder {
     fn drop(&mut self) {
-        // What is left over is of no use; the next backup has a name of its own.
+        // A failure is harmless, because the next backup uses another staging directory.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-/// Puts a backup back into a directory without a state. `keys` is a folder with the secret files, for a backup without
-/// them; those that lie in the directory already stay.
+/// Restores a backup into a directory that has no state database. For a backup without keys, `keys` is a directory with
+/// the secret files. Existing secret files are kept.
 ///
 /// # Errors
-/// If the file is damaged, or the directory has something else already; then nothing is changed.
+/// If the backup is damaged or conflicts with existing files. Nothing is changed in that case.
 pub fn restore(
     file: &Path,
     dir: &Path,
@@ -212,7 +213,7 @@ pub fn restore_with_state(
     let contents = verify(file)?;
     let (mut from_keys, mut missing) = (Vec::new(), Vec::new());
     for part in parts {
-        // What a killed program left beside a database would be taken for a part of the one that is restored.
+        // SQLite would apply a journal left by a killed process to the restored database.
         let beside = |end| part.rule == Rule::Absent && with_suffix(&part.path, end).exists();
         let stored = contents.files.get(part.name);
         let there = part.path.exists() || beside("-wal") || beside("-journal");
@@ -220,7 +221,7 @@ pub fn restore_with_state(
         match part.rule {
             Rule::Absent if there => {
                 return refuse(format!(
-                    "{path} is there already: nothing was changed. Stop the service, move that file (with its -wal and \
+                    "{path} already exists: nothing was changed. Stop the service, move that file (with its -wal and \
                      -shm) away, and keep it"
                 ));
             }
@@ -235,8 +236,8 @@ pub fn restore_with_state(
             Rule::Same if there => match stored {
                 Some(stored) if item(&part.path)? != *stored => {
                     return refuse(format!(
-                        "{path} is there already and is another one: nothing was changed. Restore into an empty \
-                         directory, or move it away if it is not needed"
+                        "{path} already exists and differs from the backup: nothing was changed. Restore into an \
+                         empty directory, or move it away if it is not needed"
                     ));
                 }
                 _ => {}
@@ -259,18 +260,18 @@ pub fn restore_with_state(
     }
     tributary_files::create_folder(dir)?;
     if let Some((state, part)) = state.zip(parts.iter().find(|part| part.rule == Rule::Absent)) {
-        let moving = || format!("making {}", part.path.display());
+        let moving = || format!("creating {}", part.path.display());
         fs::rename(state, &part.path).map_err(doing(moving))?;
     }
     extract(file, dir, parts)?;
-    // Their presence makes the directory complete.
+    // Write the keys last, because their presence marks the directory as complete.
     for (path, text) in from_keys {
         tributary_files::save(path, text.as_bytes(), true)?;
     }
     Ok(contents)
 }
 
-/// Puts every file in place that is not there yet: each in full or not at all.
+/// Atomically extracts each file that does not exist yet.
 fn extract(file: &Path, dir: &Path, parts: &[Part]) -> Result<(), ArchiveError> {
     let reading = || format!("reading {}", file.display());
     let mut archive = tar::Archive::new(File::open(file).map_err(doing(reading))?);
@@ -281,7 +282,7 @@ fn extract(file: &Path, dir: &Path, parts: &[Part]) -> Result<(), ArchiveError> 
             continue;
         };
         let pending = with_suffix(&part.path, ".restored");
-        // Left over from a restore that was cut off.
+        // Remove any file left by an interrupted restore.
         let _ = fs::remove_file(&pending);
         let writing = || format!("writing {}; is the disk full?", pending.display());
         put(&mut entry, &pending, &part.path).map_err(doing(writing))?;
@@ -296,7 +297,7 @@ fn put(from: &mut impl Read, pending: &Path, path: &Path) -> io::Result<()> {
     fs::rename(pending, path)
 }
 
-/// What is in a backup, after every hash was checked.
+/// Checks every hash in a backup and returns its list of contents.
 ///
 /// # Errors
 /// If the file cannot be read, is damaged, or has another format.
@@ -309,8 +310,8 @@ pub fn verify(path: &Path) -> Result<Contents, ArchiveError> {
     if contents.files == found { Ok(contents) } else { Err(damaged(path)) }
 }
 
-/// What is in a backup, and the bytes of one small file if the backup has it. The other files are skipped, so only this
-/// one's hash and the length of the backup are checked.
+/// Returns a backup's list of contents, and the bytes of one small file if the backup has it. The other files are
+/// skipped, so only this one's hash and the length of the backup are checked.
 ///
 /// # Errors
 /// As [`verify`].
@@ -408,7 +409,7 @@ fn item(path: &Path) -> Result<Item, ArchiveError> {
     item.map_err(doing(|| format!("reading {}", path.display())))
 }
 
-/// Length and hash of a stream, a piece of it in memory at a time.
+/// Computes the length and hash of a stream, one chunk at a time.
 fn hashed(mut from: impl Read) -> io::Result<Item> {
     let (mut context, mut bytes) = (Context::new(&SHA256), 0_u64);
     let mut piece = Zeroizing::new(vec![0; 1 << 16]);

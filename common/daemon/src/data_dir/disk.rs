@@ -1,6 +1,4 @@
-//! Whether a daemon's folder takes what is written, in words that name the folder and what to do.
-//!
-//! Knows nothing of what lies in the folder.
+//! Checks that a directory is writable, and describes any problem with its remedy.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -8,25 +6,25 @@ use std::path::{Path, PathBuf};
 
 use tributary_process::shell::quoted;
 
-/// Bytes that a look tries to write: with less room than that a database cannot go on.
+/// Size of the test file, in bytes. A database cannot continue with less free space.
 const ROOM: usize = 1 << 20;
 
-/// What keeps this process from writing into a folder.
+/// A problem that prevents this process from writing to a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DiskProblem {
-    /// What it is.
+    /// The cause of the problem.
     pub cause: DiskCause,
     folder: PathBuf,
 }
 
-/// Why a folder takes nothing.
+/// The reason that a directory is not writable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskCause {
-    /// There is no room, or the user's share of it is used up.
+    /// The disk is full or the user's quota is exhausted.
     Full,
-    /// The file system is mounted for reading.
+    /// The file system is mounted read-only.
     ReadOnly,
-    /// This process may not: another one may.
+    /// This process lacks permission, although another process may have it.
     Denied,
 }
 
@@ -41,7 +39,7 @@ impl DiskCause {
     }
 }
 
-/// Tries to write into a folder: what keeps this process from it, if the disk does.
+/// Writes a test file to `folder`, and returns the disk problem that prevented it, if any.
 pub fn problem(folder: &Path) -> Option<DiskProblem> {
     let probe = folder.join(format!(".room-{}", std::process::id()));
     let tried = std::fs::write(&probe, vec![0_u8; ROOM]);
@@ -50,14 +48,14 @@ pub fn problem(folder: &Path) -> Option<DiskProblem> {
     Some(DiskProblem { cause, folder: folder.to_owned() })
 }
 
-/// With the folder and what to do: for whoever runs the machine.
+/// The message for administrators, with the directory and the remedy.
 impl fmt::Display for DiskProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (folder, typed) = (self.folder.display(), quoted(&self.folder));
         match self.cause {
             DiskCause::Full => write!(
                 f,
-                "there is no room left in {folder}: free some (`df -h {typed}` shows how much there is)"
+                "there is no room left in {folder}: free some (`df -h {typed}` shows the free space)"
             ),
             DiskCause::ReadOnly => write!(
                 f,
@@ -73,7 +71,7 @@ impl fmt::Display for DiskProblem {
     }
 }
 
-/// In short, for everybody else.
+/// The short message for other users.
 impl fmt::Display for DiskCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -1,24 +1,24 @@
-//! Who may change the files of a data directory, and whose they are. Knows none of them.
+//! Permissions and ownership of the files in a data directory.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-/// A file, or the directory itself.
+/// The permissions and owner of a file, or of the directory itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundFile {
-    /// Where it is.
+    /// The file's path.
     pub path: PathBuf,
-    /// Its permission bits.
+    /// The permission bits.
     pub mode: u32,
-    /// Whose it is, by number.
+    /// User ID of the file's owner.
     pub user: u32,
-    /// Whose the directory is.
+    /// User ID of the directory's owner.
     pub owner: u32,
 }
 
-/// Makes a data directory that only its owner can look into, whatever the umask; those above it are for all, and one that
-/// is there stays as it is.
+/// Creates a data directory that only its owner can access, regardless of the umask. Parent directories get default
+/// permissions, and an existing directory is left unchanged.
 ///
 /// # Errors
 /// From the file system.
@@ -26,21 +26,22 @@ pub fn make_private(dir: &Path) -> anyhow::Result<()> {
     let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     let made = parent.map_or(Ok(()), std::fs::create_dir_all).map_err(anyhow::Error::from);
     made.and_then(|()| Ok(tributary_files::create_folder(dir)?))
-        .with_context(|| format!("making {}", dir.display()))
+        .with_context(|| format!("creating {}", dir.display()))
 }
 
-/// A warning if others may read or change a key that is used all the same, since another program may have set its mode.
+/// Returns a warning if other users can read or modify a key. Such a key is still used, because another program may
+/// control its mode.
 pub fn exposed_key(path: &Path) -> Option<String> {
     let error = tributary_files::read_secret(path).err()?;
     matches!(error, tributary_files::FileError::Exposed { .. }).then(|| error.to_string())
 }
 
-/// The directory, what lies in it, and these files besides; nothing where files have no modes.
+/// Returns the permissions of `dir`, its entries and `extra_files`. The list is empty on systems without file modes.
 ///
 /// # Errors
-/// If it cannot be looked at.
+/// If the directory cannot be read.
 pub fn files(dir: &Path, besides: &[PathBuf]) -> anyhow::Result<Vec<FoundFile>> {
-    let at = || format!("looking at {}", dir.display());
+    let at = || format!("inspecting {}", dir.display());
     let mut paths = [&[dir.to_owned()], besides].concat();
     for entry in dir.read_dir().with_context(at)? {
         paths.push(entry?.path());
@@ -51,7 +52,7 @@ pub fn files(dir: &Path, besides: &[PathBuf]) -> anyhow::Result<Vec<FoundFile>> 
     {
         use std::os::unix::fs::{MetadataExt, PermissionsExt};
         let owner = dir.metadata().with_context(at)?.uid();
-        // What is gone by now harms nobody: SQLite takes its side files away when the last command ends.
+        // Skip files that have disappeared: SQLite removes its side files when the last connection closes.
         let found = paths.into_iter().filter_map(|path| {
             let about = path.metadata().ok()?;
             let (mode, user) = (about.permissions().mode() & 0o777, about.uid());

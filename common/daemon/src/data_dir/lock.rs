@@ -1,14 +1,14 @@
-//! A file that one process holds as long as it lives, and in which it says who it is. Knows nobody who holds one.
+//! A lock file that one process holds for its lifetime, and that contains a description of that process.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-/// Whoever asks who holds the lock has it for a moment: so long somebody who wants it waits between two tries.
+/// Delay between attempts to acquire the lock. Retries are needed because checking for a holder briefly takes the lock.
 pub const PAUSE: Duration = Duration::from_millis(10);
 
-/// Longest description of a holder, bytes.
+/// Maximum length of the holder's description, in bytes.
 const MOST: u64 = 4096;
 
 /// The lock, held until it is dropped or the process ends.
@@ -18,7 +18,8 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Takes the lock, after so many tries, and says in it who holds it; `None` if another process has it.
+    /// Tries up to `tries` times to acquire the lock, and writes `holder` to the file. Returns `None` if another
+    /// process holds it.
     ///
     /// # Errors
     /// From the file system.
@@ -39,14 +40,14 @@ impl Lock {
     }
 }
 
-/// What the process that holds a lock says of itself; `None` if none does. Empty where it is about to say it, and on
-/// systems that let nobody else read a locked file.
+/// Returns the holder's description, or `None` if the lock is free. The description is empty if it has not been written
+/// yet, and on systems where a locked file cannot be read.
 ///
 /// # Errors
 /// From the file system.
 pub fn holder(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let Some(file) = tributary_files::if_there(File::open(path))? else { return Ok(None) };
-    // Shared, so that two who look do not take each other for the holder.
+    // Use a shared lock, so that concurrent readers do not mistake each other for the holder.
     match file.try_lock_shared() {
         Ok(()) => Ok(None),
         Err(TryLockError::WouldBlock) => {

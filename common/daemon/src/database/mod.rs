@@ -1,5 +1,5 @@
-//! What the daemons' SQLite files have in common: the steps of their schema, values of any length, and copies of the whole.
-//! Knows no table but that for the pieces of values.
+//! SQLite helpers shared by the daemons: schema migrations, large values and consistent copies. The only table used
+//! here is `piece`.
 
 pub mod pieces;
 
@@ -9,10 +9,10 @@ use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::sqlite::SqlitePool;
 use sqlx::{Row as _, SqlSafeStr as _};
 
-/// Brings a database of any earlier version up to date. Steps have a number, a name and statements, and one that was
-/// released never changes.
+/// Builds a migrator that upgrades a database from any earlier version. Each step has a number, a name and SQL
+/// statements. A released step must never change.
 ///
-/// They are listed and not found by sqlx's macro, for which the compiler would need an sqlx of its own, with TLS and SQLite.
+/// Steps are listed explicitly because sqlx's macro would require a second build of sqlx, with TLS and SQLite.
 pub fn migrator(steps: &[(i64, &'static str, &'static str)]) -> Migrator {
     let step = |(number, name, statements): &(i64, &'static str, &'static str)| {
         let (kind, statements) = (MigrationType::Simple, statements.into_sql_str());
@@ -21,7 +21,7 @@ pub fn migrator(steps: &[(i64, &'static str, &'static str)]) -> Migrator {
     Migrator::with_migrations(steps.iter().map(step).collect())
 }
 
-/// Writes a consistent copy of everything into a new file, whatever goes on meanwhile.
+/// Writes a consistent copy of the database to a new file, even during concurrent writes.
 ///
 /// # Errors
 /// If there is such a file already, or it cannot be written.
@@ -31,7 +31,7 @@ pub async fn copy(from: &SqlitePool, to: &Path) -> Result<(), sqlx::Error> {
     sqlx::query("VACUUM INTO ?").bind(path).execute(from).await.map(drop)
 }
 
-/// Whether a database is undamaged, as SQLite sees it.
+/// Runs SQLite's integrity check and returns whether it passed.
 ///
 /// # Errors
 /// If it cannot be read.

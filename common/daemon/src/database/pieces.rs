@@ -1,18 +1,16 @@
-//! Values of any length: SQLite takes none above 1 GB, and no longer row.
+//! Stores large values in pieces, because SQLite limits values and rows to 1 GB.
 //!
-//! The first piece of a value lies in the value's own column and the rest in the table `piece`, with job, name, number and
-//! bytes. So a small
-//! value, and one that was written whole by an earlier version, has no rest. Callers hold one transaction
-//! around column and rest.
+//! The first piece is stored in the value's own column. The overflow pieces are in the table `piece`, keyed by job,
+//! name and number. A small value, or one written whole by an earlier version, has no overflow. Callers must access the
+//! column and the overflow in one transaction.
 
 use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
 
-/// Longest piece, bytes.
+/// Maximum size of a piece, in bytes.
 pub const PIECE: usize = 4 << 20;
 
-/// Puts the rest of a value in the place of what was there under `what`, and returns the first piece, which is
-/// for the column. Pieces have `piece` bytes.
+/// Replaces the overflow pieces of a value, and returns the first piece for the caller to store in the column.
 ///
 /// # Errors
 /// From the database.
@@ -31,7 +29,7 @@ pub async fn write<'v>(
     Ok(first)
 }
 
-/// Adds a piece to the rest of a value; they are numbered from 1.
+/// Inserts one overflow piece. Pieces are numbered from 1.
 ///
 /// # Errors
 /// From the database.
@@ -46,7 +44,7 @@ pub async fn insert(
     Ok(())
 }
 
-/// Deletes the rest of a value.
+/// Deletes the overflow pieces of a value.
 ///
 /// # Errors
 /// From the database.
@@ -59,7 +57,7 @@ pub async fn forget(
     Ok(())
 }
 
-/// The whole value behind a first piece. One further piece at a time is in memory beside it.
+/// Reassembles a value from its first piece and its overflow, loading one piece at a time.
 ///
 /// # Errors
 /// From the database.
@@ -85,7 +83,7 @@ pub async fn read(
     Ok(value)
 }
 
-/// Bytes of a value behind its first piece.
+/// Returns the total size of a value's overflow pieces, in bytes.
 ///
 /// # Errors
 /// From the database.

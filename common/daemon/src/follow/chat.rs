@@ -1,11 +1,12 @@
-//! The JSON body of a web hook call: the notice itself, or the message format of Slack, Microsoft Teams or Google Chat.
+//! The JSON body of a webhook call: the notification itself, or the message format of Slack, Microsoft Teams or Google
+//! Chat.
 
 use serde_json::{Value, json};
 use url::Url;
 
 use super::notice::{Notice, Sender};
 
-/// The value of `format` for a web hook.
+/// The value of `format` for a webhook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum BodyFormat {
     Json,
@@ -76,7 +77,7 @@ fn adaptive_card(text: &str) -> Value {
     })
 }
 
-/// Replaces what chat tools would read as a mention or as a named link.
+/// Replaces the characters that chat tools would interpret as a mention or a named link.
 fn without_markup(text: &str) -> String {
     text.replace('<', "\u{2039}")
         .replace('>', "\u{203a}")

@@ -1,4 +1,4 @@
-//! What `check-config`, `follow list` and `follow test` do, for both daemons.
+//! Implements `follow list`, `follow test` and the target checks of `check-config` for both daemons.
 
 use anyhow::ensure;
 use tributary_value::terminal::aligned;
@@ -7,35 +7,35 @@ use super::follower::Source;
 use super::notice::{Notice, Sender};
 use super::target::Target;
 
-const NOBODY: &str = "nobody is told: the settings have no [[follow]]";
+const NOBODY: &str = "no notification targets: the settings have no [[follow]]";
 
 /// The command `follow`. `Dir` is the daemon's option that names its data directory.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command<Dir: clap::Args> {
-    /// List the targets, what each gets, and how much it has yet to be told.
+    /// List the notification targets, the events that each receives, and the number not yet delivered.
     List(Dir),
-    /// Send a test notice to each target, and say which of them did not take it.
+    /// Send a test notification to each target and report any failures.
     Test {
         /// The data directory.
         #[command(flatten)]
         dir: Dir,
-        /// Only to this one, as `follow list` names it.
+        /// Test only this target, named as in `follow list`.
         #[arg(value_name = "TARGET")]
         name: Option<String>,
     },
 }
 
 impl<Dir: clap::Args> Command<Dir> {
-    /// The data directory that it is about.
+    /// Returns the data directory option.
     pub fn dir(&self) -> &Dir {
         let (Self::List(dir) | Self::Test { dir, .. }) = self;
         dir
     }
 
-    /// Does it. `source` opens the record, which a test does not need.
+    /// Runs the command. `source` opens the audit log, and is not awaited for a test.
     ///
     /// # Errors
-    /// If the record cannot be read, or a target takes no test notice.
+    /// If the audit log cannot be read or a test notification is not delivered.
     pub async fn run<S: Source>(
         &self,
         targets: &[Target],
@@ -49,7 +49,7 @@ impl<Dir: clap::Args> Command<Dir> {
     }
 }
 
-/// Warnings about targets. Nothing is sent, and none of them keeps a daemon from starting.
+/// Returns warnings about the targets without sending anything. The warnings do not prevent a daemon from starting.
 pub fn check(targets: &[Target]) -> Vec<String> {
     let warning = |target: &Target| {
         target.check().err().map(|problem| format!("[[follow]] {}: {problem}", target.name))
@@ -57,10 +57,10 @@ pub fn check(targets: &[Target]) -> Vec<String> {
     targets.iter().filter_map(warning).collect()
 }
 
-/// Prints what each target gets, and how much of that is due.
+/// Prints the events that each target receives and the number pending.
 ///
 /// # Errors
-/// If the record cannot be read.
+/// If the audit log cannot be read.
 async fn list<S: Source>(source: &S, targets: &[Target]) -> anyhow::Result<()> {
     if targets.is_empty() {
         println!("{NOBODY}");
@@ -74,14 +74,14 @@ async fn list<S: Source>(source: &S, targets: &[Target]) -> anyhow::Result<()> {
             (Some(place), None) => length.saturating_sub(*place).to_string(),
             (Some(place), Some(_)) => due(source, target, *place).await?.to_string(),
         };
-        let gets = target.kinds.as_ref().map_or("the whole record".into(), |all| all.join(", "));
+        let gets = target.kinds.as_ref().map_or("the whole audit log".into(), |all| all.join(", "));
         rows.push(vec![target.name.clone(), due, gets]);
     }
     aligned(&rows, |_| false).iter().for_each(|line| println!("{line}"));
     Ok(())
 }
 
-/// Notices for a target from a place on.
+/// Counts the notifications for `target` from `cursor` onwards.
 async fn due<S: Source>(source: &S, target: &Target, mut place: u64) -> anyhow::Result<u64> {
     let mut due = 0;
     loop {
@@ -96,10 +96,10 @@ async fn due<S: Source>(source: &S, target: &Target, mut place: u64) -> anyhow::
     }
 }
 
-/// Sends a test notice to the target of this name, or to all, and prints what came of it. No place moves.
+/// Sends a test notification to the named target, or to all, and prints the results. No cursor advances.
 ///
 /// # Errors
-/// If there is no such target, or one has not taken it.
+/// If the target does not exist or a delivery fails.
 pub(super) async fn test(
     targets: &[Target],
     name: Option<&str>,
@@ -113,8 +113,8 @@ pub(super) async fn test(
     let mut failed = Vec::new();
     for target in chosen {
         let (notices, done) = match target.is_copy() {
-            true => (Vec::new(), "can be written; it gets signed lines alone"),
-            false => (vec![Notice::test()], "has taken a test notice"),
+            true => (Vec::new(), "can be written; it receives only signed entries"),
+            false => (vec![Notice::test()], "accepted a test notification"),
         };
         let (result, report) = target.tell(&notices, sender).await;
         let name = &target.name;
@@ -127,7 +127,7 @@ pub(super) async fn test(
         match result {
             Ok(()) if report.dropped > 0 => {}
             Ok(()) => println!("{name} {done}"),
-            Err(failure) => failed.push(format!("{name} is not told: {}", failure.problem)),
+            Err(failure) => failed.push(format!("{name} was not notified: {}", failure.problem)),
         }
     }
     ensure!(failed.is_empty(), "{}", failed.join("\n"));

@@ -1,41 +1,41 @@
-//! `[[follow]]` as it is written. What it means is the matter of `target.rs`.
+//! The raw `[[follow]]` settings. `target.rs` validates and interprets them.
 
 use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Somebody who is told what the record says. Paths are relative to the data directory.
+/// A target that receives notifications of audit events. Paths are relative to the data directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FollowConfig {
-    /// `file:PATH`, `syslog:SOCKET`, `syslog+tcp://HOST:PORT`, `syslog+tls://HOST:PORT`, a web hook `https://HOST/PATH`
-    /// (`http` to this machine alone), an OpenTelemetry collector `otlp+https://HOST:4318`, which has the settings of a web
-    /// hook, `mailto:ADDRESS,ADDRESS` or `command:/FULL/PATH`.
+    /// The destination: `file:PATH`, `syslog:SOCKET`, `syslog+tcp://HOST:PORT`, `syslog+tls://HOST:PORT`, a webhook
+    /// `https://HOST/PATH` (`http` only to this machine), an OpenTelemetry collector `otlp+https://HOST:4318` (with the
+    /// same settings as a webhook), `mailto:ADDRESS,ADDRESS` or `command:/FULL/PATH`.
     pub to: String,
-    /// What logs, metrics and commands call it, and under which its place in the record is kept. Left out: `to`, of a web
-    /// hook without the path.
+    /// The target's name in logs, metrics and commands. Its position in the audit log is stored under this name.
+    /// Defaults to `to`, without the path for a webhook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Kinds of notices, such as `waits` and `failed`. Left out: a file, syslog and a collector get the whole record,
-    /// others every kind.
+    /// The kinds of notification to send, such as `waits` and `failed`. By default, files, syslog and collectors
+    /// receive the whole audit log, and other targets receive every kind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only: Option<Vec<String>>,
-    /// Whether a web hook or a command gets every entry of the record, from the first on.
+    /// Whether a webhook or command receives every entry of the audit log, starting with the first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub whole_record: bool,
-    /// Web hook: `json`, `slack`, `teams` or `google-chat`; left out, the address decides. Syslog socket: `rfc5424`, the
-    /// default, or `rfc3164` for journald.
+    /// Webhook: `json`, `slack`, `teams` or `google-chat`; inferred from the address by default. Syslog socket:
+    /// `rfc5424` (the default), or `rfc3164` for journald.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
-    /// Web hook: a file with the path of its address, where that is the secret, as with chat tools.
+    /// Webhook: a file that contains the URL's path, for services such as chat tools whose path is secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path_file: Option<PathBuf>,
-    /// Web hook: a file with the token for `Authorization: Bearer`. Mail: a file with an OAuth 2 access token for
+    /// Webhook: a file with the token for `Authorization: Bearer`. Mail: a file with an OAuth 2 access token for
     /// `user` (XOAUTH2), in place of a password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
-    /// Web hook: a file with the secret that signs each call, as Standard Webhooks do.
+    /// Webhook: a file with the secret that signs each call according to the Standard Webhooks specification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_file: Option<PathBuf>,
     /// Mail: the server, `smtp+starttls://HOST:587`, `smtps://HOST:465`, or without encryption `smtp://HOST:25`.
@@ -44,28 +44,29 @@ pub struct FollowConfig {
     /// Mail: the sender's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// Mail: the account at the server.
+    /// Mail: the user name at the SMTP server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Mail: a file with that account's password.
+    /// Mail: a file with the password of `user`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
-    /// With TLS: the authorities that the server's certificate may come from, PEM. Left out: those that the system trusts.
+    /// TLS: a PEM file with the certificate authorities that may issue the server's certificate. Defaults to the
+    /// system's trust store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
-    /// Syslog with TLS: this daemon's certificate, PEM, if the server asks for one.
+    /// Syslog over TLS: a PEM file with this daemon's client certificate, if the server requires one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_cert: Option<PathBuf>,
-    /// Its key, PEM.
+    /// Syslog over TLS: a PEM file with the private key of `client_cert`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key: Option<PathBuf>,
-    /// Command: its arguments. No shell reads them.
+    /// Command: the program's arguments. They are not interpreted by a shell.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arguments: Vec<String>,
 }
 
 impl FollowConfig {
-    /// Refuses settings that are for other ways than this one, whose own are `allowed`.
+    /// Rejects settings that are not `allowed` for this kind of target.
     pub(super) fn has_only(&self, allowed: &[&str]) -> Result<(), String> {
         let given = [
             ("format", self.format.is_some()),
@@ -82,7 +83,7 @@ impl FollowConfig {
             ("arguments", !self.arguments.is_empty()),
         ];
         match given.iter().find(|(key, is_given)| *is_given && !allowed.contains(key)) {
-            Some((key, _)) => Err(format!("`{key}` has no meaning for this kind of target")),
+            Some((key, _)) => Err(format!("`{key}` does not apply to this kind of target")),
             None => Ok(()),
         }
     }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-/// What a target reported beside the success or failure of the call.
+/// Warnings and refusals that a target reported in addition to the call's result.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     /// Warnings for the log, such as the refusal of one mail recipient.
     pub(super) warnings: Vec<String>,
-    /// Notices that the target, or one of its recipients, refused permanently.
+    /// Number of notifications that the target, or one of its recipients, refused permanently.
     pub(super) dropped: u64,
 }
 
-/// A call that did not deliver its notices.
+/// A call that did not deliver its notifications.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) kind: FailureKind,
@@ -19,23 +19,23 @@ pub(super) struct Failure {
     pub(super) problem: String,
 }
 
-/// Decides what happens to the notices of a failed call.
+/// Decides what happens to the notifications of a failed call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FailureKind {
     /// The target is unavailable or the settings are wrong. The call is repeated, not before `retry_after`.
     Temporary { retry_after: Duration },
-    /// The target refuses this content. The notices are dropped.
+    /// The target refuses this content. The notifications are dropped.
     Refused,
-    /// The target refuses the call as a whole, for example for its size. Its halves are sent separately, and a single notice
-    /// is dropped.
+    /// The target refuses the call as a whole, for example for its size. Its halves are sent separately, and a single
+    /// notification is dropped.
     RefusedTogether,
-    /// The refusal concerns either this content or every call, like the 403 of a firewall. Its halves are sent separately,
-    /// and a single notice is dropped only if the target accepts a later one.
+    /// The refusal concerns either this content or every call, like the 403 of a firewall. Its halves are sent
+    /// separately, and a single notification is dropped only if the target accepts a later one.
     Ambiguous,
 }
 
 impl Report {
-    /// Records that `count` notices were refused permanently.
+    /// Records that `count` notifications were refused permanently.
     pub(super) fn refuse(&mut self, count: u64, warning: String) {
         self.dropped = self.dropped.saturating_add(count);
         self.warnings.push(warning);
@@ -48,7 +48,7 @@ impl Failure {
     }
 }
 
-/// An unclassified failure is temporary, so that it loses no notice.
+/// An unclassified failure is temporary, so that it loses no notification.
 impl From<String> for Failure {
     fn from(problem: String) -> Self {
         Self { kind: FailureKind::Temporary { retry_after: Duration::ZERO }, problem }

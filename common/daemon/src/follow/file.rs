@@ -1,10 +1,10 @@
-//! Lines at the end of a file. It is opened for each call, so it may be renamed or emptied at any time.
+//! The file target. The file is reopened for each call, so it may be rotated or truncated at any time.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
-/// Appends lines, each with its line feed, durably. What a call that was cut short has written of them is not written again.
+/// Durably appends newline-terminated lines. Any part that an interrupted call already wrote is not repeated.
 pub(super) fn append(path: &Path, lines: &str) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.create(true).read(true).append(true);
@@ -15,7 +15,7 @@ pub(super) fn append(path: &Path, lines: &str) -> io::Result<()> {
     if !about.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
-    // With the byte before them, or else the beginning of the file, which begins a line.
+    // Read one extra byte to detect the start of a line. The start of the file also counts as one.
     let from = about.len().saturating_sub(lines.len() as u64 + 1);
     let mut end = if from == 0 { vec![b'\n'] } else { Vec::new() };
     file.seek(SeekFrom::Start(from))?;
@@ -24,11 +24,11 @@ pub(super) fn append(path: &Path, lines: &str) -> io::Result<()> {
     let mut missing = feeds.filter_map(|(at, _)| lines.as_bytes().strip_prefix(end.get(at + 1..)?));
     match missing.next() {
         Some(rest) => file.write_all(rest)?,
-        // Somebody else has left half a line.
+        // Another writer left an incomplete line.
         None => file.write_all(format!("\n{lines}").as_bytes())?,
     }
     file.sync_data()?;
-    // A new file's name has to outlast a power cut, too. Not every system opens folders.
+    // Sync the directory so that a new file survives a power failure. Not every system can open directories.
     if let (0, Some(Ok(folder))) = (about.len(), path.parent().map(File::open)) {
         folder.sync_all()?;
     }

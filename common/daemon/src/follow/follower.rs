@@ -1,4 +1,4 @@
-//! Reading on from each target's place, and trying again.
+//! The delivery loop, which reads the audit log from each target's cursor and retries failed calls.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -11,62 +11,64 @@ use super::metrics::{FollowMetrics, TargetMetrics};
 use super::notice::{Meaning, Notice, Sender, entry_range};
 use super::target::{OF_RECORD, Target};
 
-/// How often the record is looked at: commands append to it, too.
+/// Interval at which the audit log is polled. Polling is needed because commands in other processes also append to it.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Pauses after failures double from [`LOOK`] up to this.
+/// Maximum retry delay. The delay starts at [`LOOK`] and doubles after each failure.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
-/// Entries that are read at a time.
+/// Number of entries read per batch.
 const BATCH: u32 = 256;
 
-/// Batches that are searched for notices before the target is called. While one call keeps failing, only the notices within
-/// them can reach other recipients.
+/// Maximum number of batches scanned before the target is called. While one call keeps failing, only the notifications
+/// in these batches can reach other recipients.
 const MAX_BATCHES: usize = 64;
 
-/// Later calls that are tried after an ambiguous refusal, before the newest notice is.
+/// Maximum number of later calls to try after an ambiguous refusal, before trying the newest notification.
 const MAX_LOOKAHEAD: usize = 8;
 
 /// Longest pause that a server can ask for.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 
-/// A record, what its entries mean, and where places in it are kept. A place is the number of the next entry, from 0.
+/// Access to an audit log, the summaries of its entries, and the targets' cursors. A cursor is the zero-based number of
+/// the next entry to deliver.
 pub trait Source: Clone + Send + Sync + 'static {
-    /// How many entries there are.
+    /// Returns the number of entries.
     fn length(&self) -> impl Future<Output = anyhow::Result<u64>> + Send;
 
-    /// So many lines at most from a place on, in order.
+    /// Returns up to `limit` entries in order, starting at `first`.
     fn lines(
         &self,
         first: u64,
         most: u32,
     ) -> impl Future<Output = anyhow::Result<Vec<String>>> + Send;
 
-    /// All places by their names.
+    /// Returns all stored cursors by name.
     fn places(&self) -> impl Future<Output = anyhow::Result<BTreeMap<String, u64>>> + Send;
 
-    /// Makes a place durable, or forgets it.
+    /// Stores a cursor durably, or deletes it if `cursor` is `None`.
     fn keep(
         &self,
         name: &str,
         place: Option<u64>,
     ) -> impl Future<Output = anyhow::Result<()>> + Send;
 
-    /// What an entry says to people.
+    /// Returns an entry's notification kind and human-readable summary.
     fn meaning(entry: &Entry) -> Meaning;
 }
 
-/// Tells all targets, for as long as it lives. It may be dropped at any moment.
+/// Owns the delivery tasks of all targets. Dropping it stops them, which is safe at any time.
 #[derive(Debug)]
 pub struct Follower {
     _tasks: JoinSet<()>,
 }
 
 impl Follower {
-    /// Begins. A new target of notices hears of all that is written after this has returned, and of nothing before.
+    /// Starts the delivery tasks. A new target for selected notifications receives every event written after this
+    /// returns, and no history.
     ///
     /// # Errors
-    /// If places cannot be read or kept.
+    /// If the cursors cannot be read or stored.
     pub async fn start<S: Source>(
         source: S,
         targets: Vec<Target>,
@@ -92,7 +94,8 @@ impl Follower {
                 Reader { source, target, sender, metrics, place, kept: place, probed }.run(),
             );
         }
-        // Whoever is put back months later wants no news of those months. A copy of the record must have no gap.
+        // Delete the cursors of removed targets, so that a target added again months later gets no backlog. Keep those
+        // of whole-log targets, whose copy must have no gap.
         for name in places.into_keys() {
             if !name.ends_with(OF_RECORD) {
                 source.keep(&name, None).await?;
@@ -109,9 +112,9 @@ struct Reader<S> {
     sender: Sender,
     metrics: TargetMetrics,
     place: u64,
-    /// The place that is durable.
+    /// The cursor that was last stored durably.
     kept: u64,
-    /// Entries after the place that the target has accepted as probes, and does not get again in their turn.
+    /// Entries after the cursor that the target has already accepted as probes. They are not sent again.
     probed: BTreeSet<u64>,
 }
 
@@ -125,7 +128,7 @@ impl<S: Source> Reader<S> {
             match read {
                 Ok(has_more) => {
                     if has_failed {
-                        tracing::info!("follow: {name} is told again");
+                        tracing::info!("follow: delivery to {name} has resumed");
                     }
                     (pause, has_failed) = (LOOK, false);
                     if !has_more {
@@ -139,7 +142,7 @@ impl<S: Source> Reader<S> {
                         }
                         _ => pause,
                     };
-                    tracing::warn!(?retry_in, "follow: {name} is not told yet: {problem}");
+                    tracing::warn!(?retry_in, "follow: delivery to {name} failed: {problem}");
                     tokio::time::sleep(retry_in).await;
                     (pause, has_failed) = (LONGEST_PAUSE.min(2 * pause), true);
                 }
@@ -147,7 +150,7 @@ impl<S: Source> Reader<S> {
         }
     }
 
-    /// Tells the target of the next entries; says whether there may be more.
+    /// Delivers the next entries, and returns whether more may be pending.
     async fn read_on(&mut self) -> Result<bool, Failure> {
         let unread = |error: anyhow::Error| Failure::from(format!("{error:#}"));
         let (due, next, has_more) = self.read_due().await.map_err(unread)?;
@@ -182,7 +185,8 @@ impl<S: Source> Reader<S> {
         Ok(has_more)
     }
 
-    /// The next notices for the target, the place after the entries that were read, and whether there may be more.
+    /// Returns the next notifications for the target, the cursor after the entries read, and whether more may be
+    /// pending.
     async fn read_due(&self) -> anyhow::Result<(Vec<Notice>, u64, bool)> {
         let (mut due, mut next) = (Vec::new(), self.place);
         for _ in 0..MAX_BATCHES {
@@ -194,7 +198,7 @@ impl<S: Source> Reader<S> {
                     // The entries before a damaged one are delivered first.
                     Err(_) if next > self.place => return Ok((due, next, true)),
                     Err(error) => {
-                        anyhow::bail!("entry {next} of the record cannot be read: {error}")
+                        anyhow::bail!("entry {next} of the audit log cannot be read: {error}")
                     }
                 };
                 next = entry.sequence.max(next).saturating_add(1);
@@ -220,8 +224,9 @@ impl<S: Source> Reader<S> {
         result
     }
 
-    /// Finds out whether an ambiguous refusal concerns the content of `call`: it does if the target accepts a later call and
-    /// then refuses this one again. Takes the calls that it has settled from `later`. `length` is that of the record.
+    /// Determines whether an ambiguous refusal concerns the content of `call`. It does if the target accepts a later
+    /// call and then refuses this one again. Removes the settled calls from `later`. `length` is the length of the
+    /// audit log.
     async fn try_later_calls<'a>(
         &mut self,
         call: &'a [Notice],
@@ -238,7 +243,8 @@ impl<S: Source> Reader<S> {
             }
             refused.push_back(probe);
         }
-        // The newest notice changes as the record grows, so no run of refused entries blocks the target for ever.
+        // The newest notification changes as the log grows, so no run of refused entries blocks the target
+        // indefinitely.
         let newest = self.newest_notice(length).await.map_err(|error| format!("{error:#}"))?;
         let is_untried = |newest: &Notice| {
             !refused.iter().any(|call| matches!(call, [only] if only.sequence == newest.sequence))
@@ -252,7 +258,7 @@ impl<S: Source> Reader<S> {
         self.repeat_refused(refused).await
     }
 
-    /// Makes a call before its turn. Only a temporary failure is an error.
+    /// Sends a later notification out of order to probe the target. Only a temporary failure is an error.
     async fn accepts_probe(&mut self, probe: &[Notice]) -> Result<bool, Failure> {
         match self.tell(probe).await {
             Ok(()) => {
@@ -265,7 +271,7 @@ impl<S: Source> Reader<S> {
         }
     }
 
-    /// Repeats calls after the target has accepted another one, and drops the notices that it still refuses.
+    /// Retries calls after the target has accepted another one, and drops the notifications that it still refuses.
     async fn repeat_refused(&self, mut calls: VecDeque<&[Notice]>) -> Result<(), Failure> {
         while let Some(call) = calls.pop_front() {
             match self.tell(call).await {
@@ -282,7 +288,8 @@ impl<S: Source> Reader<S> {
         Ok(())
     }
 
-    /// The last notice for the target among the first `length` entries. It may have served as a probe before.
+    /// Returns the last notification for the target among the first `length` entries. It may have served as a probe
+    /// before.
     async fn newest_notice(&self, length: u64) -> anyhow::Result<Option<Notice>> {
         let mut end = length;
         for _ in 0..MAX_BATCHES {
@@ -314,18 +321,18 @@ impl<S: Source> Reader<S> {
         self.metrics.dropped(call.len() as u64);
     }
 
-    /// Moves the place to `next`. `is_told`: the target was called since the last move.
+    /// Advances the cursor to `next`. `was_called` indicates whether the target was called since the last advance.
     async fn pass(&mut self, next: u64, length: u64, is_told: bool) {
         self.place = next;
         self.probed.retain(|sequence| *sequence >= next);
         self.metrics.pending(length.saturating_sub(next));
-        // Passing over entries again costs less than a write to the disk with every round.
+        // Skipping entries again after a restart is cheaper than a disk write in every round.
         if is_told || next.saturating_sub(self.kept) >= u64::from(BATCH) {
             let kept = self.source.keep(&self.target.place_name(), Some(next)).await;
             match kept {
                 Ok(()) => self.kept = next,
                 Err(error) => tracing::warn!(
-                    "follow: {} may be told twice after a restart: {error:#}",
+                    "follow: {} may be notified twice after a restart: {error:#}",
                     self.target.name
                 ),
             }
@@ -333,14 +340,14 @@ impl<S: Source> Reader<S> {
     }
 }
 
-/// Makes the halves of a call the next two calls.
+/// Splits a call in half and queues both halves at the front.
 fn push_halves<'a>(call: &'a [Notice], calls: &mut VecDeque<&'a [Notice]>) {
     let (first, second) = call.split_at(call.len() / 2);
     calls.push_front(second);
     calls.push_front(first);
 }
 
-/// Removes the last notice of the last call if it is the entry `sequence`.
+/// Removes the last notification of the last call if it is the entry `sequence`.
 fn remove_last(sequence: u64, calls: &mut VecDeque<&[Notice]>) {
     if let Some((last, rest)) = calls.back().copied().and_then(<[Notice]>::split_last)
         && last.sequence == sequence

@@ -1,4 +1,4 @@
-//! Notices by mail: those that are due together in one, as plain text.
+//! The mail target. Notifications that are pending together are sent in one plain-text message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,10 +20,10 @@ use super::notice::{Notice, Sender, clipped};
 use super::smtp::{self, RecipientOutcome};
 use crate::https::certificates;
 
-/// Longest text in a subject, characters.
+/// Maximum length of the text in a subject line, in characters.
 const MAX_SUBJECT_CHARS: usize = 120;
 
-/// Recipients, and the way to them.
+/// The recipients and SMTP settings of a mail target.
 #[derive(Debug, Clone)]
 pub(super) struct Mail {
     to: Vec<Mailbox>,
@@ -34,8 +34,8 @@ pub(super) struct Mail {
     encryption: Encryption,
     account: Option<Account>,
     ca: Option<PathBuf>,
-    /// For each notice that some recipient has yet to get, by its `id`, the recipients that need it no more. A repeated call
-    /// leaves them out, so that one full mailbox neither blocks the others nor sends them duplicates.
+    /// For each partly delivered notification, by `id`, the recipients that have received or refused it. A retry skips
+    /// them, so that one full mailbox neither blocks the other recipients nor causes duplicates.
     settled: Arc<Mutex<BTreeMap<String, BTreeSet<Address>>>>,
 }
 
@@ -77,7 +77,7 @@ impl Mail {
         };
         let server = Server::parse(smtp, usual).map_err(|problem| format!("smtp: {problem}"))?;
         let secret = match (&config.password_file, &config.token_file) {
-            (Some(_), Some(_)) => return Err("either `password_file` or `token_file`".into()),
+            (Some(_), Some(_)) => return Err("set either `password_file` or `token_file`".into()),
             (Some(file), None) => Some((file, DEFAULT_MECHANISMS)),
             (None, Some(file)) => Some((file, [Mechanism::Xoauth2].as_slice())),
             (None, None) => None,
@@ -109,7 +109,7 @@ impl Mail {
         }
         self.account.as_ref().map(Account::credentials).transpose()?;
         if self.encryption == Encryption::None && !self.server.is_here() {
-            return Err("anybody on the way can read it: prefer smtp+starttls://".into());
+            return Err("the connection is unencrypted: prefer smtp+starttls://".into());
         }
         Ok(())
     }
@@ -121,7 +121,8 @@ impl Mail {
         report: &mut Report,
     ) -> Result<(), Failure> {
         let mut settled = self.settled.lock().unwrap_or_else(PoisonError::into_inner);
-        // Recipients get notices in order, so those with the same first missing notice share a message.
+        // Recipients get notifications in order, so those with the same first undelivered notification share a
+        // message.
         let mut groups: BTreeMap<usize, Vec<Address>> = BTreeMap::new();
         for Mailbox { email, .. } in &self.to {
             let is_missing =
@@ -164,7 +165,7 @@ impl Mail {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Forgets who has got notices that will not be sent again.
+    /// Discards the delivery state of notifications that will not be sent again.
     pub(super) fn forget(&self, notices: &[Notice]) {
         let mut settled = self.settled.lock().unwrap_or_else(PoisonError::into_inner);
         for notice in notices {
@@ -197,18 +198,18 @@ impl Mail {
     }
 
     fn message(&self, notices: &[Notice], sender: &Sender) -> Result<Message, String> {
-        let (first, last) = notices.first().zip(notices.last()).ok_or("there is no notice")?;
+        let (first, last) = notices.first().zip(notices.last()).ok_or("there is no notification")?;
         let more = match notices.len() - 1 {
             0 => String::new(),
             more => format!(" (and {more} more)"),
         };
-        // Mail programs decode what follows `=?`, and it might hold a line feed.
+        // Mail clients decode the text after `=?`, which could contain a line feed.
         let text = clipped(&first.text, MAX_SUBJECT_CHARS).replace("=?", "= ?");
         let told = notices.iter().map(|one| format!("{} {}\n{}\n\n", one.at, one.kind, one.text));
         let Sender { program, name } = sender;
         let body =
             format!("{}Sent by {program} at {name}.\n{}", told.collect::<String>(), self.footer);
-        // Mailboxes show a message once whose identifier they know.
+        // A stable message ID lets mailboxes suppress duplicates.
         let id = format!("<{}.{}@{}>", last.id, notices.len(), self.from.email.domain());
         let by_program = HeaderName::new_from_ascii_str("Auto-Submitted");
         let message = Message::builder()
@@ -221,7 +222,7 @@ impl Mail {
         message.body(body).map_err(|error| error.to_string())
     }
 
-    /// An encrypted and authenticated connection, as far as the settings ask for that.
+    /// Opens a connection with the configured encryption and authentication.
     fn connect(&self) -> Result<SmtpConnection, String> {
         let credentials = self.account.as_ref().map(Account::credentials).transpose()?;
         let tls = (self.encryption != Encryption::None).then(|| self.trust()).transpose()?;
@@ -263,5 +264,5 @@ impl Account {
 }
 
 fn mailbox(text: &str) -> Result<Mailbox, String> {
-    text.trim().parse().map_err(|_| format!("{text:?} is no mail address"))
+    text.trim().parse().map_err(|_| format!("{text:?} is not a mail address"))
 }

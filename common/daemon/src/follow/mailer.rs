@@ -1,4 +1,4 @@
-//! Mail to one person at a time, over the same SMTP client as the notices of `[[follow]]`.
+//! Mail to one person at a time, over the same SMTP client as the notifications of `[[follow]]`.
 //!
 //! The caller decides who gets a message and when it is tried again.
 
@@ -33,7 +33,7 @@ pub struct MailerConfig {
     /// A file with an OAuth 2 access token for `user` (XOAUTH2), in place of a password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
-    /// The authorities that the server's certificate may come from, PEM. Left out: those that the system trusts.
+    /// PEM file with the certificate authorities trusted for the server. Default: the system's trust store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
 }
@@ -41,11 +41,11 @@ pub struct MailerConfig {
 /// One paragraph of a message. The first one is also its subject.
 #[derive(Debug, Clone)]
 pub struct Paragraph {
-    /// Letters, digits and hyphens that are the same whenever it is sent again, so that mailboxes drop duplicates.
+    /// An identifier of letters, digits and hyphens. It is stable across retries, so that mailboxes drop duplicates.
     pub id: String,
-    /// When it happened, RFC 3339.
+    /// The event's timestamp, in RFC 3339 format.
     pub at: String,
-    /// Its kind, in a word.
+    /// The event's kind, as one word.
     pub kind: String,
     /// Untrusted text. It is sent on one line, with its links broken up.
     pub text: String,

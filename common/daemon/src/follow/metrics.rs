@@ -1,4 +1,4 @@
-//! How far behind each target is, and whether it fails.
+//! Metrics for the backlog and failures of each notification target.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -8,7 +8,7 @@ use crate::metrics::{MetricSet, gauge};
 
 type Labels = Vec<(&'static str, String)>;
 
-/// The follower's metrics among a daemon's.
+/// The delivery metrics of all targets.
 #[derive(Debug, Clone, Default)]
 pub struct FollowMetrics {
     pending: Family<Labels, Gauge>,
@@ -17,18 +17,18 @@ pub struct FollowMetrics {
     dropped: Family<Labels, Counter>,
 }
 
-/// Those of one target. Its gauges go when this is dropped: another process may follow then.
+/// The metrics of one target. Its gauges are removed on drop, because another process may take over delivery.
 #[derive(Debug)]
 pub(super) struct TargetMetrics(FollowMetrics, Labels);
 
 impl FollowMetrics {
-    /// Without a sample.
+    /// Registers the metric families, initially without samples.
     pub fn new(set: &mut MetricSet) -> Self {
         Self {
             pending: set
-                .made("follow_pending_entries", "Entries of the record behind a target's place"),
-            failing: set.made("follow_failing", "Whether the last call of a target has failed"),
-            failures: set.made("follow_failures", "Calls of a target that have failed"),
+                .made("follow_pending_entries", "Audit log entries that are still to be processed for a target"),
+            failing: set.made("follow_failing", "Whether the last delivery to a target failed"),
+            failures: set.made("follow_failures", "Failed deliveries to a target"),
             dropped: set.made(
                 "follow_dropped_entries",
                 "Entries that a target or recipient has refused permanently",

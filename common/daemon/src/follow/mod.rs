@@ -1,8 +1,8 @@
-//! Follows a daemon's signed record, and tells files, syslog, web hooks, collectors, mail and programs of its entries: in order, and
-//! at least once, except for what a target refuses permanently.
+//! Delivers the events of a daemon's audit log to files, syslog, webhooks, collectors, mail and programs. Delivery is
+//! in order and at least once, except for events that a target refuses permanently.
 //!
-//! Each target has a task of its own and a durable place in the record, which moves when the target has taken what lies
-//! before it. It must not know what an entry means, nor where record and places are kept: a [`Source`] does.
+//! Each target has its own task and a durable cursor in the log, which advances when the target has accepted the
+//! preceding entries. A [`Source`] interprets the entries and stores the log and the cursors.
 
 mod chat;
 mod commands;

@@ -1,6 +1,6 @@
-//! What targets on the network have in common: an address, whom TLS trusts, and secrets in files.
+//! Helpers for network targets: server addresses, TLS trust and secret files.
 //!
-//! Files are read for each call, since whoever renews them tells nobody.
+//! Files are read for each call, because they may be renewed without notice.
 
 use std::fmt;
 use std::path::Path;
@@ -13,10 +13,10 @@ use zeroize::Zeroizing;
 use crate::https::certificates;
 use crate::machine::is_this_machine;
 
-/// Longest time that a server may take for a step, and a program for all.
+/// Time limit for one step of a network exchange, or for a whole run of a program.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A server.
+/// A server's host and port.
 #[derive(Debug, Clone)]
 pub(super) struct Server {
     /// A name or an address, without brackets.
@@ -25,7 +25,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Of `scheme://host:port`, with the usual port where none is named.
+    /// Parses `scheme://host:port`, in which the port is optional.
     pub(super) fn parse(text: &str, usual: u16) -> Result<Self, String> {
         let url = address(text)?;
         if !matches!(url.path(), "" | "/") || url.query().is_some() {
@@ -40,7 +40,7 @@ impl Server {
         Ok(Self { host, port: url.port().unwrap_or(usual) })
     }
 
-    /// Whether it is on this machine, where nobody listens in.
+    /// Whether the server is on a loopback address, where traffic cannot be intercepted.
     pub(super) fn is_here(&self) -> bool {
         is_this_machine(&self.host)
     }
@@ -52,7 +52,7 @@ impl fmt::Display for Server {
     }
 }
 
-/// An address without a password. Errors do not repeat it: its path may be a secret.
+/// Parses a URL and rejects embedded credentials. Errors omit the URL, because its path may be secret.
 pub(super) fn address(text: &str) -> Result<Url, String> {
     let url = Url::parse(text).map_err(|error| format!("not an address: {error}"))?;
     if !url.username().is_empty() || url.password().is_some() {
@@ -61,7 +61,7 @@ pub(super) fn address(text: &str) -> Result<Url, String> {
     Ok(url)
 }
 
-/// The authorities in a file, or else those of the system.
+/// Loads the certificate authorities in `ca`, or the system's by default.
 pub(super) fn authorities(ca: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, String> {
     match ca {
         Some(ca) => certificates(ca),
@@ -71,7 +71,7 @@ pub(super) fn authorities(ca: Option<&Path>) -> Result<Vec<CertificateDer<'stati
     }
 }
 
-/// The one line of a file that others may not read.
+/// Reads a secret file that must contain exactly one line.
 pub(super) fn secret(file: &Path) -> Result<Zeroizing<String>, String> {
     let text = tributary_files::read_secret(file).map_err(|error| error.to_string())?;
     let line = text.trim_end_matches(['\r', '\n']);

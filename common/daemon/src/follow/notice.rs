@@ -1,4 +1,4 @@
-//! An entry of the record as targets get it. Whatever others have written in it stays text on one line, and is no link.
+//! Audit events in the form sent to targets. Untrusted text is reduced to a single line without links.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,39 +7,39 @@ use tributary_ledger::Entry;
 use tributary_value::calendar::utc;
 use tributary_value::terminal::printable;
 
-/// Longest text, characters. Chat tools refuse long ones, and the entry has all of it.
+/// Maximum length of the text, in characters. Chat tools reject long messages, and the audit entry keeps the full text.
 const MAX_TEXT_CHARS: usize = 1000;
 
-/// Who tells.
+/// The daemon that sends the notifications.
 #[derive(Debug, Clone)]
 pub struct Sender {
-    /// The program, as syslog names it.
+    /// The program name, as it appears in syslog.
     pub program: &'static str,
-    /// Which of them: an agency, or the aggregator's host.
+    /// The instance name: the agency, or the aggregator's host.
     pub name: String,
 }
 
-/// What an entry means to people.
+/// The human-readable summary of an audit event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Meaning {
-    /// Its word in `only`; none if it is for the whole record alone.
+    /// The kind, as named in the `only` setting. `None` if only whole-log targets receive the event.
     pub kind: Option<&'static str>,
-    /// What has happened, in a sentence.
+    /// A sentence that describes the event.
     pub text: String,
 }
 
-/// What is sent.
+/// A notification of one audit event.
 #[derive(Debug, Clone)]
 pub(super) struct Notice {
-    /// The same whenever it is sent again: the entry's hash.
+    /// The entry's hash, which is stable across retries.
     pub(super) id: String,
-    /// When it happened, RFC 3339.
+    /// The event's timestamp, in RFC 3339 format.
     pub(super) at: String,
     pub(super) kind: String,
     pub(super) text: String,
-    /// The signed line; empty in a test.
+    /// The signed log line. Empty in a test notification.
     pub(super) line: String,
-    /// The entry's number in the record; 0 in a test.
+    /// The entry's sequence number. Zero in a test notification.
     pub(super) sequence: u64,
 }
 
@@ -50,7 +50,7 @@ impl Notice {
         Self { id: entry.hash, at: entry.at, kind, text, line, sequence: entry.sequence }
     }
 
-    /// One that stands in no record.
+    /// Creates a test notification, which has no audit entry.
     pub(super) fn test() -> Self {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         let by = printable(&tributary_process::operator());
@@ -58,13 +58,13 @@ impl Notice {
             id: format!("test-{}", now.as_nanos()),
             at: utc(now.as_secs()),
             kind: "test".into(),
-            text: format!("a test by {by}: notices arrive here"),
+            text: format!("a test by {by}: notifications arrive here"),
             line: String::new(),
             sequence: 0,
         }
     }
 
-    /// For programs.
+    /// Returns the machine-readable form.
     pub(super) fn json(&self, sender: &Sender) -> Value {
         let Self { id, at, kind, text, line, .. } = self;
         let entry: Value = serde_json::from_str(line).unwrap_or_default();
@@ -82,8 +82,8 @@ pub(super) fn entry_range(notices: &[Notice]) -> String {
     }
 }
 
-/// Whether people should hear that a certificate ends: in its last week, and in the last quarter of its life, since it is
-/// renewed when a third is left.
+/// Whether to warn that a certificate will expire: it is in both its last week and the last quarter of its lifetime.
+/// Renewal normally happens when a third remains.
 pub fn ends_soon(begins: SystemTime, ends: SystemTime, now: SystemTime) -> bool {
     const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
     let life = ends.duration_since(begins).unwrap_or_default();
@@ -95,8 +95,8 @@ pub(super) fn safe_text(text: &str) -> String {
     clipped(&without_links(&printable(text)), MAX_TEXT_CHARS)
 }
 
-/// Breaks up addresses: a notice comes under its sender's name, and may have anybody's words in it. The dots too, or mail
-/// programs would make a link of the host alone.
+/// Defangs URLs, because a notification carries the daemon's name but may quote untrusted text. Dots are escaped too,
+/// since mail clients turn bare host names into links.
 fn without_links(text: &str) -> String {
     let word = |word: &str| match word.contains("://") || word.to_ascii_lowercase().contains("www.")
     {
@@ -106,7 +106,7 @@ fn without_links(text: &str) -> String {
     text.split_inclusive(' ').map(word).collect()
 }
 
-/// A text of so many characters at most.
+/// Truncates `text` to at most `max_chars` characters, including an ellipsis.
 pub(super) fn clipped(text: &str, most: usize) -> String {
     match text.chars().nth(most) {
         Some(_) => text.chars().take(most.saturating_sub(3)).chain("...".chars()).collect(),

@@ -1,4 +1,5 @@
-//! Notices as log records of OpenTelemetry, in the JSON of OTLP/HTTP (`ExportLogsServiceRequest`). A web hook sends them.
+//! Encodes notifications as OpenTelemetry log records in OTLP/HTTP JSON (`ExportLogsServiceRequest`). The webhook
+//! client sends them.
 
 use serde_json::{Value, json};
 use tributary_value::calendar::Moment;
@@ -6,13 +7,13 @@ use tributary_value::calendar::Moment;
 use super::delivery::Report;
 use super::notice::{Notice, Sender, entry_range};
 
-/// Where collectors take logs.
+/// The default path of a collector's log endpoint.
 pub(super) const PATH: &str = "/v1/logs";
 
 /// `SEVERITY_NUMBER_INFO`.
 const INFO: u8 = 9;
 
-/// With the signed lines as bodies, or else the texts.
+/// Builds a request whose record bodies are the signed lines for a whole-log target, and the summaries otherwise.
 pub(super) fn request(notices: &[Notice], is_record: bool, sender: &Sender) -> Value {
     let attribute = |key: &str, text: &str| json!({ "key": key, "value": { "stringValue": text } });
     let record = |Notice { id, at, kind, text, line, .. }: &Notice| {
@@ -38,8 +39,8 @@ pub(super) fn request(notices: &[Notice], is_record: bool, sender: &Sender) -> V
     }] })
 }
 
-/// Whether two notices may share a request. A collector refuses a request as a whole, often for the age of one record, so
-/// only records of the same hour go together.
+/// Whether two notifications may share a request. A collector refuses a request as a whole, often for the age of one
+/// record, so only records of the same hour go together.
 pub(super) fn share_request(first: &Notice, second: &Notice) -> bool {
     let hour = .."YYYY-MM-DDThh".len();
     first.at.get(hour) == second.at.get(hour)

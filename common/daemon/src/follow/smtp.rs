@@ -22,7 +22,7 @@ const SIZE_CODES: [&str; 2] = ["5.2.3", "5.3.4"];
 /// The reply to such a message from a server without enhanced status codes (RFC 1870, section 6).
 const SIZE_REPLY: u16 = 552;
 
-/// What became of a message for one recipient.
+/// The delivery outcome for one recipient.
 #[derive(Debug)]
 pub(super) enum RecipientOutcome {
     Delivered,

@@ -1,7 +1,8 @@
-//! Syslog messages (RFC 5424): datagrams to a local socket, or counted octets over TCP (RFC 6587) and TLS (RFC 5425).
+//! The syslog target (RFC 5424): datagrams to a local socket, or octet-counted frames over TCP (RFC 6587) and TLS (RFC
+//! 5425).
 //!
-//! The protocol acknowledges nothing. So each call has a connection of its own, and counts when the server has kept it
-//! open at first, then read to its end and closed it.
+//! Syslog has no acknowledgements. Each call therefore uses a new connection, and succeeds if the server initially
+//! keeps it open, then reads everything and closes it.
 
 use std::io::{self, ErrorKind, Read, Write as _};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs as _};
@@ -24,12 +25,12 @@ use crate::machine;
 const OF_RECORD: u8 = 3 * 8 + 6;
 const OF_NOTICE: u8 = 3 * 8 + 5;
 
-/// A server has nothing to say: bytes that are read of it at most.
+/// Maximum number of bytes to read from the server, which should send nothing.
 const MAX_ANSWER_BYTES: u64 = 4096;
 
-const ANSWERS: &str = "it answers, so it is no syslog server of this kind";
+const ANSWERS: &str = "it answers, so it is not a syslog server of this kind";
 
-/// Shortest time in which a server may still turn a new connection away.
+/// Minimum time to wait for the server to reject a new connection.
 const WELCOME: Duration = Duration::from_millis(200);
 
 /// `EMSGSIZE`: a datagram is larger than the socket's buffer.
@@ -46,10 +47,10 @@ pub(super) enum Header {
     Rfc3164,
 }
 
-/// The way to a syslog daemon.
+/// The transport to a syslog daemon.
 #[derive(Debug, Clone)]
 pub(super) enum Syslog {
-    /// With the `format` of the settings, if they have one.
+    /// A local socket, with the configured `format`, if any.
     Socket(PathBuf, Option<Header>),
     Tcp(Server),
     Tls {
@@ -93,14 +94,14 @@ impl Syslog {
                     .into())
             }
             Self::Tcp(server) if !server.is_here() => {
-                Err("anybody on the way can read and change it: prefer syslog+tls://".into())
+                Err("the connection is unencrypted and unauthenticated: prefer syslog+tls://".into())
             }
             Self::Tls { server, ca, own } => session(server, ca.as_deref(), own.as_ref()).map(drop),
             _ => Ok(()),
         }
     }
 
-    /// Sends the signed lines, or else the texts.
+    /// Sends the signed lines to a whole-log target, and the summaries otherwise.
     pub(super) fn send(
         &self,
         notices: &[Notice],
@@ -149,7 +150,7 @@ impl Syslog {
     }
 }
 
-/// This machine's name, or the sign for none.
+/// Returns the host name, or the nil value `-` if it is not valid in a syslog header.
 fn host_name() -> String {
     let name = machine::host_name();
     let fits = (1..=255).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_graphic());
@@ -217,8 +218,9 @@ fn connect(server: &Server) -> io::Result<TcpStream> {
     Err(last)
 }
 
-/// A server that does not want this client, or a balancer without a server, closes at once. After sending, that would look
-/// like the close of one that has read everything. The time since `began` says how far away it is.
+/// Checks that the server does not close the connection immediately, as it does when it rejects the client or is a load
+/// balancer without a backend. After sending, such a close would look like success. The time since `began` estimates
+/// the latency.
 fn stays_open(stream: &mut impl Read, socket: &TcpStream, began: Instant) -> io::Result<()> {
     socket.set_read_timeout(Some((2 * began.elapsed()).clamp(WELCOME, PATIENCE)))?;
     match stream.read(&mut [0]).map_err(|error| (error.kind(), error)) {
@@ -226,20 +228,20 @@ fn stays_open(stream: &mut impl Read, socket: &TcpStream, began: Instant) -> io:
             socket.set_read_timeout(Some(PATIENCE))
         }
         Ok(0) | Err((ErrorKind::UnexpectedEof, _)) => {
-            Err(io::Error::other("it closes the connection at once; does it want a certificate?"))
+            Err(io::Error::other("it closes the connection at once; it may require a client certificate"))
         }
         Ok(_) => Err(io::Error::other(ANSWERS)),
         Err((_, error)) => Err(error),
     }
 }
 
-/// Waits until the server has closed its side. One that leaves something unread resets the connection instead.
+/// Waits until the server closes the connection. A server that leaves data unread resets it instead.
 fn closed(stream: &mut impl Read) -> io::Result<()> {
     match io::copy(&mut stream.take(MAX_ANSWER_BYTES), &mut io::sink()) {
         Ok(0) => Ok(()),
         Ok(_) => Err(io::Error::other(ANSWERS)),
         Err(error) => match error.kind() {
-            // Many close without the last word of TLS.
+            // Many servers close without a TLS `close_notify`.
             ErrorKind::UnexpectedEof => Ok(()),
             ErrorKind::WouldBlock | ErrorKind::TimedOut => {
                 Err(io::Error::other("it does not read to the end in time"))

@@ -1,4 +1,4 @@
-//! One `[[follow]]`, understood: what it wants to hear, and by which way.
+//! A validated `[[follow]]` entry: the events that a target receives, and its transport.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -17,21 +17,21 @@ use super::syslog::Syslog;
 use super::web_hook::WebHook;
 use crate::apart;
 
-/// Ends the name of a place that belongs to the whole record.
-/// It is stored and read back: never reword it.
+/// Suffix of the cursor name of a target that receives the whole audit log. It is stored and read back: never reword
+/// it.
 pub(super) const OF_RECORD: &str = " (whole record)";
 
-/// Longest reason of a failure, characters: a server may have written it.
+/// Maximum length of a failure message in characters, since it may come from a server.
 const MAX_PROBLEM_CHARS: usize = 400;
 
-/// `EX_DATAERR` of `sysexits.h`, with which a command refuses a notice permanently.
+/// `EX_DATAERR` of `sysexits.h`, with which a command refuses a notification permanently.
 const REFUSED_EXIT_CODE: i32 = 65;
 
-/// Somebody who is told.
+/// A destination for notifications.
 #[derive(Clone)]
 pub struct Target {
     pub(super) name: String,
-    /// Kinds of notices; none for the whole record.
+    /// The kinds of notification to deliver, or `None` for the whole audit log.
     pub(super) kinds: Option<Vec<String>>,
     way: Way,
 }
@@ -47,10 +47,10 @@ enum Way {
 }
 
 impl Target {
-    /// The targets of a daemon that has these kinds of notices and this data directory. No file is read.
+    /// Parses all targets, given the daemon's notification kinds and data directory. No file is read.
     ///
     /// # Errors
-    /// Which of them is wrong, and how.
+    /// Identifies the first invalid target and its problem.
     pub fn all(configs: &[FollowConfig], kinds: &[&str], dir: &Path) -> Result<Vec<Self>, String> {
         let mut all: Vec<Self> = Vec::new();
         for (number, config) in (1..).zip(configs) {
@@ -58,7 +58,7 @@ impl Target {
             let target = Self::parse(config, kinds, dir).map_err(wrong)?;
             if all.iter().any(|other| other.name == target.name) {
                 let name = &target.name;
-                return Err(wrong(format!("another one is called {name}: give it a `name`")));
+                return Err(wrong(format!("another target is called {name}: give it a `name`")));
             }
             all.push(target);
         }
@@ -72,18 +72,18 @@ impl Target {
             Way::Collector(hook) => format!("otlp+{}", hook.origin()),
             _ => config.to.clone(),
         });
-        // It is the value of a label, which nothing escapes.
+        // The name becomes a metric label value, which is not escaped.
         if name.is_empty() || name.contains(|c: char| !is_printable(c) || c == '"' || c == '\\') {
             return Err("give it a `name` without quotation marks and backslashes".into());
         }
         let kinds = match (&config.only, config.whole_record, &way) {
-            (Some(_), true, _) => return Err("either `only` or `whole_record`".into()),
-            (None, true, Way::Mail(_)) => return Err("the whole record is not for mail".into()),
+            (Some(_), true, _) => return Err("set either `only` or `whole_record`".into()),
+            (None, true, Way::Mail(_)) => return Err("the whole audit log cannot be sent by mail".into()),
             (None, true, _) | (None, _, Way::File(_) | Way::Syslog(_) | Way::Collector(_)) => None,
             (None, false, _) => Some(known.iter().map(|&kind| kind.to_owned()).collect()),
             (Some(only), false, _) => {
                 if only.is_empty() || only.iter().any(|kind| !known.contains(&kind.as_str())) {
-                    return Err(format!("only = {only:?}: choose of {}", known.join(", ")));
+                    return Err(format!("only = {only:?}: choose from {}", known.join(", ")));
                 }
                 Some(only.clone())
             }
@@ -91,7 +91,8 @@ impl Target {
         Ok(Self { name, kinds, way })
     }
 
-    /// Under which its place is kept. One that wants the whole record from now on has to begin again.
+    /// Returns the name under which the cursor is stored. A target that switches to the whole log gets a new cursor and
+    /// starts from the beginning.
     pub(super) fn place_name(&self) -> String {
         format!("{}{}", self.name, if self.kinds.is_none() { OF_RECORD } else { "" })
     }
@@ -101,7 +102,7 @@ impl Target {
         meaning.kind.is_some_and(|kind| kinds.iter().any(|wanted| wanted == kind))
     }
 
-    /// Divides due notices into calls, after each of which the place moves.
+    /// Groups pending notifications into calls. The cursor advances after each call.
     pub(super) fn calls<'a>(&self, due: &'a [Notice]) -> Vec<&'a [Notice]> {
         let share_call = |first: &Notice, second: &Notice| match self.way {
             Way::WebHook(_) | Way::Program(..) => false,
@@ -111,19 +112,19 @@ impl Target {
         due.chunk_by(share_call).collect()
     }
 
-    /// Releases what was remembered for repeating a call with these notices.
+    /// Discards the retry state of these notifications.
     pub(super) fn forget(&self, notices: &[Notice]) {
         if let Way::Mail(mail) = &self.way {
             mail.forget(notices);
         }
     }
 
-    /// Whether it is a file that holds signed lines and nothing else.
+    /// Whether the target is a file that contains only signed log lines.
     pub(super) fn is_copy(&self) -> bool {
         self.kinds.is_none() && matches!(self.way, Way::File(_))
     }
 
-    /// What is wrong or unwise, as far as can be told without sending.
+    /// Checks for invalid or insecure settings without sending anything.
     pub(super) fn check(&self) -> Result<(), String> {
         match &self.way {
             Way::File(path) if !path.parent().is_some_and(Path::is_dir) => {
@@ -152,7 +153,7 @@ impl Target {
             Ok((target.send(&notices, &sender, &mut report), report))
         });
         let sent = tokio::time::timeout(4 * PATIENCE, sent).await;
-        let sent = sent.unwrap_or_else(|_| Err("a call does not come to an end".into()));
+        let sent = sent.unwrap_or_else(|_| Err("the call timed out".into()));
         let (mut result, mut report) =
             sent.unwrap_or_else(|problem| (Err(problem.into()), Report::default()));
         let problem = result.as_mut().err().map(|failure| &mut failure.problem);
@@ -230,14 +231,14 @@ impl Way {
             }
             "command" => Err("the full path of a program has to follow `command:`".into()),
             _ => Err(
-                "`to` begins with file:, syslog:, syslog+tcp://, syslog+tls://, https://, otlp+https://, mailto: or command:"
+                "`to` must begin with file:, syslog:, syslog+tcp://, syslog+tls://, https://, otlp+https://, mailto: or command:"
                     .into(),
             ),
         }
     }
 }
 
-// By its name alone: an address may be a secret.
+// Print only the name, because the address may be secret.
 impl fmt::Debug for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Target({})", self.name)

@@ -22,13 +22,13 @@ use super::notice::{Notice, Sender};
 use super::otlp;
 use crate::{https, tls_trust};
 
-/// After this time the system's authorities are read again: one of them may have been withdrawn.
+/// Time after which the system's trust store is reloaded, in case an authority has been removed.
 const TRUSTED_FOR: Duration = Duration::from_secs(60);
 
-/// Bytes that are read of a response.
+/// Maximum number of bytes read from a response.
 const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 
-/// Shorter parts of an address, such as `v1`, are no secrets.
+/// Minimum length of a URL component that is redacted. Shorter ones, such as `v1`, are not secret.
 const MIN_SECRET_BYTES: usize = 8;
 
 /// A web hook.
@@ -36,13 +36,13 @@ const MIN_SECRET_BYTES: usize = 8;
 pub(super) struct WebHook {
     url: Url,
     is_collector: bool,
-    /// `None` if the address decides.
+    /// `None` to infer the format from the address.
     format: Option<BodyFormat>,
     path: Option<PathBuf>,
     token: Option<PathBuf>,
     secret: Option<PathBuf>,
     ca: Option<PathBuf>,
-    /// The client, and the text of `ca` when it was made: the system's authorities take long to read.
+    /// The cached client, with the contents of `ca` and its creation time. Loading the system's trust store is slow.
     kept: Arc<Mutex<Option<(String, Instant, ureq::Agent)>>>,
 }
 
@@ -53,10 +53,10 @@ impl WebHook {
         let mut url = network::address(collector.unwrap_or(&config.to))?;
         let is_here = Server::of(&url, 0)?.is_here();
         if url.scheme() == "http" && !is_here {
-            return Err("https, since anybody on the way to another machine reads http".into());
+            return Err("use https, since http to another machine is unencrypted".into());
         }
         if config.path_file.is_some() && (url.path() != "/" || url.query().is_some()) {
-            return Err("with `path_file`, `to` has scheme and host alone".into());
+            return Err("with `path_file`, `to` must have only a scheme and a host".into());
         }
         if collector.is_some() && url.path() == "/" {
             url.set_path(otlp::PATH);
@@ -66,7 +66,7 @@ impl WebHook {
             Some(_) if is_collector => return Err("a collector has no `format`".into()),
             None | Some(BodyFormat::Json) if config.whole_record => Some(BodyFormat::Json),
             Some(_) if config.whole_record => {
-                return Err("the whole record needs format = \"json\"".into());
+                return Err("the whole audit log needs format = \"json\"".into());
             }
             format => format,
         };
@@ -93,7 +93,7 @@ impl WebHook {
         self.post(&notice.id, &format.body(notice, sender)).map(drop)
     }
 
-    /// Returns the body of the response, without secrets. `id` is the same whenever the same is sent.
+    /// Posts `json` and returns the response body with secrets redacted. `id` must be stable across retries.
     pub(super) fn post(&self, id: &str, json: &Value) -> Result<String, Failure> {
         let address = self.address()?;
         let token = self.token.as_deref().map(network::secret).transpose()?;
@@ -119,7 +119,7 @@ impl WebHook {
                 return Err("its address cannot be used".to_owned().into());
             }
             Err(error) => {
-                // The system may trust the server by the next try.
+                // Drop the cached client, because the trust store may change before the next attempt.
                 *self.kept.lock().unwrap_or_else(PoisonError::into_inner) = None;
                 let explained = tls_trust::explain(&error, "ca");
                 return Err(explained.unwrap_or_else(|| error.to_string()).into());
@@ -127,7 +127,7 @@ impl WebHook {
         };
         let (status, retry_after) = (response.status(), retry_after(response.headers()));
         let mut bytes = Vec::new();
-        // The status stands even if the body breaks off.
+        // The status applies even if the body is truncated.
         let _ = response.into_body().into_reader().take(MAX_RESPONSE_BYTES).read_to_end(&mut bytes);
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let text = without_secrets(text, &address, token.as_ref().map(|token| token.as_str()));
@@ -157,7 +157,7 @@ impl WebHook {
         })
     }
 
-    /// The client of the last call, unless it is old or `ca` has changed.
+    /// Returns the cached client, or a new one if it has expired or `ca` has changed.
     fn agent(&self) -> Result<ureq::Agent, String> {
         let ca = self
             .ca
@@ -182,7 +182,7 @@ impl WebHook {
     }
 }
 
-/// A secret's own bytes, or those that follow `whsec_` in Base64.
+/// Loads the HMAC key: the Base64-decoded text after `whsec_`, or the secret's raw bytes.
 fn signing_key(file: &Path) -> Result<hmac::Key, String> {
     let secret = network::secret(file)?;
     let bytes = Zeroizing::new(match secret.strip_prefix("whsec_") {

@@ -1,4 +1,5 @@
-//! The key with which a daemon signs protocol messages and its own record, in a file: PKCS#8 in hex, for its owner alone.
+//! The key with which a daemon signs protocol messages and its audit log. It is stored as hex-encoded PKCS#8 in a file
+//! that only its owner can read.
 
 use std::path::Path;
 

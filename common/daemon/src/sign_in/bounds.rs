@@ -1,7 +1,7 @@
-//! Bounds on what strangers can cause, who need no account to begin a sign-in and to come back with any code.
+//! Limits on the load from unauthenticated clients, which can start a sign-in and return with an arbitrary code.
 //!
-//! They slow down and turn nobody else away: a good code is told from a bad one by the provider alone. Each process counts
-//! for itself, and nothing here decides who gets in.
+//! The limits delay other users but never reject them, because only the identity provider can distinguish a valid code
+//! from an invalid one. They apply per process and make no access decisions.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::{Discriminant, discriminant};
@@ -13,28 +13,29 @@ use tributary_transport::LogThrottle;
 
 use super::{Refusal, Secret};
 
-/// Calls of one kind at the same time; each takes a thread.
+/// Maximum number of concurrent calls of one kind. Each occupies a thread.
 const PLACES: usize = 4;
 
-/// How long a call that has failed keeps its place. Those who wait are served in turn, and are no more than a site's
-/// 128 connections: a flood makes 8 calls a second, and costs a real person 16 seconds beside the provider's own time.
+/// How long a failed call keeps its permit. Waiting calls are served in order and limited by the site's 128
+/// connections, so a flood causes 8 calls per second and delays a legitimate user by 16 seconds plus the provider's
+/// response time.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Sign-ins that are remembered. One that is forgotten can do no more than a new one.
+/// Maximum number of redeemed sign-ins to remember. Replaying a forgotten one achieves no more than starting a new one.
 const REMEMBERED: usize = 4096;
 
-/// Lines of the log about one kind of refusal in a `WINDOW`.
+/// Maximum number of log lines per kind of refusal in one `WINDOW`.
 pub const LINES: u64 = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Calls of the provider of one kind.
+/// Limits concurrent calls of one kind to the identity provider.
 pub(super) struct Calls(Arc<Semaphore>);
 
-/// The newest sign-ins that have come back with a code, by a hash.
+/// Hashes of the most recent sign-ins that returned with an authorization code.
 #[derive(Default)]
 pub(super) struct Redeemed(Mutex<VecDeque<[u8; 32]>>);
 
-/// Refusals in their present window, by kind: a flood of one kind hides no other.
+/// Throttles the logging of refusals per kind, so that a flood of one kind does not hide the others.
 #[derive(Default)]
 pub(super) struct Logged(Mutex<HashMap<Discriminant<Refusal>, LogThrottle>>);
 
@@ -43,12 +44,12 @@ impl Calls {
         Self(Arc::new(Semaphore::new(PLACES)))
     }
 
-    /// Makes a call that blocks, when it has a place.
+    /// Waits for a permit and runs a blocking call.
     pub(super) async fn make<T: Send + 'static>(
         &self,
         call: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
-        // Goes with the call, which a browser that leaves does not end.
+        // Move the permit into the call, which continues even if the browser disconnects.
         let place = self.0.clone().acquire_owned().await;
         let done = tokio::task::spawn_blocking(move || {
             let done = call();
@@ -65,7 +66,7 @@ impl Calls {
 }
 
 impl Redeemed {
-    /// Whether a sign-in comes back for the first time.
+    /// Records a sign-in's callback, and returns whether it is the first.
     pub(super) fn is_first(&self, browser: &Secret) -> bool {
         let hash = browser.hash("redeemed");
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -79,7 +80,8 @@ impl Redeemed {
 }
 
 impl Logged {
-    /// Whether a refusal gets a line, with how many of its kind have got none since the last.
+    /// Returns `None` to suppress this refusal's log line, or the number of lines of its kind suppressed since the last
+    /// one.
     pub(super) fn next(&self, refusal: &Refusal, now: Instant) -> Option<u64> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.entry(discriminant(refusal))

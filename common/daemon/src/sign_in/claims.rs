@@ -1,40 +1,40 @@
-//! What the provider says of a person, from a verified ID token and from UserInfo. No IO.
+//! Extracts a user's claims from a verified ID token and from UserInfo. This module performs no IO.
 
 use serde_json::Value;
 
 use super::refusal::{Refusal, one_line};
 use super::settings::ProviderSettings;
 
-/// Groups of one person, and bytes of the name of one.
+/// Maximum number of groups per user, and maximum length of a group name in bytes.
 const MAX_GROUPS: usize = 1000;
 const MAX_GROUP_BYTES: usize = 1000;
 
 /// Longest email address (RFC 5321, 4.5.3.1.3), bytes.
 const MAX_EMAIL_BYTES: usize = 254;
 
-/// What the provider says of a person.
+/// The identity provider's claims about a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claims {
-    /// Who it is there, for good.
+    /// The user's permanent identifier at the provider.
     pub subject: String,
-    /// What they are called; perhaps by their own choice, or nothing.
+    /// The display name, which may be empty or chosen by the user.
     pub shown: String,
-    /// Their full name; empty without one.
+    /// The full name, or an empty string.
     pub full_name: String,
-    /// Their organisation; empty without one.
+    /// The organisation, or an empty string.
     pub organisation: String,
     /// The email address that the provider has verified, in lower case; empty without one.
     pub email: String,
-    /// Their groups, or why the provider names none.
+    /// The user's groups, or the reason that they are unavailable.
     pub groups: Result<Vec<String>, Refusal>,
-    /// How they have signed in: the claim `amr`.
+    /// The authentication methods, from the `amr` claim.
     pub methods: Vec<String>,
     /// Why UserInfo, which was needed, gave no claims. It is also the error of `groups` if the ID token has none.
     pub user_info_failure: Option<Refusal>,
 }
 
 impl Claims {
-    /// From the claims of a verified ID token, and of UserInfo where the token lacks them.
+    /// Reads the claims of a verified ID token, falling back to UserInfo for missing ones.
     pub(super) fn new(
         token: &Value,
         user_info: &Result<Option<Value>, Refusal>,
@@ -113,7 +113,7 @@ fn find_claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
 
 fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, Refusal> {
     let mut groups = texts(find_claim(claims, claim));
-    // A provider that has left them out says where they are (OpenID Connect Core, 5.6.2).
+    // A provider that omits the groups refers to them as distributed claims (OpenID Connect Core, 5.6.2).
     let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
     if groups.len() > MAX_GROUPS || (groups.is_empty() && is_elsewhere) {
         return Err(Refusal::TooManyGroups);
@@ -122,7 +122,7 @@ fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, Refusal> {
     if groups.is_empty() { Err(Refusal::NoGroups(claim.to_owned())) } else { Ok(groups) }
 }
 
-/// A claim that is one text, or a list of them.
+/// Returns the values of a claim that is a string or an array of strings.
 pub(super) fn texts(claim: Option<&Value>) -> Vec<String> {
     match claim {
         Some(Value::String(one)) => vec![one.clone()],

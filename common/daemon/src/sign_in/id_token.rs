@@ -1,5 +1,5 @@
-//! Verifies what the provider signs: ID tokens (OpenID Connect Core, 3.1.3.7), UserInfo responses (5.3.2) and logout tokens
-//! (Back-Channel Logout, 2.6). No IO: keys and time are passed in.
+//! Verifies the provider's signed messages: ID tokens (OpenID Connect Core, 3.1.3.7), UserInfo responses (5.3.2) and
+//! logout tokens (Back-Channel Logout, 2.6). No IO: keys and time are passed in.
 
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation};
@@ -9,10 +9,10 @@ use super::claims::texts;
 use super::refusal::Refusal;
 use super::settings::ProviderSettings;
 
-/// How far the two clocks may differ, seconds.
+/// Maximum difference between the provider's clock and the local one, in seconds.
 pub const SKEW: i64 = 120;
 
-/// How old a token may be, seconds. It was made for this very call, but Entra ID dates it five minutes back.
+/// Maximum age of a token, in seconds. Tokens are freshly issued, but Entra ID backdates them by five minutes.
 const MAX_AGE: i64 = 600;
 
 /// Longest subject (OpenID Connect Core, 2), bytes.
@@ -21,10 +21,11 @@ const MAX_SUBJECT: usize = 255;
 /// The member of `events` that makes a token a logout token.
 const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
-/// Keys that are tried for a token that names none.
+/// Maximum number of keys to try for a token without a key ID.
 const MAX_KEYS: usize = 32;
 
-/// Checks an ID token at `now`, Unix seconds, and returns its claims. `nonce` is that of the browser that has brought its code.
+/// Verifies an ID token at `now` (Unix seconds) and returns its claims. `nonce` belongs to the browser that presented
+/// the code.
 pub fn check(
     token: &str,
     keys: &[Value],
@@ -80,7 +81,7 @@ pub fn check_logout(
 pub fn precheck_logout(token: &str, settings: &ProviderSettings, now: i64) -> Result<(), Refusal> {
     header(token)?;
     let claims = jsonwebtoken::dangerous::insecure_decode_claims::<Value>(token);
-    let claims = claims.map_err(|_| Refusal::Token("it is no logout token"))?;
+    let claims = claims.map_err(|_| Refusal::Token("it is not a logout token"))?;
     logout_claims(&claims, settings, now).map(drop)
 }
 
@@ -92,7 +93,7 @@ fn logout_claims(
     check_parties(claims, settings)?;
     let event = claims.get("events").and_then(|events| events.get(LOGOUT_EVENT));
     if !event.is_some_and(Value::is_object) || claims.get("nonce").is_some() {
-        return Err(Refusal::Token("it is no logout token"));
+        return Err(Refusal::Token("it is not a logout token"));
     }
     check_time(claims, now)?;
     let made_at = claims.get("iat").and_then(Value::as_f64).map_or(now, |at| at as i64);
@@ -122,21 +123,22 @@ fn subject(claims: &Value) -> Result<&str, Refusal> {
         .get("sub")
         .and_then(Value::as_str)
         .filter(is_subject)
-        .ok_or(Refusal::Token("it names nobody"))
+        .ok_or(Refusal::Token("it has no valid subject"))
 }
 
 /// The header of a token, if its algorithm is accepted.
 fn header(token: &str) -> Result<Header, Refusal> {
-    // With a shared secret whoever can check a token can make one. `none` is no header to the library.
+    // Reject HMAC, with which any verifier could forge tokens. The library already fails to parse the algorithm
+    // `none`.
     let header = jsonwebtoken::decode_header(token).ok();
     let header = header.filter(|header| header.alg.family() != AlgorithmFamily::Hmac);
     header.ok_or(Refusal::Token("it is not signed by RSA, ECDSA (P-256, P-384) or Ed25519"))
 }
 
-/// The claims of a token that one of these keys has signed. Keys and addresses in the token itself count for nothing.
+/// Verifies a token's signature against `keys` and returns its claims. Keys and URLs embedded in the token are ignored.
 fn signed(token: &str, keys: &[Value]) -> Result<Value, Refusal> {
     let header = header(token)?;
-    // Claims are checked above, where each has words of its own.
+    // The callers validate the claims, with a specific error for each.
     let mut signature_alone = Validation::new(header.alg);
     signature_alone.required_spec_claims.clear();
     (signature_alone.validate_exp, signature_alone.validate_aud) = (false, false);
@@ -161,7 +163,7 @@ fn check_time(claims: &Value, now: i64) -> Result<(), Refusal> {
     // Seconds from now. A time may have a fraction; the cast saturates.
     let time = |key: &str| Some((claims.get(key)?.as_f64()? as i64).saturating_sub(now));
     let (Some(made), Some(ends)) = (time("iat"), time("exp")) else {
-        return Err(Refusal::Token("it does not say when it was made and ends"));
+        return Err(Refusal::Token("it lacks an issue time or an expiry time"));
     };
     if (-MAX_AGE..=SKEW).contains(&made) && ends > -SKEW && time("nbf").unwrap_or(made) <= SKEW {
         return Ok(());

@@ -1,9 +1,9 @@
-//! The client of an organisation's OpenID Connect provider: the authorization code flow with PKCE. The aggregator's portal and
-//! a data steward's desk both use it.
+//! The OpenID Connect client (authorization code flow with PKCE) of the aggregator's portal and the data steward's
+//! desk.
 //!
-//! `provider.rs` calls the provider, `id_token.rs` verifies what it signs, `claims.rs` reads that, and `bounds.rs` limits what
-//! strangers can cause. A sign-in needs no state in this process: one process may begin it and another end it. Must not
-//! know: pages, cookies, and who is admitted.
+//! Submodules call the provider, verify its tokens, extract their claims, and limit the load from unauthenticated
+//! requests. Sign-in is stateless, so one process may begin it and another finish it. This module is independent of
+//! pages, cookies and authorisation.
 
 pub mod bounds;
 mod claims;
@@ -31,19 +31,19 @@ pub use self::settings::{
     ProviderSettings, SignOutMethod, is_email_key, list_or_words, names_person, subject_key,
 };
 
-/// Where a sign-in begins, after the site's address.
+/// Path that starts a sign-in, relative to the site's URL.
 pub const BEGIN: &str = "/sign-in";
 
-/// Where the provider sends browsers back to, after the site's address.
+/// Path of the redirect URI, relative to the site's URL.
 pub const BACK: &str = "/sign-in/back";
 
-/// Where the provider reports that a person has signed out there.
+/// Path of the back-channel logout endpoint.
 pub const BACK_CHANNEL_LOGOUT: &str = "/sign-in/logout";
 
 /// How long a person may take at the provider, seconds.
 pub const SECONDS_AT_PROVIDER: i64 = 900;
 
-/// Longest address of a page to which a sign-in leads back, bytes.
+/// Maximum length in bytes of the path to return to after sign-in.
 const MAX_NEXT: usize = 200;
 
 /// A site's client of the provider.
@@ -56,11 +56,11 @@ pub struct RelyingParty {
     logged: Logged,
 }
 
-/// The query with which the provider sends a browser back.
+/// The query parameters of the provider's redirect.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Returned {
-    /// Has to fit the browser's cookie before anything else counts: see [`Secret::has_state`].
+    /// Must match the browser's cookie before any other field is trusted: see [`Secret::has_state`].
     pub state: String,
     code: Option<String>,
     iss: Option<String>,
@@ -69,8 +69,8 @@ pub struct Returned {
 }
 
 impl RelyingParty {
-    /// Reads the files that the settings name below `folder`, and calls nobody yet. `site` is the address of the pages,
-    /// without a slash at the end.
+    /// Reads the configured files, relative to `folder`, without contacting the provider. `site` is the site's URL
+    /// without a trailing slash.
     ///
     /// # Errors
     /// Which file cannot be used.
@@ -81,7 +81,8 @@ impl RelyingParty {
         Ok(Self { provider, beginning, finishing, signing_out, redeemed, logged })
     }
 
-    /// Whether the provider answers, is the one that the settings name, has keys, and accepts the client. Blocks.
+    /// Checks that the provider responds, matches the configured issuer, has keys, and accepts the client. This call
+    /// blocks.
     ///
     /// # Errors
     /// What is wrong, for the operator.
@@ -92,8 +93,9 @@ impl RelyingParty {
             .map_err(|refusal| refusal.for_operators())
     }
 
-    /// Where a browser goes to sign in. State, nonce and PKCE verifier follow from `browser`, which it alone has.
-    /// `has_signed_out`: the last person in this browser signed out, so the provider has to ask who is there.
+    /// Returns the authorization URL. State, nonce and PKCE verifier are derived from `browser`, a secret that only the
+    /// browser holds. If `has_signed_out`, the browser's last user signed out, so the provider must authenticate the
+    /// user again.
     ///
     /// # Errors
     /// If the provider cannot be asked.
@@ -102,10 +104,11 @@ impl RelyingParty {
         self.beginning.make(move || provider.address(&browser, has_signed_out)).await
     }
 
-    /// Who has signed in, with their ID token, by the answer with which a browser has come back. It has one try.
+    /// Completes a sign-in from the provider's redirect, and returns the user and their ID token. Only one attempt is
+    /// allowed.
     ///
     /// # Errors
-    /// Why nobody has.
+    /// The reason why the sign-in was refused.
     pub async fn finish(
         &self,
         browser: Secret,
@@ -129,7 +132,7 @@ impl RelyingParty {
         let provider = self.provider.clone();
         let call = move || {
             let (tokens, settings) = (provider.redeem(&browser, &code)?, &provider.settings);
-            // After the token, and each time: a new key works at once, and one that was taken back no more.
+            // Fetch the keys after the token on every sign-in, so that new keys and revocations take effect at once.
             let keys = provider.keys()?;
             let verified = id_token::check(
                 tokens.id_token.reveal(),
@@ -145,7 +148,7 @@ impl RelyingParty {
                 }
                 _ => Ok(None),
             };
-            // A failure here does not end the call: the token shows who it is, and their unconfirmed roles have to end.
+            // A UserInfo failure is not fatal: the token identifies the user, whose unconfirmed roles must be revoked.
             let check =
                 |body: Vec<u8>| id_token::check_user_info(&body, &keys, settings, &verified);
             let user_info = body.and_then(|body| body.map(check).transpose());
@@ -154,7 +157,8 @@ impl RelyingParty {
         self.finishing.make(call).await
     }
 
-    /// Where a browser goes to end its session at the provider; `None` if the provider or the settings do not allow that.
+    /// Returns the URL that ends the browser's session at the provider; `None` if the provider or the settings do not
+    /// allow that.
     ///
     /// # Errors
     /// If the provider cannot be asked.
@@ -181,7 +185,7 @@ impl RelyingParty {
         Ok((subject, made_at.saturating_add(id_token::SKEW)))
     }
 
-    /// Logs why a sign-in was refused, with a rate limit. `subject` is who it is at the provider.
+    /// Logs why a sign-in was refused, with a rate limit. `subject` is the user's identifier at the provider.
     pub fn log(&self, refusal: &Refusal, subject: Option<&str>) {
         if let Some(left_out) = self.logged.next(refusal, Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
@@ -190,7 +194,7 @@ impl RelyingParty {
     }
 }
 
-/// An address within the site that needs no escaping anywhere; the first page for any other, and for the sign-in itself.
+/// Returns `next` if it is a local path that needs no escaping and is not the sign-in page; otherwise the home page.
 pub fn own_page(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte));
     let is_here = next.starts_with('/') && !next.contains("//") && !next.contains("/.");

@@ -1,5 +1,5 @@
-//! The calls of the provider: its description (OpenID Connect Discovery), its keys, a code for tokens, and UserInfo. All of
-//! them block. Must not know: whether a token holds.
+//! Blocking requests to the identity provider: OpenID Connect Discovery, signing keys, the code exchange and UserInfo.
+//! This module does not verify tokens.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,13 +19,14 @@ use super::secret::{Secret, challenge};
 use super::settings::{ProviderSettings, SignOutMethod};
 use super::unix_now;
 
-/// For one call. Four of them fit into the time that a page may take.
+/// Timeout of one request. Four requests fit within the time limit of a page.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long the description is kept: briefly, so that our page says it if the provider is away, and not the browser's.
+/// How long the discovery document is cached. The time is short so that this site, not the browser, reports a provider
+/// outage.
 const KEPT: Duration = Duration::from_secs(10);
 
-/// The organisation's provider.
+/// A client for the organisation's identity provider.
 pub struct Provider {
     pub(super) settings: ProviderSettings,
     client: Client,
@@ -36,26 +37,26 @@ pub struct Provider {
     described: Mutex<Option<(Instant, Arc<Endpoints>)>>,
 }
 
-/// What the provider says about itself.
+/// Endpoints and capabilities from the provider's discovery document.
 struct Endpoints {
     authorization: Url,
     token: Url,
     keys: Url,
-    /// `Err` if it is no safe address, which matters only when it is needed.
+    /// `Err` if the URL is insecure, which is reported only when UserInfo is needed.
     user_info: Option<Result<Url, Refusal>>,
     end_session: Option<Url>,
-    /// Whether it takes the client secret in the form alone, and not in a header.
+    /// Whether the provider accepts the client secret only in the form body, not in a header.
     wants_secret_in_form: bool,
 }
 
-/// What the token endpoint gives for a code. Nothing is checked yet.
+/// Unverified tokens returned by the token endpoint.
 pub struct Tokens {
     pub id_token: Secret,
     pub access_token: Option<Secret>,
 }
 
 impl Provider {
-    /// Tries the files that the settings name below `folder`.
+    /// Creates the client and validates the configured files, whose paths are relative to `folder`.
     pub fn new(settings: &ProviderSettings, folder: &Path, site: String) -> anyhow::Result<Self> {
         let authorities = settings.ca_file.as_ref().map(|path| folder.join(path));
         let client = Client::new(authorities.as_deref(), PATIENCE);
@@ -72,7 +73,8 @@ impl Provider {
         Ok(provider)
     }
 
-    /// Where a browser signs in. If it `has_signed_out`, the provider must not reuse the session of the last person.
+    /// Returns the URL at which a browser signs in. If the browser `has_signed_out`, the provider must not reuse the
+    /// session of the last person.
     pub fn address(&self, browser: &Secret, has_signed_out: bool) -> Result<String, Refusal> {
         let mut address = self.endpoints()?.authorization.clone();
         let more = self.settings.scopes.iter().filter(|scope| *scope != "openid");
@@ -96,7 +98,8 @@ impl Provider {
         Ok(address.into())
     }
 
-    /// Where a browser ends its session at the provider, if the provider and the settings allow that.
+    /// Returns the URL at which a browser ends its session at the provider, if the provider and the settings allow
+    /// that.
     pub fn sign_out_address(&self, id_token: Option<&Secret>) -> Result<Option<String>, Refusal> {
         let first_page = format!("{}/", self.site);
         let parameter = match self.settings.sign_out {
@@ -112,7 +115,7 @@ impl Provider {
         Ok(Some(address.into()))
     }
 
-    /// The tokens for a code.
+    /// Exchanges an authorization code for tokens.
     pub fn redeem(&self, browser: &Secret, code: &str) -> Result<Tokens, Refusal> {
         let (status, said) = self.request_tokens(browser, code)?;
         let text = |key: &str| said.get(key).and_then(Value::as_str);
@@ -122,7 +125,7 @@ impl Provider {
                 access_token: text("access_token").map(Secret::of),
             }),
             (_, _, Some("invalid_grant")) => Err(Refusal::NotBegun),
-            // Its description of the error is left out: some repeat what they were sent.
+            // Omit the error description, because some providers echo the request in it.
             (_, _, Some(error)) => Err(Refusal::unfit(format!(
                 "it answers \"{error}\" to this site's client ID and credentials"
             ))),
@@ -164,7 +167,7 @@ impl Provider {
         }
     }
 
-    /// The keys that it signs with now, as JSON Web Keys.
+    /// Fetches the provider's current signing keys, as JSON Web Keys.
     pub fn keys(&self) -> Result<Vec<Value>, Refusal> {
         let said = self.document(&self.endpoints()?.keys)?;
         let keys = said.get("keys").and_then(Value::as_array).filter(|keys| !keys.is_empty());
@@ -175,7 +178,7 @@ impl Provider {
         format!("{}{}", self.site, super::BACK)
     }
 
-    /// Status and body of the token endpoint's answer to a code.
+    /// Sends a code to the token endpoint, and returns the response's status and body.
     fn request_tokens(&self, browser: &Secret, code: &str) -> Result<(u16, Value), Refusal> {
         let (endpoints, verifier, redirect_uri) =
             (self.endpoints()?, browser.verifier(), self.redirect_uri());
@@ -234,7 +237,7 @@ impl Provider {
         }
         let endpoint = |key: &str| match safe_address(text(key)) {
             Ok(url) if url.scheme() == "https" || url.scheme() == address.scheme() => Ok(url),
-            _ => Err(Refusal::unfit(format!("its {key} is no https address"))),
+            _ => Err(Refusal::unfit(format!("its {key} is not an https address"))),
         };
         let methods = said.get("token_endpoint_auth_methods_supported").and_then(Value::as_array);
         let takes = |method: &str| methods.is_some_and(|all| all.iter().any(|one| one == method));
@@ -274,13 +277,13 @@ impl Provider {
     }
 }
 
-/// Status and body of an answer; null for a body that is no JSON.
+/// Returns the status and the parsed body, which is null if it is not JSON.
 fn json(address: &Url, answer: Result<Answer, String>) -> Result<(u16, Value), Refusal> {
     let Answer { status, body } = available(address, answer)?;
     Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
 }
 
-/// An answer, unless the provider is unreachable or overloaded.
+/// Returns the response, or an error if the provider is unreachable or overloaded.
 fn available(address: &Url, answer: Result<Answer, String>) -> Result<Answer, Refusal> {
     let answer = answer.map_err(|why| Refusal::Away(format!("{address}: {why}")))?;
     if answer.status >= 500 || answer.status == 429 {
@@ -289,7 +292,7 @@ fn available(address: &Url, answer: Result<Answer, String>) -> Result<Answer, Re
     Ok(answer)
 }
 
-/// The header that names a client (RFC 6749, 2.3.1).
+/// Builds the HTTP Basic header that authenticates the client (RFC 6749, 2.3.1).
 fn basic(client: &str, secret: &str) -> Zeroizing<String> {
     let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
     let both = Zeroizing::new(format!("{}:{}", encoded(client), encoded(secret)));

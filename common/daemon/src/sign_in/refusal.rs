@@ -1,47 +1,47 @@
-//! Why somebody is not signed in, in words for them. None repeats a code, a token or a secret.
+//! Sign-in failures, with messages for the user. No message contains a code, token or secret.
 
 use tributary_value::terminal::printable;
 
-/// Longest text of the provider's that is kept, characters.
+/// Maximum length of text quoted from the provider, in characters.
 const MAX_CHARS: usize = 256;
 
-/// What happened.
+/// The reason that a sign-in failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The provider cannot be reached; with why, which is for the log.
+    /// The provider is unreachable. The cause is only logged.
     #[error(
         "Your organisation's sign-in cannot be reached from this site. Try again in a few minutes."
     )]
     Away(String),
-    /// Something broke here; with what, which is for the log.
-    #[error("This site cannot sign anybody in just now. Its log says why.")]
+    /// An error occurred at this site. The cause is only logged.
+    #[error("Sign-in to this site is unavailable at the moment. The site's log has the reason.")]
     Here(String),
-    /// The provider answers otherwise than the settings expect.
+    /// The provider's response does not match the settings.
     #[error("Your organisation's sign-in and this site are not set up for each other: {0}.")]
     Unfit(String),
-    /// The answer is not for this browser, or comes again.
+    /// The callback belongs to another browser or is a replay.
     #[error(
-        "This sign-in was not begun in this browser, took too long, or is over already. Begin it again; it needs cookies."
+        "This sign-in was not started in this browser, took too long, or has already ended. Sign in again with cookies enabled."
     )]
     NotBegun,
-    /// The provider has said no.
-    #[error("Your organisation's sign-in has not let you through. It says: {0}.")]
+    /// The provider denied the request.
+    #[error("Your organisation's sign-in has denied access. Its reason: {0}.")]
     Declined(String),
-    /// The ID token does not hold.
+    /// The ID token is invalid.
     #[error("The token from your organisation's sign-in cannot be accepted: {0}.")]
     Token(&'static str),
-    /// It is for another client.
+    /// The token is for another client.
     #[error(
         "The token from your organisation's sign-in is for another application than this site."
     )]
     Audience,
-    /// It is not valid at this time.
+    /// The token is not valid at the current time.
     #[error(
         "The token from your organisation's sign-in is not valid now: by this site's clock it was made {minutes} \
          minutes in the {side}. One of the two clocks is probably wrong."
     )]
     Clock {
-        /// How far its making lies from now.
+        /// Difference between the issue time and now.
         minutes: u64,
         /// "past" or "future".
         side: &'static str,
@@ -58,23 +58,23 @@ pub enum Refusal {
         /// The values that the settings accept.
         accepted: String,
     },
-    /// The token has no groups, in the claim of this name.
+    /// The named claim contains no groups.
     #[error(
         "Your organisation's sign-in names no groups of yours (in the claim \"{0}\"), so you have no role at this site."
     )]
     NoGroups(String),
-    /// The provider has left the groups out, or they are more than are kept.
+    /// The provider omitted the groups, or their number exceeds the limit.
     #[error(
         "You are in more groups than a token can list. Your organisation's sign-in has to name only those that matter here."
     )]
     TooManyGroups,
-    /// The provider knows them, and the site's own rules keep them out; with the site's sentence.
+    /// The user is authenticated, but the site's rules deny access. Contains the site's message.
     #[error("{0}")]
     NotAdmitted(String),
 }
 
 impl Refusal {
-    /// The same with what strangers are not told.
+    /// Returns the message for operators, with details that are hidden from unauthenticated users.
     pub fn for_operators(&self) -> String {
         match self {
             Self::Away(why) => format!("the provider cannot be reached: {why}"),
@@ -84,7 +84,7 @@ impl Refusal {
         }
     }
 
-    /// The status of the page that shows it.
+    /// Returns the HTTP status of the error page.
     pub fn status(&self) -> http::StatusCode {
         match self {
             Self::Away(_) | Self::Here(_) => http::StatusCode::SERVICE_UNAVAILABLE,
@@ -93,13 +93,13 @@ impl Refusal {
         }
     }
 
-    /// The provider and the settings differ in this.
+    /// Creates an error for a mismatch between the provider and the settings.
     pub(super) fn unfit(why: impl std::fmt::Display) -> Self {
         Self::Unfit(one_line(why.to_string()))
     }
 }
 
-/// A text of the provider's, shortened to one printable line.
+/// Shortens text from the provider to one printable line.
 pub(super) fn one_line(text: impl AsRef<str>) -> String {
     printable(text.as_ref()).chars().take(MAX_CHARS).collect()
 }

@@ -1,5 +1,5 @@
-//! A random text that one browser or one command has, and what follows from it. None of that leads back to it, so
-//! the store, addresses and forms may have what they need.
+//! A random secret held by one browser or command, and the values derived from it. The derivations are one-way, so the
+//! derived values may appear in the store, URLs and forms.
 
 use std::fmt;
 
@@ -8,51 +8,51 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use zeroize::Zeroizing;
 
-/// The text.
+/// A secret string that is zeroed on drop.
 pub struct Secret(Zeroizing<String>);
 
 impl Secret {
-    /// 256 random bits, in hexadecimal.
+    /// Generates 256 random bits, in hexadecimal.
     ///
     /// # Errors
-    /// If there is no randomness.
+    /// If the random number generator fails.
     pub fn draw() -> Result<Self, String> {
         let mut bytes = Zeroizing::new([0; 32]);
-        aws_lc_rs::rand::fill(bytes.as_mut_slice()).map_err(|_| "there is no randomness")?;
+        aws_lc_rs::rand::fill(bytes.as_mut_slice()).map_err(|_| "the random number generator failed")?;
         Ok(Self::of(hex::encode(bytes.as_slice())))
     }
 
-    /// As somebody shows it.
+    /// Wraps an existing secret, such as one presented by a client.
     pub fn of(text: impl Into<String>) -> Self {
         Self(Zeroizing::new(text.into()))
     }
 
-    /// For whoever is to have it.
+    /// Returns the plain text, for its intended recipient.
     pub fn reveal(&self) -> &str {
         &self.0
     }
 
-    /// A hash of it, another one for each purpose.
+    /// Hashes the secret, domain-separated by `purpose`.
     pub fn hash(&self, purpose: &str) -> [u8; 32] {
         tributary_secagg::hash("tributary/sign-in/v1", &[purpose.as_bytes(), self.0.as_bytes()]).0
     }
 
-    /// Ties the provider's answer to the browser that began.
+    /// Derives the `state` parameter, which binds the provider's response to the browser that started the sign-in.
     pub(super) fn state(&self) -> String {
         hex::encode(self.hash("state"))
     }
 
-    /// Whether an answer of the provider is for this browser.
+    /// Whether a callback's `state` belongs to this browser.
     pub fn has_state(&self, state: &str) -> bool {
         constant_time::verify_slices_are_equal(self.state().as_bytes(), state.as_bytes()).is_ok()
     }
 
-    /// Ties the ID token to it.
+    /// Derives the nonce, which binds the ID token to this browser.
     pub(super) fn nonce(&self) -> String {
         hex::encode(self.hash("nonce"))
     }
 
-    /// Ties the code to it (RFC 7636).
+    /// Derives the PKCE verifier, which binds the authorization code to this browser (RFC 7636).
     pub(super) fn verifier(&self) -> Zeroizing<String> {
         Zeroizing::new(hex::encode(self.hash("verifier")))
     }

@@ -1,4 +1,4 @@
-//! How a site reaches its provider, and how settings name a person there.
+//! Settings for the OpenID Connect provider, and the syntax that identifies a user in settings.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,11 +18,12 @@ const PROMPTS: [&str; 3] = ["login", "select_account", "consent"];
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProviderSettings {
-    /// The provider, exactly as its tokens name it.
+    /// The provider's issuer URL, exactly as it appears in tokens.
     pub issuer: String,
     /// The client ID of this site there. Its redirect URI is the site's address with `/sign-in/back`.
     pub client: String,
-    /// File with the client secret, for the service's user alone; read at each sign-in. A public client has none.
+    /// File with the client secret, readable only by the service's user; read at each sign-in. A public client has
+    /// none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
     /// File with the client's private key, in place of a secret (`private_key_jwt`): PEM, RSA, P-256 or P-384.
@@ -31,7 +32,7 @@ pub struct ProviderSettings {
     /// The `kid` under which the provider knows that key, if it has several.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_id: Option<String>,
-    /// Authorities that are trusted for the provider beside the system's, PEM.
+    /// PEM file with certificate authorities to trust for the provider, in addition to the system's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
     /// Scopes to ask for besides `openid`.
@@ -44,8 +45,8 @@ pub struct ProviderSettings {
     /// Claims that the ID token has to have, each with the accepted values, as in `{ amr = ["mfa"] }`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub required_claims: BTreeMap<String, Vec<String>>,
-    /// The `prompt` of every sign-in: `login`, `select_account` or `consent`. Left out: `login` after a sign-out in the same
-    /// browser, and none otherwise.
+    /// The `prompt` of every sign-in: `login`, `select_account` or `consent`. Default: `login` after a sign-out in the
+    /// same browser, and none otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
     /// Whether the provider's UserInfo endpoint is asked if the ID token lacks a claim that is needed.
@@ -65,7 +66,7 @@ pub struct ProviderSettings {
     pub needs_email: bool,
 }
 
-/// What the provider is told when a person signs out (OpenID Connect RP-Initiated Logout).
+/// The parameters sent to the provider when a user signs out (OpenID Connect RP-Initiated Logout).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum SignOutMethod {
@@ -157,7 +158,7 @@ impl ProviderSettings {
             return Err(format!("sign_in.prompt: one of {}", PROMPTS.join(", ")));
         }
         if self.client_key_file.is_some() && self.client_secret_file.is_some() {
-            return Err("sign_in: either client_secret_file or client_key_file".into());
+            return Err("sign_in: set either client_secret_file or client_key_file".into());
         }
         if self.client_key_id.is_some() && self.client_key_file.is_none() {
             return Err("sign_in.client_key_id: needs client_key_file".into());

@@ -1,5 +1,5 @@
-//! The certificate that web pages show. It comes from wherever browsers trust, and is read again when its files
-//! change, since whoever renews it tells nobody.
+//! The web server's TLS certificate, issued by an authority that browsers trust. It is reloaded when its files change,
+//! because renewal does not notify the daemon.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -16,16 +16,17 @@ use zeroize::Zeroizing;
 
 use crate::https::certificates;
 
-/// How often the files are looked at, at most.
+/// Minimum interval between checks for changed files.
 const LOOK: Duration = Duration::from_secs(10);
 
 /// TLS settings of a listener for web pages.
 pub type Tls = Arc<ServerConfig>;
 
-/// TLS 1.3, or 1.2 for older browsers, with the certificate (the leaf first) and the key in these PEM files.
+/// Builds a configuration for TLS 1.3 and, for older browsers, 1.2 from PEM files with the certificate chain (leaf
+/// first) and the key.
 ///
 /// # Errors
-/// Which file cannot be used, and why.
+/// If either file is unreadable or invalid.
 pub fn tls_of(certificate: &Path, key: &Path) -> Result<Tls, String> {
     let shown = Shown::load(certificate.to_owned(), key.to_owned())?;
     let builder = ServerConfig::builder_with_provider(tls::provider())
@@ -36,7 +37,7 @@ pub fn tls_of(certificate: &Path, key: &Path) -> Result<Tls, String> {
     Ok(Arc::new(config))
 }
 
-/// What is shown now, and the files that it comes from.
+/// The current certificate and the files from which it is loaded.
 struct Shown {
     certificate: PathBuf,
     key: PathBuf,
@@ -49,7 +50,7 @@ struct Newest {
     looked: Instant,
 }
 
-/// When both files were written last.
+/// Modification times of the certificate file and the key file.
 type Written = [Option<SystemTime>; 2];
 
 impl Shown {
@@ -60,7 +61,7 @@ impl Shown {
         Ok(Self { certificate, key, newest })
     }
 
-    /// The newest pair that can be used: in the middle of a change the old one goes on.
+    /// Returns the newest valid certificate and key. The old pair stays in use while the files are being replaced.
     fn newest(&self, now: Instant) -> Arc<CertifiedKey> {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         if now.saturating_duration_since(newest.looked) < LOOK {
@@ -75,7 +76,7 @@ impl Shown {
                     (newest.pair, newest.written) = (Arc::new(pair), written);
                 }
                 Err(problem) => {
-                    tracing::warn!(problem, "web pages go on with the old certificate");
+                    tracing::warn!(problem, "web pages keep the old certificate");
                 }
             }
         }
@@ -101,7 +102,7 @@ fn written(certificate: &Path, key: &Path) -> Written {
 
 fn pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
     let chain = certificates(certificate)?;
-    // Whoever renews certificates sets who may read the key: often a group.
+    // Do not check the key's permissions: the renewal tool sets them, and often allows a group to read it.
     let pem = Zeroizing::new(tributary_files::read_text(key).map_err(|error| error.to_string())?);
     let private = private_key(&pem)
         .map_err(|_| format!("{}: no readable private key in the PEM text", key.display()))?;
@@ -116,7 +117,7 @@ fn pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
 pub(super) mod tests {
     use super::*;
 
-    /// Writes a certificate that vouches for itself, and its key, as if it were this second.
+    /// Writes a self-signed certificate and its key, with `second` as their modification time.
     pub(in crate::web) fn write(folder: &Path, second: u64) -> (PathBuf, PathBuf) {
         let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let paths = (folder.join("portal.pem"), folder.join("portal.key"));

@@ -1,7 +1,7 @@
-//! Web pages over HTTP/1.1, with or without TLS: the listener with its limits, and the headers of every answer.
+//! The HTTP/1.1 server for web pages, with optional TLS, resource limits and security headers.
 //!
-//! A listener of its own, never the federation's port. Must not know: what the pages say, and who may see them. Whoever
-//! stalls, sends too much or comes in crowds loses a connection and nothing else.
+//! It never shares the federation's port, and is independent of page content and access control. A client that stalls
+//! or exceeds a size or connection limit loses only its connection.
 
 mod certificate;
 mod cookie;
@@ -41,29 +41,29 @@ pub use self::page_content::PageContent;
 pub use self::sessions::{Session, Sessions, stay, to_first_page};
 pub use self::site::check_site;
 
-/// Connections at the same time; further ones wait in the operating system's queue.
+/// Maximum number of concurrent connections. Further ones wait in the listen backlog.
 const CONNECTIONS: usize = 128;
-/// Connections of one address at the same time. A proxy on this machine may have all of them.
+/// Maximum number of concurrent connections per address. A proxy on the loopback address is exempt.
 const CONNECTIONS_PER_ADDRESS: usize = 32;
-/// The handshake has to be over by then.
+/// Time limit for the TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// A request line and its headers have to be here by then.
+/// Time limit for receiving the request line and headers.
 const HEADERS: Duration = Duration::from_secs(10);
-/// An answer has to begin by then, the rest of the request included.
+/// Time limit for reading the request body and starting the response.
 const ANSWER: Duration = Duration::from_secs(60);
-/// Whoever takes nothing of an answer for so long is cut off.
+/// Time after which a client that reads none of the response is disconnected.
 const STALL: Duration = Duration::from_secs(30);
-/// A connection is cut off after this time, whatever it does: a large file may take long.
+/// Time after which any connection is closed. It allows for large downloads.
 const LIFETIME: Duration = Duration::from_secs(3600);
-/// Bytes of a request line with its headers. What is typed into a long form may be in an address, where each character
-/// of most writings takes nine bytes.
+/// Maximum size of the request line and headers, in bytes. A URL may contain a long form's input, in which a
+/// percent-encoded character of most scripts takes nine bytes.
 const HEADER_BYTES: usize = 48 * 1024;
-/// Bytes of what a form sends.
+/// Maximum size of a form body, in bytes.
 const BODY_BYTES: usize = 64 * 1024;
-/// How long to wait when the operating system has no more file handles for us.
+/// Delay after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Nothing runs and nothing is loaded but our own style and images; no other page holds ours in a frame.
+/// The content security policy: no scripts, no framing, and only same-origin styles and images.
 const POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; \
                       frame-ancestors 'none'; base-uri 'none'";
 
@@ -71,19 +71,19 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self'; form
 const POLICY_WITH_SCRIPTS: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                                    form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
-/// Among the extensions of an answer, lets that page run the script files of its site.
+/// A response extension that allows the page to run same-origin script files.
 #[derive(Debug, Clone, Copy)]
 pub struct AllowScripts;
 
-/// Serves pages until the task is dropped. Every answer gets the headers that keep browsers strict; it is kept by
-/// nobody unless it says so itself.
+/// Serves pages until the task is dropped. Every response gets security headers, and is not cached unless it sets
+/// `Cache-Control` itself.
 pub async fn serve(listener: TcpListener, tls: Option<Tls>, pages: Router) -> Infallible {
     let pages = pages.layer(DefaultBodyLimit::max(BODY_BYTES));
     let acceptor = tls.map(TlsAcceptor::from);
     let places = Arc::new(Semaphore::new(CONNECTIONS));
     let addresses = ConnectionSlots::<IpAddr>::default();
     loop {
-        // A closed semaphore cannot be: nobody closes it.
+        // The semaphore is never closed.
         let Ok(place) = places.clone().acquire_owned().await else { continue };
         let (stream, remote) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -99,7 +99,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Tls>, pages: Router) -> In
             let connection = async move {
                 let stream = Stalling::new(stream, STALL);
                 let Some(acceptor) = acceptor else { return answer_all(stream, pages).await };
-                // Whoever speaks something else than TLS gets no answer.
+                // A client that does not speak TLS gets no response.
                 let handshake = tokio::time::timeout(HANDSHAKE, acceptor.accept(stream));
                 if let Ok(Ok(stream)) = handshake.await {
                     answer_all(stream, pages).await;
@@ -111,16 +111,16 @@ pub async fn serve(listener: TcpListener, tls: Option<Tls>, pages: Router) -> In
     }
 }
 
-/// Connections that an address may have at the same time.
+/// Returns the maximum number of concurrent connections from `address`.
 fn places_of(address: IpAddr) -> usize {
-    // A listener for both kinds of addresses sees 127.0.0.1 as ::ffff:127.0.0.1.
+    // A dual-stack listener sees 127.0.0.1 as ::ffff:127.0.0.1.
     match address.to_canonical().is_loopback() {
         true => CONNECTIONS,
         false => CONNECTIONS_PER_ADDRESS,
     }
 }
 
-/// A page as an answer. With `reload` the browser asks for it again after so many seconds.
+/// Builds an HTML response. With `reload`, the browser refreshes the page after that many seconds.
 pub fn page(status: StatusCode, html: String, reload: Option<u32>) -> Response {
     let mut response = (status, axum::response::Html(html)).into_response();
     if let Some(seconds) = reload {
@@ -129,7 +129,7 @@ pub fn page(status: StatusCode, html: String, reload: Option<u32>) -> Response {
     response
 }
 
-/// The style of a site as an answer. It may be kept for a while: it changes with the program alone.
+/// Builds a stylesheet response. It is cacheable because it changes only with the program.
 pub fn style(text: &'static str) -> Response {
     let headers = [(CONTENT_TYPE, "text/css; charset=utf-8"), (CACHE_CONTROL, "max-age=3600")];
     (headers, text).into_response()
@@ -143,7 +143,7 @@ async fn answer_all(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(HEADERS);
     server.keep_alive(false).max_buf_size(HEADER_BYTES);
-    // Whoever breaks off has only itself to blame.
+    // A client that disconnects affects only its own request.
     let _ = server.serve_connection(TokioIo::new(stream), answers).await;
 }
 
@@ -156,7 +156,7 @@ async fn answer(request: Request, pages: Router) -> Response {
             response
         };
         let too_long = |_| {
-            let text = "this takes too long: try again later\n";
+            let text = "the request took too long: try again later\n";
             (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
         };
         tokio::time::timeout(ANSWER, answered).await.unwrap_or_else(too_long)
@@ -174,8 +174,8 @@ async fn answer(request: Request, pages: Router) -> Response {
     response
 }
 
-/// Browsers say where a request comes from. What changes something is taken from our own pages alone, whatever it
-/// carries.
+/// Whether `Sec-Fetch-Site` marks a state-changing request as cross-origin. Such requests are rejected regardless of
+/// their credentials.
 fn is_sent_by_another_site(method: &Method, headers: &HeaderMap) -> bool {
     let from = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
     !matches!(*method, Method::GET | Method::HEAD)

@@ -1,25 +1,25 @@
-//! What a page says, before its site puts the frame around it that is the same for all pages.
+//! The content of a page, before the site wraps it in the shared layout.
 //!
-//! Must not know: how HTML is made. `M` is HTML by its type, so that no text becomes it by mistake.
+//! This module is independent of the HTML library. `M` is a markup type, so plain text cannot become HTML by mistake.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 
-/// What stands in the frame. As an answer it is in the extensions, where the site takes it out again.
+/// The content of one page. It travels in the response's extensions, from which the site's layout takes it.
 #[derive(Debug, Clone)]
 pub struct PageContent<M> {
-    /// The answer's status.
+    /// The HTTP status.
     pub status: StatusCode,
-    /// What it is about.
+    /// The page title.
     pub title: String,
-    /// What it says. Its headings begin with the second level.
+    /// The main content. Its headings start at level 2.
     pub main: M,
-    /// Seconds after which the page is read again.
+    /// Seconds after which the browser reloads the page.
     pub reload: Option<u32>,
 }
 
 impl<M> PageContent<M> {
-    /// A page.
+    /// Creates a page with status 200 and no automatic reload.
     pub fn new(title: impl Into<String>, main: M) -> Self {
         Self { status: StatusCode::OK, title: title.into(), main, reload: None }
     }

@@ -1,6 +1,6 @@
-//! Who is signed in at web pages: sessions in memory, each found by a cookie that holds its secret.
+//! In-memory web sessions, each identified by a secret in a cookie.
 //!
-//! Must not know: how somebody proved who they are, and what they may see.
+//! Authentication and authorisation are the caller's responsibility.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,7 +17,7 @@ use serde::Deserialize;
 use super::BODY_BYTES;
 use super::cookie::Cookie;
 
-/// Sessions at the same time. One more ends the oldest.
+/// Maximum number of sessions. A new session beyond it evicts the oldest.
 const MOST: usize = 1000;
 /// How long a session lasts.
 const LIFETIME: Duration = Duration::from_secs(8 * 3600);
@@ -25,7 +25,7 @@ const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 /// The sessions of a site.
 pub struct Sessions<T> {
     cookie: Cookie,
-    /// By the hash of the secret: how long a look takes says nothing about a secret that is there.
+    /// Keyed by the hash of the secret, so that lookup timing reveals nothing about stored secrets.
     all: Mutex<BTreeMap<[u8; 32], Kept<T>>>,
 }
 
@@ -34,56 +34,56 @@ struct Kept<T> {
     ends: Instant,
 }
 
-/// Somebody who is signed in.
+/// The session of a signed-in user.
 #[derive(Clone)]
 pub struct Session<T> {
-    /// Who.
+    /// The signed-in user.
     pub who: T,
-    /// What forms carry in the hidden field `token`: another site does not know it.
+    /// The CSRF token that forms carry in the hidden field `token`.
     pub form_token: String,
 }
 
-/// Where people are once they are in, or out.
+/// Redirects to the home page, as after signing in or out.
 pub fn to_first_page() -> Response {
     Redirect::to("/").into_response()
 }
 
-/// The answer to whoever opens the address of the form that signs out: there is nothing to see.
+/// Handles a GET request for the sign-out form's URL by redirecting to the home page.
 pub async fn stay() -> Response {
     to_first_page()
 }
 
-/// The one field that every form has.
+/// The CSRF field that every form contains.
 #[derive(Deserialize)]
 struct Signed {
     token: String,
 }
 
 impl<T: Clone + Send> Sessions<T> {
-    /// Without any session yet. `is_secure`: browsers reach the pages by TLS alone, if only up to a proxy. Sites on one
-    /// machine need cookies of different names: browsers do not tell ports apart.
+    /// Creates an empty session store. `is_secure` means that browsers connect only over TLS, which may end at a proxy.
+    /// Sites on one host need different cookie names, because cookies are not scoped by port.
     pub fn new(cookie: &str, is_secure: bool) -> Self {
         Self { cookie: Cookie::new(cookie, "Strict", is_secure), all: Mutex::default() }
     }
 
-    /// Whose request this is, by its headers.
+    /// Returns the session that a request's cookie identifies.
     pub fn find(&self, headers: &HeaderMap) -> Option<Session<T>> {
         self.find_at(headers, Instant::now())
     }
 
-    /// Signs somebody in, in the place of whoever sends these headers, and leads them to the first page.
+    /// Starts a session in place of the request's current one, and redirects to the home page.
     ///
     /// # Errors
-    /// If there is no randomness.
+    /// If the random number generator fails.
     pub fn enter(&self, headers: &HeaderMap, who: T) -> Result<Response, String> {
         self.close(headers);
         self.open_at(who, Instant::now())
     }
 
-    /// As [`Self::enter`], with a page of the caller's in the place of the redirection.
+    /// Like [`Self::enter`], but responds with `page` instead of a redirect.
     ///
     /// # Errors
-    /// If there is no randomness.
+    /// If the random number generator fails.
     pub fn enter_with(
         &self,
         headers: &HeaderMap,
@@ -99,7 +99,7 @@ impl<T: Clone + Send> Sessions<T> {
         self.lock().retain(|_, kept| !is_meant(&kept.session.who));
     }
 
-    /// Signs out whoever sends these headers, and leads them to the first page.
+    /// Ends the request's session and redirects to the home page.
     pub fn leave(&self, headers: &HeaderMap) -> Response {
         self.close(headers);
         self.cookie.forget(to_first_page())
@@ -135,7 +135,7 @@ impl<T: Clone + Send> Sessions<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], Kept<T>>> {
-        // A panic elsewhere says nothing about who is signed in.
+        // A panic in another thread does not invalidate the sessions.
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -146,16 +146,16 @@ impl<T> Session<T> {
         constant_time::verify_slices_are_equal(self.form_token.as_bytes(), token.as_bytes()).is_ok()
     }
 
-    /// Lets a form through, as it came, if it carries this session's token.
+    /// Returns the request unchanged if its form carries this session's CSRF token.
     ///
     /// # Errors
-    /// `403` for a form without it or of another kind, `413` for one that is too long.
+    /// `403` if the token or content type is wrong, and `413` if the body is too large.
     pub async fn check(&self, form: Request) -> Result<Request, StatusCode> {
         self.check_up_to(BODY_BYTES, form).await
     }
 
-    /// As [`Self::check`], for a site with forms of so many bytes. Its router needs a `DefaultBodyLimit` of as many
-    /// around everything else.
+    /// Like [`Self::check`], for forms of up to `max_bytes`. The router's outermost layer must be a `DefaultBodyLimit`
+    /// of the same size.
     ///
     /// # Errors
     /// As [`Self::check`].
@@ -172,7 +172,7 @@ impl<T> Session<T> {
 
 fn random() -> Result<String, String> {
     let mut bytes = [0; 32];
-    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| "there is no randomness".to_owned())?;
+    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| "the random number generator failed".to_owned())?;
     Ok(hex::encode(bytes))
 }
 
@@ -193,7 +193,7 @@ mod tests {
         answer.headers()[SET_COOKIE].to_str().unwrap()
     }
 
-    /// Headers as a browser sends them that has got this one.
+    /// Returns the headers that a browser sends after receiving this response.
     fn with_cookie(answer: &Response) -> HeaderMap {
         let cookie = set(answer).split(';').next().unwrap();
         let line = format!("other=1; {cookie}; last=2");

@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 
-/// Longest address that links may begin with, characters.
+/// Maximum length of the site's base URL, in characters.
 const MAX_ADDRESS_CHARS: usize = 256;
 
-/// Names of this machine alone, where nobody listens in.
+/// Loopback host names, for which plain HTTP is allowed.
 const THIS_MACHINE: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
-/// Checks where a site listens and what its links begin with. `tls_files` says whether a certificate and a key are named.
+/// Validates a site's listen address and base URL. `tls_files` indicates whether a certificate and a key are
+/// configured.
 ///
 /// # Errors
 /// The first mistake, beginning with the name of its setting.
@@ -34,7 +35,7 @@ pub fn check_site(
     }
 }
 
-/// Whether links can begin with it: scheme, host and perhaps a port.
+/// Validates a base URL: a scheme, a host and an optional port.
 fn check_address(address: &str) -> Result<(), String> {
     let of_host = |byte: u8| byte.is_ascii_alphanumeric() || b".:-[]".contains(&byte);
     let is_host = |text: &str| !text.is_empty() && text.bytes().all(of_host);
@@ -48,7 +49,7 @@ fn check_address(address: &str) -> Result<(), String> {
         (Some(host), _) if is_host(host) => Ok(()),
         (_, Some(host)) if is_host(host) && is_here(host) => Ok(()),
         (_, Some(host)) if is_host(host) => {
-            Err("https, since whoever listens in on http could sign in, too".into())
+            Err("https, since an eavesdropper on http could also sign in".into())
         }
         _ => Err(whole.into()),
     }

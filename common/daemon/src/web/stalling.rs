@@ -1,5 +1,4 @@
-//! A stream that ends when the other side takes nothing for a while: a browser that stopped reading must not keep its
-//! place.
+//! A stream with a write timeout, so that a browser that stops reading does not keep its connection slot.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,11 +8,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// Reads as the stream below does, and waits only so long for it to take more.
+/// Wraps a stream and fails writes that stay blocked for too long. Reads pass through unchanged.
 pub(super) struct Stalling<IO> {
     stream: IO,
     longest: Duration,
-    /// Runs while the other side takes nothing.
+    /// The timer that runs while a write is blocked.
     alarm: Option<Pin<Box<Sleep>>>,
 }
 

@@ -1,4 +1,4 @@
-//! The listener with pages that say little.
+//! Tests of the web server with minimal pages.
 
 use std::net::SocketAddr;
 
@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 
-/// Pages on a port of this machine.
+/// Starts the server on a loopback port.
 async fn start(tls: Option<Arc<rustls::ServerConfig>>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

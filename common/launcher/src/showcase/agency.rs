@@ -1,4 +1,4 @@
-//! What the agencies of the small federation say about their tables, and what they allow.
+//! The dataset cards and policies of the demo federation's agencies.
 
 use std::path::Path;
 
@@ -6,15 +6,15 @@ use anyhow::{Result, ensure};
 
 use crate::Node;
 
-/// What `ua` says. The others say the same with their own names.
+/// The dataset card of `ua`. The other agencies use it with their own names.
 const CARD: &str = include_str!("../../../../simulations/scenarios/demo/portal/card.toml");
 
 /// The agency that excludes commercial use.
 const NOT_COMMERCIAL: &str = "b6";
 
-/// What becomes of the example policy. Small jobs and questions pass by themselves, also where a card has terms, since
-/// whoever clicks through has not asked for access yet. Studies, and jobs that name agencies, wait for the data
-/// steward.
+/// Edits to the example policy. Small jobs and queries are approved automatically, even if a card has terms of use,
+/// because the demo's user has not requested access yet. Studies, and jobs that name agencies, need the data steward's
+/// approval.
 const POLICY: [(&str, &str); 4] = [
     ("min_survivors = 5", "min_survivors = 4"),
     (
@@ -30,7 +30,7 @@ const POLICY: [(&str, &str); 4] = [
     ),
 ];
 
-/// Gives an enrolled node a policy, its table, a card and a data steward.
+/// Sets up an enrolled node's policy, table, dataset card and data steward.
 pub fn set_up(node: &Node, data: &Path) -> Result<()> {
     let table = data.join(node.agency()).join("train.csv");
     ensure!(
@@ -42,7 +42,7 @@ pub fn set_up(node: &Node, data: &Path) -> Result<()> {
     node.write_policy(&POLICY)?;
     node.add_dataset("flights", &table, &[])?;
     node.publish_card("flights", &card(node.agency()))?;
-    // The one whom the example policy names.
+    // The steward named in the example policy.
     node.add_steward("data-steward")
 }
 

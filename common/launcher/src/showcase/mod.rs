@@ -1,8 +1,8 @@
-//! A small federation to click through: five agencies with cards, an answered question, a model, and a study about which
-//! one data steward has yet to decide. The demos end in it, and the web pages are tested on it.
+//! A small interactive demo federation: five agencies with dataset cards, an answered query, a model, and a study that
+//! awaits one data steward's decision. The demos finish with it, and the web pages are tested against it.
 //!
-//! What the agencies say and allow is in `agency.rs`, what a person is told in `visit.rs`; the job and other texts are in
-//! `simulations/scenarios/demo/portal`.
+//! `agency.rs` defines the cards and policies, and `visit.rs` the interactive session. The job and other input files
+//! are in `simulations/scenarios/demo/portal`.
 
 mod agency;
 mod visit;
@@ -18,43 +18,43 @@ use crate::{Federation, Node, Person, Process, interrupt};
 
 pub use visit::visit;
 
-/// The agencies: those with the largest tables, as they are named in the job.
+/// The five agencies with the largest tables, named as in the job file.
 pub const AGENCIES: [&str; 5] = ["ua", "b6", "ev", "dl", "aa"];
 
-/// Where a study waits for a data steward, whose desk is open.
+/// The agency at which the study awaits a decision, and whose desk is running.
 pub const UNDECIDED: &str = "b6";
 
 const JOB: &str = include_str!("../../../../simulations/scenarios/demo/portal/delays.toml");
 const STUDY: &str = include_str!("../../../../simulations/scenarios/demo/portal/study.toml");
 
-/// What has been asked already.
+/// The query that is answered during setup.
 const QUESTION: &str = "SELECT origin, AVG(late), COUNT(*) FROM flights GROUP BY origin";
 
-/// How long agencies may take until the aggregator knows what they have, and until they have heard of a study.
+/// Time limit for dataset cards to reach the aggregator, and for requests to reach the nodes.
 const SOON: Duration = Duration::from_secs(120);
 
 /// The federation. Dropping it kills every process and leaves the files.
 #[derive(Debug)]
 pub struct Showcase {
-    /// Its processes.
+    /// The federation's processes.
     pub federation: Federation,
-    /// The researcher `ada`, who has asked for everything that there is.
+    /// The researcher `ada`, who submitted the query, the job and the study.
     pub ada: Person,
     /// The training job, which may still run.
     pub job: String,
     /// Hash of the study.
     pub study: String,
-    /// The link that opens the desk of [`UNDECIDED`], once.
+    /// The one-time sign-in link for the desk of [`UNDECIDED`].
     pub desk: String,
     _desk: Process,
 }
 
 impl Showcase {
-    /// Starts it in the folder `root`, which is emptied. `programs` has `aggregator` and `agency-node`, and `data` a table
-    /// `AGENCY/train.csv` for each agency.
+    /// Empties `root` and starts the federation in it. `programs` contains `aggregator` and `agency-node`, and `data`
+    /// contains `AGENCY/train.csv` for each agency.
     ///
     /// # Errors
-    /// What cannot be started, with the end of its log.
+    /// If a process cannot be started. The error includes the end of its log.
     pub fn begin(programs: &Path, data: &Path, root: &Path) -> Result<Self> {
         let root = emptied(root)?;
         let pages = format!("[portal]\nlisten = \"{}\"\n\n[capacity]", free_address()?);
@@ -65,10 +65,10 @@ impl Showcase {
         let ada = Person::join(&federation.aggregator, "researcher", "ada", &root)?;
         wait_for_cards(&mut federation)?;
 
-        // Answered before the job runs, it waits for none of its rounds.
+        // Run the query before the job, so that it does not wait for training rounds.
         ada.call(&["query", QUESTION])?;
         let job = ada.made(&["job", "submit", &written(&root, "job.toml", JOB)?])?;
-        // Its model's documents name the agencies, which no policy lets pass by itself.
+        // The model's documents name the agencies, which no policy approves automatically.
         let hash = wait_for_hash(&federation, &job)?;
         for node in &federation.nodes {
             wait_for_request(node, &hash)?;
@@ -87,17 +87,17 @@ impl Showcase {
         Ok(Self { federation, ada, job, study, desk, _desk: process })
     }
 
-    /// A link that signs somebody in at the portal, once and within an hour: `member` is a role and a name, as in
+    /// Creates a one-time portal sign-in link that is valid for an hour. `member` is a role and a name, as in
     /// `auditor/eve`.
     ///
     /// # Errors
-    /// If the aggregator makes none.
+    /// If the aggregator's command fails.
     pub fn link(&self, member: &str) -> Result<String> {
         self.federation.aggregator.made(&["role", "link", member])
     }
 }
 
-/// The folder, new and with its full path, whatever the current one is.
+/// Recreates `root` as an empty directory and returns its absolute path.
 fn emptied(root: &Path) -> Result<PathBuf> {
     let at = || format!("cannot empty {}", root.display());
     if root.exists() {
@@ -112,10 +112,10 @@ fn written(root: &Path, name: &str, text: &str) -> Result<String> {
     Ok(path.to_string_lossy().into_owned())
 }
 
-/// A study is for days to come, whenever somebody looks at it.
+/// Moves the study's end date to next year, so that it has never expired.
 fn until_next_year(study: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    // As long as a year is on average; a day more or less does not matter here.
+    // Divide by the average length of a year. An error of one day does not matter here.
     let year = 1970 + now.as_secs() / 31_556_952;
     study.replace("until = \"2027-", &format!("until = \"{}-", year + 1))
 }
@@ -130,13 +130,13 @@ fn wait_for_cards(federation: &mut Federation) -> Result<()> {
             return Ok(());
         }
         if start.elapsed() > SOON {
-            return Err(federation.failure("does not know what all agencies have"));
+            return Err(federation.failure("has not received all dataset cards"));
         }
         interrupt::sleep(Duration::from_millis(100))?;
     }
 }
 
-/// The hash by which agencies know a job, once it is offered to them.
+/// Waits until a job is offered to the agencies, and returns its manifest hash.
 fn wait_for_hash(federation: &Federation, job: &str) -> Result<String> {
     let start = Instant::now();
     loop {
@@ -153,7 +153,7 @@ fn wait_for_hash(federation: &Federation, job: &str) -> Result<String> {
 fn wait_for_request(node: &Node, hash: &str) -> Result<()> {
     let start = Instant::now();
     while !node.call(&["requests", "list", "--json"])?.contains(hash) {
-        ensure!(start.elapsed() < SOON, "{} has not heard of the request {hash}", node.agency());
+        ensure!(start.elapsed() < SOON, "{} has not received the request {hash}", node.agency());
         interrupt::sleep(Duration::from_millis(100))?;
     }
     Ok(())

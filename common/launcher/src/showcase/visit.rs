@@ -1,4 +1,4 @@
-//! The small federation as a person visits it: what they are told, until they press Ctrl-C.
+//! Runs the demo federation interactively until the user presses Ctrl-C.
 
 use std::fs;
 use std::path::Path;
@@ -9,9 +9,9 @@ use anyhow::{Context, Result};
 use super::{Showcase, UNDECIDED};
 use crate::interrupt::{self, Interrupted};
 
-/// Starts it, prints the links that lead in, opens the researcher's pages in the browser, and keeps it running until the
-/// person asks to stop. Nothing is left then. Arguments are those of [`Showcase::begin`]; the handler for Ctrl-C has to be
-/// installed.
+/// Starts the demo federation, prints the sign-in links and opens the researcher's portal in a browser. On an
+/// interrupt, stops the processes and removes their files. The arguments are those of [`Showcase::begin`]. The Ctrl-C
+/// handler must be installed.
 ///
 /// # Errors
 /// If it cannot be started, or a process ends by itself. Its logs are kept then.
@@ -31,7 +31,7 @@ pub fn visit(programs: &Path, data: &Path, root: &Path) -> Result<()> {
 
 impl Showcase {
     fn stay(mut self) -> Result<()> {
-        println!("\n  It runs. Each of these links signs in once, within an hour:\n");
+        println!("\n  The federation is running. Each of these links signs in once, within an hour:\n");
         let people = [
             ("researcher", "researcher/ada"),
             ("operator", "operator/bob"),
@@ -42,10 +42,10 @@ impl Showcase {
         }
         println!("  {:13} {}", "data steward", self.desk);
         println!(
-            "\n  The data steward is that of {UNDECIDED}, who has yet to decide about a study. A browser is one person at a time:\n  \
-             a private window is another one.\n\n  Ctrl-C ends it and removes its files."
+            "\n  The data steward belongs to {UNDECIDED} and has yet to decide about a study. A browser signs in one \
+             user at a time:\n  use a private window for a second user.\n\n  Ctrl-C ends it and removes its files."
         );
-        // Without a browser there are the links.
+        // If no browser opens, the user can still use the printed links.
         self.ada.call(&["portal"])?;
         loop {
             self.federation.expect_running()?;

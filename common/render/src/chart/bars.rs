@@ -1,21 +1,21 @@
-//! Bars below each other, each from one origin, or dots: with a whisker for its interval and its figure at the right edge.
+//! Horizontal bar and dot charts, with whiskers for intervals and values at the right edge.
 
 use super::words::{fitted, ticks, width};
 use super::{COLOURS, Canvas, Chart, LINE, Mark, WIDE, numbered, padded, range};
 use crate::svg::{Scale, Svg};
 
-/// Most bars: whoever wants more reads the table. Dots are all drawn.
+/// Maximum number of bars. Further groups appear only in the table. Dot charts have no limit.
 pub(super) const MOST: usize = 40;
 
-/// Height of a bar, and of the space that it has.
+/// Heights of a bar and of its row.
 const BAR: f64 = 16.0;
 const ROW: f64 = 28.0;
 
-/// Most room for names, where they stand beside their bars, and for figures.
+/// Maximum widths of the names beside the bars, and of the value labels.
 const NAMES: f64 = 290.0;
 const FIGURES: f64 = 170.0;
 
-/// Between a text and what it stands beside.
+/// Space between a label and the adjacent element.
 const GAP: f64 = 12.0;
 
 pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
@@ -25,7 +25,7 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     let widest =
         |text: fn(&Mark) -> &str| marks.iter().map(|mark| width(text(mark))).fold(0.0, f64::max);
     let (names, figures) = (widest(name), widest(|mark| &mark.shown).min(FIGURES));
-    // In a narrow drawing, and where names are long, name and figure stand above their bar.
+    // In a narrow chart, or with long names, the name and value go above the bar.
     let is_beside = canvas.width >= WIDE && names <= NAMES;
     let (left, right) = match is_beside {
         true => (names + GAP, canvas.width - figures - GAP),
@@ -78,12 +78,12 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     }
 }
 
-/// What stands beside a bar: its group stands above where there are series.
+/// Returns a bar's label: its series, in which case the group becomes a heading, or else its group.
 fn name(mark: &Mark) -> &str {
     if mark.series.is_empty() { &mark.group } else { &mark.series }
 }
 
-/// Without an origin it is a dot.
+/// Draws a bar, or a dot if there is no origin.
 fn bar(svg: &mut Svg, (x, origin): (&Scale, Option<f64>), middle: f64, mark: &Mark, colour: usize) {
     let mut between = |class: &str, (low, high): (f64, f64)| {
         let size = ((x.at(high) - x.at(low)).max(1.5), BAR);
@@ -105,7 +105,7 @@ fn bar(svg: &mut Svg, (x, origin): (&Scale, Option<f64>), middle: f64, mark: &Ma
                 svg.line("reach", (x.at(end), middle - 5.0), (x.at(end), middle + 5.0));
             }
         }
-        // An outline: somewhere in here.
+        // Only bounds are known, so draw an outline.
         (None, Some(ends)) => between("bound", ends),
         (None, None) => {}
     }

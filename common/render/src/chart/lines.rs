@@ -1,23 +1,22 @@
-//! Lines along an axis of groups, each in a band for its intervals. Where a group is missing the line breaks: nothing is
-//! drawn that nobody has said.
+//! Line charts with interval bands. A line breaks at a missing group, so that no value is implied there.
 
 use super::words::{fitted, ticks, width};
 use super::{COLOURS, Canvas, Chart, LINE, Mark, Place, WIDE, numbered, padded, range};
 use crate::svg::{Scale, Svg, spread};
 
-/// Most panels below each other, each with as many series as there are colours.
+/// Maximum number of stacked panels. Each holds one series per colour.
 const PANELS: usize = 4;
 
-/// Least distance between points at which each gets a dot.
+/// Minimum spacing at which every point gets a dot.
 const DOTS: f64 = 9.0;
 
-/// Most marks beside the axis that are named.
+/// Maximum number of unplotted marks that are listed below the chart.
 const BESIDE: usize = 3;
 
 /// Length of a line's sample in the legend.
 const SAMPLE: f64 = 26.0;
 
-/// Most room for the name of a level.
+/// Maximum width of a reference line's label.
 const LEVEL: f64 = 280.0;
 
 /// A mark on a line.
@@ -94,7 +93,7 @@ fn legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
     }
 }
 
-/// One panel with its axes. `places` are those of all panels, in order, each with its name.
+/// Draws one panel with its axes. `places` lists the positions and labels of all panels, in order.
 fn plot(
     canvas: &mut Canvas,
     chart: &Chart,
@@ -120,7 +119,7 @@ fn plot(
         own.chunk_by(|a, b| a.place.rank + 1 == b.place.rank).map(move |run| (colour, run))
     });
     let runs: Vec<(usize, &[Point<'_>])> = runs.collect();
-    // No band lies over a line.
+    // Draw the bands first, so that they do not cover any line.
     runs.iter().for_each(|(colour, run)| band(&mut canvas.svg, (&x, &y), *colour, run));
     for (colour, run) in runs {
         let at = |point: &Point<'_>| (x.at(point.place.at), y.at(point.value));
@@ -137,7 +136,7 @@ fn plot(
             }
         }
     }
-    // A wide first name reaches under the lowest number.
+    // Leave a gap, because a wide first label extends under the lowest tick label.
     canvas.top = bottom + 4.0;
     let widest = places.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
     // Names at the edges move inwards, by up to half their width.
@@ -153,7 +152,7 @@ fn plot(
     canvas.axis(named.iter().map(|(at, name)| (x.at(*at), name.as_str())));
 }
 
-/// Dashed lines, in a wide drawing with their names in its right margin. Returns where that begins.
+/// Draws dashed reference lines, labelled in the right margin of a wide chart. Returns the left edge of that margin.
 fn levels(canvas: &mut Canvas, levels: &[Mark], y: &Scale, left: f64) -> f64 {
     let named = levels.iter().filter(|_| canvas.width >= WIDE);
     let names: Vec<String> =
@@ -167,7 +166,7 @@ fn levels(canvas: &mut Canvas, levels: &[Mark], y: &Scale, left: f64) -> f64 {
     right
 }
 
-/// The intervals of neighbours as a band, that of a point alone as a whisker.
+/// Draws the intervals of consecutive points as a band, and that of an isolated point as a whisker.
 fn band(svg: &mut Svg, (x, y): (&Scale, &Scale), colour: usize, run: &[Point<'_>]) {
     if run.iter().all(|point| point.mark.ends().is_none()) {
         return;

@@ -1,7 +1,7 @@
-//! One figure of many groups, drawn with its intervals: as bars, or as lines where the groups lie along an axis.
+//! Charts of one metric by group, with intervals: bars, or lines if the groups lie on an ordered axis.
 //!
-//! A page gets it twice, for wide windows and for narrow ones, and its style shows one: letters keep their size. Knows
-//! plain numbers and anybody's words, not where they come from.
+//! A page contains a wide and a narrow version, and its stylesheet shows one of them, so that text is not scaled.
+//! Labels may be untrusted.
 
 mod bars;
 mod lines;
@@ -14,89 +14,89 @@ use std::collections::BTreeMap;
 use self::words::{clean, fitted, width, wrapped};
 use crate::svg::Svg;
 
-/// Units across a drawing for wide windows, which is also that of a file, and across one for narrow windows.
+/// Chart widths in SVG units: for wide windows and files, and for narrow windows.
 const WIDE: f64 = 880.0;
 const NARROW: f64 = 300.0;
 
-/// Colours that the style sheets have for series.
+/// Number of series colours in the stylesheets.
 const COLOURS: usize = 6;
 
 /// Height of a line of text.
 const LINE: f64 = 19.0;
 
-/// Beyond it the distance between two numbers may be none.
+/// Limit on the magnitude of plotted values, so that their differences cannot overflow.
 const LARGEST: f64 = 1e300;
 
-/// Most marks that a description names one by one.
+/// Maximum number of marks that the accessible description lists individually.
 const NAMED: usize = 12;
 
-/// Style of a file: no variables, which office programs do not know.
+/// The stylesheet of standalone SVG files. It avoids CSS variables, which office programs do not support.
 const PICTURE_STYLE: &str = include_str!("../../picture.css");
 
-/// What is drawn.
+/// The data and options of a chart.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Chart {
-    /// What is shown, and of which groups.
+    /// The title, which names the metric and the grouping.
     pub title: String,
-    /// What the axis of groups is called, where they lie along one.
+    /// The label of the horizontal axis in a line chart.
     pub axis: String,
-    /// The figures, in the order in which they are drawn as bars. Lines are drawn if any has a [`Place`].
+    /// The data points, in the order of their bars. If any has a [`Place`], a line chart is drawn.
     pub marks: Vec<Mark>,
-    /// Figures that lines are compared with, each drawn across all of them.
+    /// Values drawn as horizontal reference lines in a line chart.
     pub levels: Vec<Mark>,
-    /// Whether the axis of groups has round numbers in the place of their names.
+    /// Whether the horizontal axis shows numeric ticks instead of group names.
     pub is_numbered: bool,
-    /// The values that are in sight, if not all. Bars would begin outside, and become dots.
+    /// Restricts the visible value range. Bars then become dots, because their origin may lie outside it.
     pub range: Option<(f64, f64)>,
-    /// Where bars begin.
+    /// The value at which bars start.
     pub origin: f64,
 }
 
-/// The figure of one group.
+/// One group's data point.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Mark {
-    /// What the group is called.
+    /// The group's name.
     pub group: String,
-    /// What else tells it apart: marks of one series have one colour. Empty where there is one series.
+    /// The series, which determines the colour. Empty in a chart with one series.
     pub series: String,
-    /// Where it lies along the axis of groups.
+    /// The position on the horizontal axis of a line chart.
     pub place: Option<Place>,
-    /// The figure; absent where none is given.
+    /// The value, if available.
     pub value: Option<f64>,
-    /// Ends of its interval. Without a value: between which the figure is known to lie.
+    /// The ends of the interval. If `value` is absent, the bounds within which it is known to lie.
     pub within: Option<(f64, f64)>,
-    /// The figure as people read it, or why there is none.
+    /// The formatted value, or the reason that it is absent.
     pub shown: String,
-    /// Its interval as people read it; may be empty.
+    /// The formatted interval. May be empty.
     pub interval: String,
-    /// Whether it has another colour than its series.
+    /// Whether the mark is drawn in the highlight colour.
     pub stands_out: bool,
 }
 
-/// A place along the axis of groups.
+/// A position on the horizontal axis.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Place {
-    /// Groups that can come before it. A line breaks where one is missing.
+    /// The index among all possible groups. A line breaks at a missing index.
     pub rank: usize,
-    /// Where it is, in any unit.
+    /// The coordinate, in any unit.
     pub at: f64,
 }
 
-/// A drawing below whatever stands above it.
+/// An SVG drawing that is laid out from top to bottom.
 struct Canvas {
     svg: Svg,
     width: f64,
-    /// Where the next thing begins.
+    /// The vertical position of the next element.
     top: f64,
 }
 
 impl Chart {
-    /// An empty one.
+    /// Creates an empty chart.
     pub fn new(title: impl Into<String>, axis: &str) -> Self {
         Self { title: title.into(), axis: axis.to_owned(), ..Self::default() }
     }
 
-    /// Adds a line through these marks, each at its place along the axis.
+    /// Adds a line through these marks, each at its position on the axis.
     pub fn line(&mut self, series: &str, points: impl IntoIterator<Item = (f64, Mark)>) {
         let placed = |(rank, (at, mark)): (usize, (f64, Mark))| Mark {
             series: series.to_owned(),
@@ -106,7 +106,7 @@ impl Chart {
         self.marks.extend(points.into_iter().enumerate().map(placed));
     }
 
-    /// For a page; empty if there is nothing to draw. `id` must be unique on the page.
+    /// Renders the chart as HTML, or an empty string if it has no data. `id` must be unique on the page.
     pub fn html(&self, id: &str) -> String {
         if self.is_empty() {
             return String::new();
@@ -121,7 +121,7 @@ impl Chart {
         [("wide", WIDE), ("narrow", NARROW)].map(drawn).concat()
     }
 
-    /// As an SVG file, with its title above and these paragraphs below.
+    /// Renders a standalone SVG file, with the title above the chart and the paragraphs `below` under it.
     pub fn picture(&self, below: &[String]) -> String {
         let mut canvas = Canvas::new(WIDE);
         canvas.say("strong", &self.title);
@@ -145,7 +145,7 @@ impl Chart {
         }
     }
 
-    /// For whoever has it read aloud: a few marks one by one, of many the ends.
+    /// Builds the description for screen readers: every mark if there are few, otherwise the lowest and highest.
     fn description(&self) -> String {
         if self.marks.len() <= NAMED {
             return self.marks.iter().map(Mark::in_words).collect::<Vec<_>>().join("; ") + ".";
@@ -164,30 +164,30 @@ impl Chart {
 }
 
 impl Mark {
-    /// A group's figure, shown with so many decimals.
+    /// Creates a mark whose label has `decimals` decimal places.
     pub fn new(group: impl Into<String>, value: f64, decimals: usize) -> Self {
         let shown = format!("{value:.decimals$}");
         Self { group: group.into(), value: Some(value), shown, ..Self::default() }
     }
 
-    /// The same with an interval, after the words that introduce it.
+    /// Adds an interval whose label starts with `words`.
     #[must_use]
     pub fn within(self, words: &str, (low, high): (f64, f64)) -> Self {
         let interval = format!("{words} {low:.3} to {high:.3}");
         Self { within: Some((low, high)), interval, ..self }
     }
 
-    /// Its value, if that can be drawn.
+    /// Returns the value, if it can be plotted.
     fn number(&self) -> Option<f64> {
         self.value.filter(|value| value.abs() < LARGEST)
     }
 
-    /// Its interval, if that can be drawn.
+    /// Returns the interval, if it can be plotted.
     fn ends(&self) -> Option<(f64, f64)> {
         self.within.filter(|(low, high)| low.abs() < LARGEST && high.abs() < LARGEST)
     }
 
-    /// Its place and value, if it lies on a line.
+    /// Returns the position and value, if the mark belongs on a line.
     fn point(&self) -> Option<(Place, f64)> {
         self.place.filter(|place| place.at.abs() < LARGEST).zip(self.number())
     }
@@ -205,7 +205,7 @@ impl Canvas {
         Self { svg: Svg::new(width, 0.0), width, top: 0.0 }
     }
 
-    /// A paragraph across the whole width.
+    /// Draws a full-width paragraph.
     fn say(&mut self, class: &str, text: &str) {
         for line in wrapped(text, self.width) {
             self.top += LINE;
@@ -213,7 +213,7 @@ impl Canvas {
         }
     }
 
-    /// Words below places, from left to right. Those that would touch the one before are left out.
+    /// Draws axis labels from left to right, skipping any that would overlap the previous one.
     fn axis<'a>(&mut self, labels: impl Iterator<Item = (f64, &'a str)>) {
         let mut free = f64::MIN;
         for (at, text) in labels {
@@ -233,7 +233,7 @@ impl Canvas {
     }
 }
 
-/// The least and the largest of all values and intervals.
+/// Returns the minimum and maximum of all values and intervals.
 fn range<'a>(marks: impl Iterator<Item = &'a Mark>) -> Option<(f64, f64)> {
     let numbers = marks.flat_map(|mark| {
         mark.number().into_iter().chain(mark.ends().into_iter().flat_map(<[f64; 2]>::from))
@@ -241,14 +241,14 @@ fn range<'a>(marks: impl Iterator<Item = &'a Mark>) -> Option<(f64, f64)> {
     numbers.map(|number| (number, number)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
 }
 
-/// With some room above and below, and from zero where that is near.
+/// Pads a value range, and extends it to zero if zero is near.
 fn padded((low, high): (f64, f64)) -> (f64, f64) {
     let pad = if high > low { (high - low) * 0.06 } else { high.abs().max(1.0) * 0.06 };
     let is_near = low >= 0.0 && low <= high / 2.0;
     (if is_near { 0.0 } else { low - pad }, high + pad)
 }
 
-/// The number of each series, in the order in which they come first.
+/// Numbers the series in order of first appearance.
 fn numbered<'a>(marks: impl Iterator<Item = &'a Mark>) -> BTreeMap<&'a str, usize> {
     let mut numbers = BTreeMap::new();
     for mark in marks {

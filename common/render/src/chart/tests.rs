@@ -1,4 +1,4 @@
-//! What is drawn where, read back from the drawing.
+//! Tests of chart layout, which inspect the generated SVG.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn chart(marks: impl IntoIterator<Item = Mark>) -> Chart {
     Chart { marks: marks.into_iter().collect(), ..Chart::new("n by day", "day") }
 }
 
-/// An attribute of every element that begins so.
+/// Returns a numeric attribute of every element that starts with `element`.
 fn numbers(svg: &str, element: &str, attribute: &str) -> Vec<f64> {
     let value = |rest: &str| {
         let after = rest.split(&format!(" {attribute}=\"")).nth(1).unwrap();

@@ -1,19 +1,19 @@
-//! Words in drawings, which break no line and end nowhere by themselves: how wide they are, and how they are made to fit.
+//! Measures, truncates and wraps text, which SVG does not do automatically.
 
 use tributary_value::number::thousands;
 use tributary_value::terminal::printable;
 
 use crate::svg::Scale;
 
-/// Most lines of a paragraph.
+/// Maximum number of lines in a paragraph.
 const LINES: usize = 8;
 
-/// A text on one line, without what XML does not allow.
+/// Reduces text to one line without characters that XML forbids.
 pub fn clean(text: &str) -> String {
     printable(text).replace(['\u{fffe}', '\u{ffff}'], " ")
 }
 
-/// Rather more than a text takes at 13 units, whichever font a reader has.
+/// Estimates the width of text at font size 13, generously enough for any font.
 pub fn width(text: &str) -> f64 {
     text.chars().map(advance).sum()
 }
@@ -29,7 +29,7 @@ fn advance(letter: char) -> f64 {
     }
 }
 
-/// A text within so many units. What is left out is its middle: long names often differ at their end alone.
+/// Truncates text to the width `room`. The middle is removed, because long names often differ only at the end.
 pub fn fitted(text: &str, room: f64) -> String {
     let text = clean(text);
     if width(&text) <= room {
@@ -48,7 +48,7 @@ fn within(letters: impl Iterator<Item = char>, mut room: f64) -> impl Iterator<I
     })
 }
 
-/// A paragraph in lines of so many units; the last one takes all that is left.
+/// Wraps a paragraph to the width `room`. The last allowed line takes the remainder and is truncated.
 pub fn wrapped(text: &str, room: f64) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in clean(text).split_whitespace() {
@@ -64,7 +64,7 @@ pub fn wrapped(text: &str, room: f64) -> Vec<String> {
     lines.iter().map(|line| fitted(line, room)).collect()
 }
 
-/// About so many round values of a scale, each as it is written.
+/// Returns about `count` ticks of a scale, with their labels.
 pub fn ticks(scale: &Scale, count: usize) -> Vec<(f64, String)> {
     let (values, places) = (scale.ticks(count), scale.decimals(count));
     let largest = values.iter().fold(0.0, |largest: f64, value| largest.max(value.abs()));

@@ -1,15 +1,15 @@
-//! Times of the day behind a date, and how far their clock is from UTC.
+//! Parses times of day and UTC offsets.
 
 use super::text::Reader;
 use super::{DAY, Moment};
 
 impl Moment {
-    /// A moment of the clock, if there is such a time. The end of a day is the beginning of the next.
+    /// Combines a day with a time, if the time is valid. 24:00:00 is the start of the next day.
     pub(super) fn at(days: i64, hour: i64, minute: i64, second: i64) -> Option<Self> {
         if (hour, minute, second) == (24, 0, 0) {
             return Some(Self { days: days + 1, seconds: Some(0) });
         }
-        // A leap second is the last of its minute.
+        // A leap second is treated as second 59.
         let valid =
             (0..24).contains(&hour) && (0..60).contains(&minute) && (0..=60).contains(&second);
         let seconds = hour * 3600 + minute * 60 + second.min(59);
@@ -17,7 +17,7 @@ impl Moment {
     }
 }
 
-/// The seconds since midnight that a time of the day alone is: `8:05`, `08:05:30.5` or `8:05 PM`.
+/// Parses a time of day, such as `8:05`, `08:05:30.5` or `8:05 PM`, as seconds since midnight.
 pub fn time_of_day(text: &str) -> Option<i64> {
     let text = text.trim();
     let is_time =
@@ -30,27 +30,27 @@ pub fn time_of_day(text: &str) -> Option<i64> {
 }
 
 impl Reader<'_> {
-    /// What follows a day: nothing, or a time and perhaps an offset, in seconds.
+    /// Reads the optional time after a date, and its optional UTC offset in seconds.
     pub(super) fn time_of(&mut self, days: i64) -> Option<(Moment, Option<i32>)> {
         if self.0.is_empty() {
             return Some((Moment { days, seconds: None }, None));
         }
         let is_iso = self.after(b'T').is_some() || self.after(b't').is_some();
-        // SAS has a colon there, and DB2 a dash.
+        // SAS separates date and time with a colon, and DB2 with a dash.
         if !is_iso && self.after(b':').is_none() && self.after(b'-').is_none() {
             self.skip(b",");
             self.blanks().then_some(())?;
         }
-        // `T050000`, as the same standard has it without marks.
+        // The ISO 8601 basic format has no separators: `T050000`.
         let is_bare = is_iso && self.0.iter().take_while(|byte| byte.is_ascii_digit()).count() > 2;
-        // Oracle and Finland have points between hours and minutes.
+        // Oracle and Finnish formats separate hours and minutes with a dot.
         let mark = if self.0.iter().take(3).any(|byte| *byte == b'.') { b'.' } else { b':' };
         let [hour, minute, second] = if is_bare { self.bare()? } else { self.clock(mark)? };
         let offset = self.offset()?;
         Some((Moment::at(days, hour, minute, second)?, offset))
     }
 
-    /// Hour, minute and second with a mark between them; seconds, their fraction and the half of the day may be left out.
+    /// Reads the hour, minute and second. Seconds, their fraction and AM/PM are optional.
     pub(super) fn clock(&mut self, mark: u8) -> Option<[i64; 3]> {
         let hour = i64::from(self.short()?);
         let minute = self.after(mark)?.number(2)?;
@@ -66,7 +66,7 @@ impl Reader<'_> {
         Some([hour, minute, second])
     }
 
-    /// The same without marks.
+    /// Reads the hour, minute and optional second without separators.
     fn bare(&mut self) -> Option<[i64; 3]> {
         let (hour, minute) = (self.number(2)?, self.number(2)?);
         let has_seconds = self.0.first().is_some_and(u8::is_ascii_digit);
@@ -75,7 +75,7 @@ impl Reader<'_> {
         Some([hour, minute, second])
     }
 
-    /// Takes `AM`, `pm` or `p. m.` off, and gives the hours that it adds.
+    /// Consumes a marker such as `AM`, `pm` or `p. m.`, and returns the hours to add.
     fn half(&mut self) -> Option<i64> {
         let mut rest = *self;
         rest.blanks();
@@ -93,7 +93,7 @@ impl Reader<'_> {
         Some(half)
     }
 
-    /// Takes a fraction of a second off.
+    /// Skips fractional seconds.
     pub(super) fn fraction(&mut self) {
         if let [b'.' | b',', b'0'..=b'9', ..] = self.0 {
             self.0 = self.0.get(1..).unwrap_or_default();
@@ -103,7 +103,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Takes a name of UTC off, if it is there.
+    /// Skips `UTC`, `GMT` or `Z`, and returns whether it was present.
     pub(super) fn utc(&mut self) -> bool {
         let names = [&b"UTC"[..], b"GMT", b"Z"];
         let is = |name: &&&[u8]| {
@@ -114,11 +114,12 @@ impl Reader<'_> {
         length > 0
     }
 
-    /// Seconds ahead of UTC: nothing, `Z`, `UTC`, or `+hh`, `+hhmm`, `+hh:mm` of either sign, perhaps behind a blank, and
-    /// what the zone is called in brackets; `None` for anything else.
+    /// Reads a UTC offset in seconds: `Z`, `UTC`, or `+hh`, `+hhmm` or `+hh:mm` with either sign. A preceding space and
+    /// a following zone name in brackets are allowed. Returns `Some(None)` if the offset is absent, and `None` if it is
+    /// invalid.
     #[expect(
         clippy::option_option,
-        reason = "none said is one answer, and no offset at all another"
+        reason = "an absent offset differs from an invalid one"
     )]
     pub(super) fn offset(&mut self) -> Option<Option<i32>> {
         if self.0.is_empty() {

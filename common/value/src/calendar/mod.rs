@@ -1,5 +1,5 @@
-//! Days and times of the Gregorian calendar, as numbers and as text. A time is what the clock on the wall said:
-//! which wall that is, is for whoever reads the column.
+//! Dates and times of the Gregorian calendar, as numbers and as text. Times are wall-clock times; the caller determines
+//! the column's time zone.
 
 mod clock;
 mod names;
@@ -14,7 +14,7 @@ pub use self::pattern::Pattern;
 /// Seconds of a day.
 pub const DAY: i64 = 86_400;
 
-/// A moment: days since 1970-01-01 and seconds of the day.
+/// A date with an optional time of day, without a time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment {
     /// Days since 1970-01-01.
@@ -23,7 +23,7 @@ pub struct Moment {
     pub seconds: Option<u32>,
 }
 
-/// A day as people write it.
+/// A calendar date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Civil {
     /// Year, 1 to 9999.
@@ -34,19 +34,19 @@ pub struct Civil {
     pub day: u32,
 }
 
-/// A Unix second as RFC 3339 text in UTC, `YYYY-MM-DDThh:mm:ssZ`.
+/// Formats a Unix timestamp as RFC 3339 in UTC, `YYYY-MM-DDThh:mm:ssZ`.
 pub fn utc(unix: impl TryInto<i64>) -> String {
     format!("{}Z", Moment::of_seconds(unix.try_into().unwrap_or(i64::MAX)))
 }
 
-/// The day of a Unix second in UTC, `YYYY-MM-DD`.
+/// Formats the UTC date of a Unix timestamp, `YYYY-MM-DD`.
 pub fn utc_day(unix: impl TryInto<i64>) -> String {
     let moment = Moment::of_seconds(unix.try_into().unwrap_or(i64::MAX));
     Moment { seconds: None, ..moment }.to_string()
 }
 
 impl Civil {
-    /// The number of the day, if there is such a day.
+    /// Returns the days since 1970-01-01, or `None` for an invalid date.
     pub fn days(self) -> Option<i64> {
         let Self { year, month, day } = self;
         let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
@@ -67,7 +67,7 @@ impl Civil {
         Some(cycle * 146_097 + of_cycle * 365 + of_cycle / 4 - of_cycle / 100 + of_year - 719_468)
     }
 
-    /// The day of a number.
+    /// Converts days since 1970-01-01 to a date.
     pub fn of(days: i64) -> Self {
         let shifted = days.saturating_add(719_468);
         let (cycle, of_cycle) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
@@ -82,13 +82,13 @@ impl Civil {
 }
 
 impl Moment {
-    /// From seconds since 1970-01-01T00:00:00.
+    /// Converts seconds since 1970-01-01T00:00:00.
     pub fn of_seconds(seconds: i64) -> Self {
         let of_day = seconds.rem_euclid(DAY) as u32;
         Self { days: seconds.div_euclid(DAY), seconds: Some(of_day) }
     }
 
-    /// The day.
+    /// Returns the calendar date.
     pub fn civil(self) -> Civil {
         Civil::of(self.days)
     }
@@ -112,7 +112,7 @@ impl Moment {
         }
     }
 
-    /// Whole years to another moment, as ages are counted; negative if it lies before.
+    /// Returns the completed years until `other`, as for an age. The result is negative if `other` is earlier.
     pub fn years_to(self, other: Self) -> i64 {
         let (from, to) = (self.civil(), other.civil());
         let before = (to.month, to.day) < (from.month, from.day);

@@ -2,8 +2,8 @@
 
 use crate::letters::unaccented;
 
-/// Months by what they are called in English, German, French, Spanish, Italian, Portuguese, Dutch and the languages of
-/// the north, without accents. The first letters of a name do, where they can mean one month.
+/// Month names without accents in English, German, French, Spanish, Italian, Portuguese, Dutch and the Scandinavian
+/// languages. Unambiguous prefixes also match.
 const MONTHS: [&[&str]; 12] = [
     &["january", "januari", "janner", "janvier", "janeiro", "enero", "gennaio"],
     &["february", "februari", "fevrier", "fevereiro", "febrero", "febbraio"],
@@ -19,7 +19,7 @@ const MONTHS: [&[&str]; 12] = [
     &["december", "dezember", "dezembro", "desember", "diciembre", "dicembre"],
 ];
 
-/// Days of the week in the same languages, by their first letters.
+/// Weekday names in the same languages. Prefixes also match.
 const WEEKDAYS: [&[&str]; 7] = [
     &["monday", "montag", "mandag", "lundi", "lunes", "lunedi", "segunda", "maandag"],
     &["tuesday", "dienstag", "tisdag", "tirsdag", "mardi", "martes", "martedi", "terca", "dinsdag"],
@@ -39,19 +39,19 @@ const WEEKDAYS: [&[&str]; 7] = [
     &["sunday", "sonntag", "sondag", "dimanche", "domingo", "domenica", "zondag"],
 ];
 
-/// Whether a name begins with these letters, of which there are enough.
+/// Whether `letters` is a case-insensitive prefix of `name` with at least `min_length` bytes.
 fn begins(name: &str, letters: &str, least: usize) -> bool {
     let start = name.as_bytes().get(..letters.len());
     letters.len() >= least
         && start.is_some_and(|start| start.eq_ignore_ascii_case(letters.as_bytes()))
 }
 
-/// Without accents, where there are any.
+/// Removes accents.
 fn plain(letters: &str) -> std::borrow::Cow<'_, str> {
     if letters.is_ascii() { letters.into() } else { unaccented(letters).into() }
 }
 
-/// The month that a name means, 1 to 12; three letters at least, and more where these begin two of them.
+/// Returns the month (1 to 12) for a name or an unambiguous prefix of at least three letters.
 pub(super) fn month(letters: &str) -> Option<u32> {
     let letters = plain(letters);
     let is = |names: &&[&str]| names.iter().any(|name| begins(name, &letters, 3));

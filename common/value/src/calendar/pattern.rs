@@ -1,45 +1,45 @@
-//! Dates by a pattern, where a text alone does not say which day is meant.
+//! Parses dates with an explicit pattern, for formats that are otherwise ambiguous.
 
 use super::text::{Reader, plain};
 use super::{Civil, Moment};
 
-/// What a pattern may hold, the longest first.
+/// The pattern fields, longest first.
 const FIELDS: [&str; 8] = ["YYYY", "MON", "YY", "MM", "DD", "hh", "mm", "ss"];
 
-/// Longest pattern.
+/// Maximum length of a pattern, in bytes.
 const LONGEST: usize = 64;
 
-/// How dates are written: `YYYY` or `YY`, `MON` (a month's name) or `MM`, `DD`, `hh`, `mm`, `ss` and whatever else stands
-/// between them. `M` and `D` have one digit or two.
+/// A date pattern made of `YYYY` or `YY`, `MON` (a month name) or `MM`, `DD`, `hh`, `mm`, `ss` and literal separators.
+/// `M` and `D` match one or two digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pattern<'a> {
     text: &'a str,
-    /// The first of the hundred years that two digits may mean.
+    /// The start of the 100-year window for two-digit years.
     first_year: Option<u16>,
 }
 
 impl<'a> Pattern<'a> {
-    /// A pattern; `first_year` is the first of the hundred years that two digits may mean.
+    /// Validates a pattern. `first_year` starts the 100-year window for two-digit years.
     ///
     /// # Errors
-    /// What it lacks, in words that follow the pattern.
+    /// A description of the problem, to be printed after the pattern.
     pub fn new(text: &'a str, first_year: Option<u16>) -> Result<Self, &'static str> {
         let (has_year, has_short) = (text.contains("YYYY"), text.contains("YY"));
         match first_year {
             _ if text.len() > LONGEST || !has_short => {
-                Err("a pattern like \"DD.MM.YYYY\" or \"D-MON-YY\" is meant")
+                Err("a pattern like \"DD.MM.YYYY\" or \"D-MON-YY\" is expected")
             }
             Some(_) if has_year => Err("YYYY is the whole year, so first_year has no meaning"),
             None if !has_year => Err(
                 "YY may be in any century: first_year = 1930 says that 30 to 99 are in the 20th, and 00 to 29 in the 21st",
             ),
-            Some(year) if !(1..=9900).contains(&year) => Err("first_year is a year like 1930"),
+            Some(year) if !(1..=9900).contains(&year) => Err("first_year must be a year like 1930"),
             _ => Ok(Self { text, first_year }),
         }
     }
 
-    /// The moment that a text means, with the seconds that its clock is ahead of UTC, if pattern or text say so. A pattern
-    /// without a day means the first of the month; one without a time lets any follow.
+    /// Parses `text`, and also returns the UTC offset in seconds if the pattern or text specifies one. A pattern
+    /// without a day implies the first of the month, and one without a time accepts any trailing time.
     pub fn read(self, text: &str) -> Option<(Moment, Option<i32>)> {
         let single = |field: u8, double: &str| (!self.text.contains(double)).then_some(field);
         let singles = [single(b'M', "MM"), single(b'D', "DD")];
@@ -79,12 +79,12 @@ impl<'a> Pattern<'a> {
                 (Moment::at(days, hour, minute, second)?, text.offset()?)
             }
         };
-        // `hh:mm UTC` has read the clock's name off the text.
+        // A pattern such as `hh:mm UTC` has already consumed the zone name as a literal.
         let by_utc = ["UTC", "GMT", "Z"].iter().any(|name| self.text.ends_with(name));
         Some((moment, offset.or(by_utc.then_some(0))))
     }
 
-    /// The year that two digits mean.
+    /// Expands a two-digit year.
     fn year(self, digits: i64) -> Option<i64> {
         let first = i64::from(self.first_year?);
         Some(first + (digits - first).rem_euclid(100))
@@ -116,7 +116,7 @@ mod tests {
             ("D/M/YYYY", "6/15/1960", None),
             ("DD.MM.YYYY hhhmm", "01.12.1999 08h30", Some("1999-12-01T08:30:00")),
             ("D MON YYYY", "3 March 1999", Some("1999-03-03")),
-            // Whose clock it is, pattern or text say.
+            // The time zone comes from the pattern or from the text.
             ("YYYY-MM-DD hh:mm:ss UTC", "1999-12-24 05:00:00 UTC", Some("1999-12-24T05:00:00 0")),
             ("M/D/YYYY hh:mm:ss", "6/1/1999 05:00:00.25 +0100", Some("1999-06-01T05:00:00 3600")),
         ] {

@@ -1,33 +1,34 @@
-//! Days as people and programs write them, where the text alone says which one is meant.
+//! Parses unambiguous date formats without a pattern.
 
 use std::borrow::Cow;
 
 use super::{Civil, Moment, names};
 use crate::letters::composed;
 
-/// Fewest bytes of a day, as in `1.1.2024`.
+/// Minimum length of a date in bytes, as in `1.1.2024`.
 const SHORTEST: usize = 8;
 
-/// Longest text that is looked at.
+/// Maximum length of a date and time, in bytes.
 const LONGEST: usize = 96;
 
 impl Moment {
-    /// Reads a date that can mean one day alone, and a time behind it: `2024-01-31`, `31.1.2024`, `31 Jan 2024` or
-    /// `Jan 31, 2024`, perhaps behind a day of the week; then `T`, a blank, a comma or a colon, and `8:05`, `08:05:30.5` or
-    /// `8:05 PM`. An offset from UTC is left out of account. `20240131` is a number unless a time follows: see
-    /// [`Moment::parse_date`].
+    /// Parses an unambiguous date with an optional time, ignoring any UTC offset.
+    ///
+    /// Dates look like `2024-01-31`, `31.1.2024`, `31 Jan 2024` or `Jan 31, 2024`, optionally after a weekday. A time
+    /// such as `8:05`, `08:05:30.5` or `8:05 PM` follows a `T`, space, comma or colon. `20240131` counts as a number
+    /// unless a time follows; see [`Moment::parse_date`].
     pub fn parse(text: &str) -> Option<Self> {
         Self::parse_instant(text).map(|(moment, _)| moment)
     }
 
-    /// As [`Moment::parse`], with the seconds that the text's clock is ahead of UTC, if it says so.
+    /// Like [`Moment::parse`], but also returns the UTC offset in seconds, if present.
     pub fn parse_instant(text: &str) -> Option<(Self, Option<i32>)> {
         Self::parse_dated(text).filter(|(moment, _)| {
             moment.seconds.is_some() || !text.trim().bytes().all(|byte| byte.is_ascii_digit())
         })
     }
 
-    /// As [`Moment::parse_instant`], of a text that is known to be a date, as `20240131` may be.
+    /// Like [`Moment::parse_instant`], for text that is known to be a date. It therefore accepts `20240131`.
     pub fn parse_dated(text: &str) -> Option<(Self, Option<i32>)> {
         let text = text.trim();
         let may_be = (SHORTEST..=LONGEST).contains(&text.len());
@@ -45,7 +46,8 @@ impl Moment {
     }
 }
 
-/// With the blanks and digits of a plain keyboard. Japan and China write the year's, month's and day's sign behind each.
+/// Normalises spaces and digits to ASCII, and replaces the Japanese and Chinese year, month and day characters with
+/// separators.
 pub(super) fn plain(text: &str) -> Cow<'_, str> {
     match composed(text) {
         text if text.contains('年') => text.replace(['年', '月'], "-").replace('日', " ").into(),
@@ -53,7 +55,7 @@ pub(super) fn plain(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Digits, letters and separators of a text, from the front.
+/// A cursor over the unparsed bytes of a date.
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
@@ -66,7 +68,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What stands behind a day of the week, if one comes first.
+    /// Skips a leading weekday, or returns `None` if there is none.
     fn behind_weekday(mut self) -> Option<Self> {
         let is_weekday = names::is_weekday(self.letters()?);
         self.skip(b".");
@@ -112,7 +114,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Year, month and day. With points alone between them one digit may be a part of a version: `2024.1.5`.
+    /// Reads a year, month and day. With dots and no spaces, two digits are required, because `2024.1.5` may be a
+    /// version number.
     fn year_first(&mut self) -> Option<Civil> {
         let year = self.number(4)?;
         let mark = *self.0.first().filter(|byte| matches!(byte, b'-' | b'/' | b'.'))?;
@@ -124,14 +127,14 @@ impl Reader<'_> {
         let month = part(self)?;
         self.after(mark)?.blanks();
         let day = part(self)?;
-        // As Hungary writes it.
+        // Hungarian dates end with a dot.
         if is_spaced {
             self.skip(b".");
         }
         Some(Civil { year, month, day })
     }
 
-    /// A day with the time before its year, as C writes it: `Feb 13 08:05:30 2024`.
+    /// Reads C's `ctime` format, in which the time precedes the year: `Feb 13 08:05:30 2024`.
     fn day_around_time(&mut self) -> Option<(Moment, Option<i32>)> {
         let month = self.month()?;
         self.blanks().then_some(())?;
@@ -146,7 +149,7 @@ impl Reader<'_> {
         Some((Moment::at(days, hour, minute, second).filter(|_| is_all)?, offset))
     }
 
-    /// Exactly so many digits.
+    /// Reads a number with exactly `digits` digits.
     pub(super) fn number(&mut self, digits: usize) -> Option<i64> {
         let (number, rest) = self.0.split_at_checked(digits)?;
         self.0 = rest;
@@ -155,13 +158,13 @@ impl Reader<'_> {
         })
     }
 
-    /// One digit or two.
+    /// Reads a number with one or two digits.
     pub(super) fn short(&mut self) -> Option<u32> {
         let digits = if self.0.get(1).is_some_and(u8::is_ascii_digit) { 2 } else { 1 };
         u32::try_from(self.number(digits)?).ok()
     }
 
-    /// Letters up to something else.
+    /// Reads a run of letters.
     fn letters(&mut self) -> Option<&str> {
         let is_letter = |byte: &&u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
         let (letters, rest) =
@@ -170,20 +173,20 @@ impl Reader<'_> {
         std::str::from_utf8(letters).ok()
     }
 
-    /// The name of a month, of three letters at least.
+    /// Reads a month name of at least three letters.
     pub(super) fn month(&mut self) -> Option<u32> {
         let month = names::month(self.letters()?);
         self.skip(b".");
         month
     }
 
-    /// What follows a separator.
+    /// Consumes a required separator.
     pub(super) fn after(&mut self, separator: u8) -> Option<&mut Self> {
         self.0 = self.0.strip_prefix(&[separator])?;
         Some(self)
     }
 
-    /// Takes one of these off, if it is there.
+    /// Skips one of `separators`, if present.
     pub(super) fn skip(&mut self, separators: &[u8]) {
         if let [first, rest @ ..] = self.0
             && separators.contains(first)
@@ -192,14 +195,14 @@ impl Reader<'_> {
         }
     }
 
-    /// Takes blanks off, and says whether there were any.
+    /// Skips whitespace, and returns whether there was any.
     pub(super) fn blanks(&mut self) -> bool {
         let before = self.0.len();
         self.0 = self.0.trim_ascii_start();
         self.0.len() < before
     }
 
-    /// Takes the word off that Spain and Portugal have between a day, its month and its year.
+    /// Skips the `de` between day, month and year in Spanish and Portuguese dates.
     fn of(&mut self) {
         self.0 = self.0.strip_prefix(b"de ").unwrap_or(self.0);
     }

@@ -1,5 +1,5 @@
-//! The follower on a record in memory, with files and programs as targets; settings that are refused. Servers by other
-//! authors are in the end-to-end tests.
+//! Tests of delivery from an in-memory audit log to files and programs, and of invalid settings. The end-to-end tests
+//! cover third-party servers.
 
 mod mocks;
 mod refusals;
@@ -22,7 +22,7 @@ struct Kept {
     chain: Chain,
     lines: Vec<String>,
     places: BTreeMap<String, u64>,
-    /// The smallest place that was read from.
+    /// The lowest cursor from which the log was read.
     first_read: Option<u64>,
 }
 
@@ -123,7 +123,7 @@ async fn a_copy_gets_the_history_a_new_target_does_not_and_both_go_on_from_their
     let text = |line: &String| serde_json::from_str::<Value>(line).unwrap()["text"].clone();
     let news: Vec<Value> = lines(&dir.join("news")).iter().map(text).collect();
     assert_eq!(news, ["one line ", "meanwhile"]);
-    // Taken out of the settings.
+    // The target is removed from the settings.
     drop(record.follow(dir, json!([]), &metrics).await);
     assert!(
         record.place("file:news").is_none() && record.place("file:copy (whole record)").is_some()
@@ -167,21 +167,21 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
         all
     };
     for (config, says) in [
-        (json!({ "to": "ftp://x.example/SECRET" }), "begins with file:"),
+        (json!({ "to": "ftp://x.example/SECRET" }), "must begin with file:"),
         (json!({ "to": "http://x.example/SECRET" }), "https"),
         (json!({ "to": "http://localhost.x.example/SECRET" }), "https"),
         (json!({ "to": "https://ada:SECRET@x.example" }), "read from files"),
-        (json!({ "to": "https://x.example/SECRET", "path_file": "p" }), "host alone"),
+        (json!({ "to": "https://x.example/SECRET", "path_file": "p" }), "only a scheme and a host"),
         (json!({ "to": "command:notify" }), "full path"),
         (json!({ "to": "file:" }), "a path"),
         (json!({ "to": "syslog://x.example" }), "a path"),
         (json!({ "to": "syslog+tls://x.example", "client_key": "k" }), "go together"),
-        (json!({ "to": "syslog+tcp://x.example", "ca": "c" }), "`ca` has no meaning"),
-        (json!({ "to": "file:x", "only": ["faild"] }), "choose of waits, failed"),
-        (json!({ "to": "file:x", "only": [] }), "choose of"),
+        (json!({ "to": "syslog+tcp://x.example", "ca": "c" }), "`ca` does not apply"),
+        (json!({ "to": "file:x", "only": ["faild"] }), "choose from waits, failed"),
+        (json!({ "to": "file:x", "only": [] }), "choose from"),
         (json!({ "to": "file:x", "name": "a\"} 1" }), "quotation marks"),
-        (mail(json!({ "whole_record": true })), "not for mail"),
-        (mail(json!({ "to": "mailto:a@x.example\r\nBcc: c@x.example" })), "no mail address"),
+        (mail(json!({ "whole_record": true })), "cannot be sent by mail"),
+        (mail(json!({ "to": "mailto:a@x.example\r\nBcc: c@x.example" })), "not a mail address"),
         (mail(json!({ "user": "u", "password_file": "p" })), "a password needs"),
         (mail(json!({ "smtp": "x.example" })), "name the server"),
         (mail(json!({ "user": "u", "password_file": "p", "token_file": "t" })), "either"),
@@ -200,7 +200,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
     let error = targets(twice, Path::new("")).unwrap_err();
     assert_eq!(
         error,
-        "[[follow]] number 2: another one is called https://x.example: give it a `name`"
+        "[[follow]] number 2: another target is called https://x.example: give it a `name`"
     );
     let dir = tempfile::tempdir().unwrap();
     tributary_files::save(&dir.path().join("path"), b"//y.example/SECRET\n", true).unwrap();
@@ -214,7 +214,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
     let warnings = check(&targets(unwise, dir.path()).unwrap());
     assert_eq!(warnings.len(), 4, "{warnings:?}");
     for (warning, says) in
-        warnings.iter().zip(["anybody on the way", "must hold a path", "gone", "no folder"])
+        warnings.iter().zip(["is unencrypted", "must hold a path", "gone", "no folder"])
     {
         assert!(warning.contains(says) && !warning.contains("SECRET"), "{warning}");
     }

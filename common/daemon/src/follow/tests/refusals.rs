@@ -32,7 +32,7 @@ impl Scene {
         Self { record, set, _follower: follower }
     }
 
-    /// Waits until the target's place is at the end of the record; returns the number of dropped entries.
+    /// Waits until the target's cursor reaches the end of the log, and returns the number of dropped entries.
     async fn finish(&self) -> u64 {
         let length = self.record.length().await.unwrap();
         until("the place is at the end", || self.record.place("t") == Some(length)).await;
@@ -49,7 +49,7 @@ impl Scene {
     }
 }
 
-/// One call with a test notice.
+/// One call with a test notification.
 async fn call(config: Value, dir: &Path, text: &str) -> (Result<(), Failure>, Report) {
     let sender = Sender { program: "tributary-node", name: "nih".into() };
     let notice = Notice { text: text.to_owned(), ..Notice::test() };
@@ -60,7 +60,7 @@ fn mail(server: &Mock<Message>, to: &str) -> Value {
     json!({ "to": format!("mailto:{to}"), "smtp": format!("smtp://{}", server.address), "from": "t@x.example" })
 }
 
-/// The texts of the notices that a recipient has got, in order.
+/// Returns the texts of the notifications that a recipient has received, in order.
 fn mailbox(server: &Mock<Message>, recipient: &str) -> Vec<String> {
     let own = server
         .received()
@@ -154,7 +154,7 @@ async fn a_recipient_that_is_deferred_and_then_refused_by_policy_blocks_nothing(
 
 #[tokio::test]
 async fn a_long_run_of_refused_entries_does_not_block_a_web_hook() {
-    // The longer run does not fit into one reading of the record.
+    // The longer run needs more than one read of the audit log.
     for count in [9, 300] {
         let server = mocks::http(|_, body| {
             (if body["entry"]["body"] == "bad" { 403 } else { 200 }, "", String::new())

@@ -1,7 +1,7 @@
-//! The key that signs released models: ECDSA P-384, in a file of its own.
+//! The ECDSA P-384 key that signs released models.
 //!
-//! The key for the protocol is an Ed25519 one, which verifiers of model signatures do not take. Knows nothing of what
-//! is signed, and no certificate.
+//! It is separate from the Ed25519 protocol key, because model signature verifiers do not accept Ed25519. This module
+//! is independent of the signed content and uses no certificates.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -23,9 +23,9 @@ const LINE: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the key that signs released models: {}: {problem}", path.display())]
 pub struct ReleaseKeyError {
-    /// Its file.
+    /// The key file.
     pub path: PathBuf,
-    /// What is wrong.
+    /// A description of the problem.
     pub problem: String,
 }
 
@@ -36,11 +36,10 @@ pub struct ReleaseKey {
 }
 
 impl ReleaseKey {
-    /// Reads the key in this file (PKCS#8, PEM). If there is none, draws one and writes it, readable by its owner
-    /// alone.
+    /// Loads the key (PKCS#8, PEM). If the file is missing, generates a key and saves it with owner-only permissions.
     ///
     /// # Errors
-    /// Also for a file that others may read.
+    /// If the file cannot be read or created, is invalid, or is readable by other users.
     pub fn load_or_create(path: &Path) -> Result<Self, ReleaseKeyError> {
         let refuse = |problem: String| ReleaseKeyError { path: path.to_owned(), problem };
         if !path.exists() {
@@ -54,12 +53,12 @@ impl ReleaseKey {
             )
         })?;
         let public: Result<PublicKeyX509Der<'_>, _> = pair.public_key().as_der();
-        let public = public.map_err(|_| refuse("its public half cannot be written".into()))?;
+        let public = public.map_err(|_| refuse("its public key cannot be written".into()))?;
         let public_pem = pem_of("PUBLIC KEY", public.as_ref()).to_string();
         Ok(Self { pair, public_pem })
     }
 
-    /// Whether a text is what the key's file has to hold.
+    /// Whether `pem` contains a valid release key.
     #[must_use]
     pub fn is_valid_pem(pem: &str) -> bool {
         key_pair(pem).is_some()
@@ -71,7 +70,7 @@ impl ReleaseKey {
     /// If the cryptographic library fails.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, String> {
         let signature = self.pair.sign(&SystemRandom::new(), message);
-        let signature = signature.map_err(|_| "the cryptographic library does not sign")?;
+        let signature = signature.map_err(|_| "the cryptographic library cannot sign")?;
         Ok(signature.as_ref().to_vec())
     }
 
@@ -93,11 +92,11 @@ impl fmt::Debug for ReleaseKey {
     }
 }
 
-/// Draws a key. Where another process was quicker, its key stays.
+/// Generates and saves a key. If another process saves one first, that key is kept.
 fn create(path: &Path) -> Result<(), String> {
     let drawn = EcdsaKeyPair::generate(&ECDSA_P384_SHA384_ASN1_SIGNING);
     let document = drawn.and_then(|key| key.to_pkcs8v1());
-    let document = document.map_err(|_| "the cryptographic library draws no key")?;
+    let document = document.map_err(|_| "the cryptographic library cannot generate a key")?;
     let pem = pem_of("PRIVATE KEY", document.as_ref());
     let beside = tributary_files::with_suffix(path, &format!(".{}", std::process::id()));
     tributary_files::save(&beside, pem.as_bytes(), true).map_err(|error| error.to_string())?;
@@ -109,7 +108,8 @@ fn create(path: &Path) -> Result<(), String> {
     }
 }
 
-/// PEM in lines of 64 characters. Reserved in full: growing would leave copies of a secret behind.
+/// Encodes PEM with 64-character lines. The buffer is preallocated, because reallocation would leave copies of a secret
+/// in memory.
 fn pem_of(label: &str, der: &[u8]) -> Zeroizing<String> {
     let text = Zeroizing::new(STANDARD.encode(der));
     let mut out = Zeroizing::new(String::with_capacity(text.len() + text.len() / LINE + 80));
